@@ -15,6 +15,8 @@ fn member(dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
     command.arg("--data-dir").arg(dir).arg("--listen-peer-urls=http://127.0.0.1:0");
     command.env("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:0").stderr(Stdio::piped());
+    // An empty variable counts as none.
+    command.env("ETCD_SNAPSHOT_COUNT", "");
     command
 }
 
@@ -120,6 +122,7 @@ fn says_why_it_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
     for (flag, code, reason) in [
         ("--wings", 2, "unexpected argument '--wings'"),
+        ("--election-timeout=400", 1, "at least 5 times"),
         ("--initial-cluster=other=http://127.0.0.1:9", 1, "--initial-cluster has no member"),
         ("--listen-client-urls=https://127.0.0.1:0", 1, "without --cert-file or --auto-tls"),
     ] {

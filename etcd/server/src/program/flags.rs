@@ -2,6 +2,7 @@
 
 use super::listen_url::ListenUrl;
 use super::tls::TlsFlags;
+use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args, Command, FromArgMatches};
 use jiff::SignedDuration;
 use raftwire::transport::PeerUrl;
@@ -131,25 +132,34 @@ impl Flags {
     }
 }
 
-/// Lets a flag come from the environment, and a switch have a value, as in `--auto-tls=false`.
-fn like_go(arg: Arg) -> Arg {
+/// Makes a flag behave as in etcd.
+///
+/// It may come from the environment, where an empty value counts as none. A second list replaces the
+/// first one. A switch may have a value, as in `--auto-tls=false`.
+fn like_go(mut arg: Arg) -> Arg {
     let Some(name) = arg.get_long() else { return arg };
     let variable = format!("ETCD_{}", name.replace('-', "_").to_uppercase());
-    let mut arg = arg.env(variable).hide_env(true);
+    if std::env::var_os(&variable).is_some_and(|value| !value.is_empty()) {
+        arg = arg.env(variable).hide_env(true);
+    }
+    if matches!(arg.get_action(), ArgAction::Append) {
+        arg = arg.action(ArgAction::Set);
+    }
     if matches!(arg.get_action(), ArgAction::SetTrue) {
         if arg.get_default_values().is_empty() {
             arg = arg.default_value("false");
         }
         let is_optional = arg.action(ArgAction::Set).num_args(0..=1).require_equals(true);
         arg = is_optional.default_missing_value("true").value_name("BOOL");
+        arg = arg.value_parser(BoolishValueParser::new()).hide_possible_values(true);
     }
     arg
 }
 
 fn with_two_dashes(arg: OsString) -> OsString {
-    match arg.to_str() {
-        Some(text) if text.len() > 2 && text.starts_with('-') && !text.starts_with("--") => {
-            format!("-{text}").into()
+    match arg.to_str().and_then(|text| text.strip_prefix('-')) {
+        Some(name) if name.len() > 1 && name.starts_with(char::is_alphabetic) => {
+            format!("--{name}").into()
         }
         _ => arg,
     }
@@ -157,6 +167,7 @@ fn with_two_dashes(arg: OsString) -> OsString {
 
 /// Parses a duration as Go writes it, such as `1h0m0s` or `1.5ms`.
 fn duration(text: &str) -> Result<Duration, jiff::Error> {
+    let text = if text == "0" { "0s" } else { text };
     text.parse::<SignedDuration>()?.try_into()
 }
 
@@ -185,5 +196,19 @@ mod tests {
         assert!(!flags.strict_reconfig_check);
         assert_eq!(flags.watch_progress_notify_interval, Duration::from_millis(60_500));
         assert_eq!(parse(&["--wings"]).unwrap_err().exit_code(), 2);
+    }
+
+    #[test]
+    fn a_second_list_replaces_the_first_one() {
+        let flags = parse(&["--advertise-client-urls=a,b", "--advertise-client-urls", "c,d"]);
+        assert_eq!(flags.unwrap().advertise_client_urls, ["c", "d"]);
+    }
+
+    #[test]
+    fn reads_values_as_go_does() {
+        let flags = parse(&["--quota-backend-bytes", "-10", "--strict-reconfig-check=0"]).unwrap();
+        assert_eq!((flags.quota_backend_bytes, flags.strict_reconfig_check), (-10, false));
+        let micros = ["0", "1µs", "1h0m0s"].map(|text| duration(text).unwrap().as_micros());
+        assert_eq!(micros, [0, 1, 3_600_000_000]);
     }
 }

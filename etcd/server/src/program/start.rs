@@ -11,6 +11,7 @@ use raftwire::tls::TlsError;
 use raftwire::transport::Driver;
 use raftwire_consensus::{NodeError, Role};
 use raftwire_storage::disk::OsDisk;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ enum StartError {
     Cluster(#[from] ClusterError),
     #[error("--listen-peer-urls has no address")]
     NoPeerUrl,
+    #[error("--election-timeout must be at least 5 times as long as --heartbeat-interval")]
+    ElectionTimeout,
     #[error("cannot listen on {url}: {error}")]
     Listen { url: ListenUrl, error: io::Error },
     #[error("cannot listen on {url} without --cert-file or --auto-tls")]
@@ -65,6 +68,12 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
         "snapshot-count" = flags.snapshot_count,
         "starting a member"
     );
+    if flags.election_timeout < 5 * flags.heartbeat_interval {
+        return Err(StartError::ElectionTimeout);
+    }
+    // Go raises this limit for etcd. It is often 1024, and each client takes a file.
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     // The member's own thread waits for the disk, so clients get another one.
     let driver = Driver::start().map_err(StartError::Thread)?;
     let handler = PeerHandler::default();
