@@ -128,6 +128,12 @@ impl NodeConfig {
         }
     }
 
+    /// Returns the shortest time that a follower waits for a leader.
+    #[must_use]
+    pub fn election_timeout(&self) -> Duration {
+        self.tick.saturating_mul(self.election_ticks)
+    }
+
     /// Returns the configured addresses of this member.
     pub(crate) fn urls(&self) -> &[PeerUrl] {
         let founder = self.members.iter().find(|founder| founder.id == self.id);

@@ -42,10 +42,10 @@ pub trait Handler: Send {
     /// The body of a response to any other request.
     type Body: http_body::Body<Data = Bytes> + Send + Unpin + 'static;
 
-    /// The longest body of a call, in bytes.
+    /// Returns the longest body of a call, in bytes.
     ///
     /// If a client sends more, [`call`](Self::call) gets the beginning, and has to refuse it.
-    const CALL_BYTES_MAX: usize;
+    fn call_bytes_max(&self) -> usize;
 
     /// Returns the method that `path` names, unless its requests or responses are streams.
     fn method(&self, path: &[u8]) -> Option<Self::Method>;

@@ -28,7 +28,12 @@ impl Server {
         disk: Arc<dyn Disk>,
     ) -> Result<Self, NodeError> {
         let files = disk.clone();
-        let node = Node::start(config, |dir| Applier::open(files, dir), listener, disk)?;
+        let mut options = raftwire_mvcc::Options::default();
+        options.watch_fragment_bytes = message_bytes_max(&config);
+        // As in etcd, a lease lives for at least 1.5 election timeouts.
+        let ttl_min = (config.election_timeout().as_millis() * 3).div_ceil(2000);
+        options.lease_ttl_min = ttl_min.try_into().unwrap_or(i64::MAX);
+        let node = Node::start(config, |dir| Applier::open(files, dir, options), listener, disk)?;
         Ok(Self { node })
     }
 
@@ -81,4 +86,9 @@ impl Server {
         self.node.read().await?;
         Ok(self.node.machine())
     }
+}
+
+/// Returns the maximum size of a gRPC message. As in etcd, it may be 512 KiB larger than a request.
+pub(crate) fn message_bytes_max(config: &NodeConfig) -> usize {
+    config.request_bytes_max.saturating_add(512 << 10)
 }

@@ -10,7 +10,7 @@ mod servers;
 use bytes::Bytes;
 use client::Client;
 use prost::Message;
-use raftwire_consensus::Role;
+use raftwire_consensus::{NodeConfig, Role};
 use raftwire_etcd::api::{Api, PeerHandler, serve};
 use raftwire_etcd::messages::{
     CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, HashKvRequest,
@@ -46,11 +46,14 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        Self::start_on(|_| Arc::new(OsDisk::default()), Duration::from_secs(20)).await
+        Self::start_on(|_| Arc::new(OsDisk::default()), |_| {}).await
     }
 
     /// `disk` returns the disk for a directory.
-    async fn start_on(disk: impl Fn(&Path) -> Arc<dyn Disk>, timeout: Duration) -> Self {
+    async fn start_on(
+        disk: impl Fn(&Path) -> Arc<dyn Disk>,
+        configure: fn(&mut NodeConfig),
+    ) -> Self {
         let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
         let handlers = [(); 3].map(|()| PeerHandler::default());
         let paths: Vec<_> = dirs.iter().map(TempDir::path).collect();
@@ -59,22 +62,14 @@ impl Cluster {
             |config| {
                 let at = usize::try_from(config.id.0).unwrap() - 1;
                 config.http_handler = Some(Arc::new(handlers[at].clone()));
+                config.request_timeout = Duration::from_secs(20);
+                configure(config);
             },
             |id| disk(paths[usize::try_from(id).unwrap() - 1]),
         );
         let (servers, mut clients) = (members.clone(), Vec::new());
         for (server, handler) in members.into_iter().zip(handlers) {
-            let api = Arc::new(Api {
-                id: server.node.status().id,
-                server,
-                cluster_id: servers::CLUSTER.0,
-                peer_tls: None,
-                protects_quorum: true,
-                timeout,
-                progress_period: Duration::from_secs(600),
-                quota_bytes: 1 << 30,
-                grpc: Arc::default(),
-            });
+            let api = Arc::new(Api::new(server));
             handler.set(&api);
             tokio::spawn(lead(api.clone(), Duration::from_secs(1)));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -222,7 +217,8 @@ async fn a_leader_whose_disk_hangs_is_replaced() {
         disks.borrow_mut().push(disk.clone());
         Arc::new(disk)
     };
-    let Cluster { clients, _dirs, .. } = Cluster::start_on(disk, Duration::from_secs(3)).await;
+    let Cluster { clients, _dirs, .. } =
+        Cluster::start_on(disk, |config| config.request_timeout = Duration::from_secs(3)).await;
     let disks = disks.into_inner();
     clients[0].put(put("a", "1")).await.unwrap();
     let path = "/etcdserverpb.Maintenance/Status";
@@ -460,4 +456,23 @@ async fn health_is_that_of_the_whole_server() {
             clients[0].call::<_, HealthCheckResponse>("/grpc.health.v1.Health/Check", request);
         assert_eq!(check.await.is_ok(), service.is_empty());
     }
+}
+
+#[tokio::test]
+async fn limits_follow_the_settings() {
+    let configure = |config: &mut NodeConfig| {
+        config.request_bytes_max = 10 << 20;
+        config.election_ticks = 15;
+    };
+    let Cluster { clients, _dirs, .. } =
+        Cluster::start_on(|_| Arc::new(OsDisk::default()), configure).await;
+    let put = |bytes| clients[0].put(PutRequest { value: vec![7; bytes].into(), ..put("a", "") });
+    put(9 << 20).await.unwrap();
+    assert_eq!(clients[1].get("a").await.unwrap().value.len(), 9 << 20);
+    assert_eq!(put(10 << 20).await.unwrap_err().message(), "etcdserver: request is too large");
+    assert_eq!(put(11 << 20).await.unwrap_err().code(), Code::ResourceExhausted);
+    let grant = LeaseGrantRequest { ttl: 1, id: 0 };
+    let lease: LeaseGrantResponse =
+        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    assert_eq!(lease.ttl, 3);
 }

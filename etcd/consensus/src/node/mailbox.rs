@@ -1,7 +1,6 @@
 //! The queues in front of the member's loop, and the state that the loop publishes.
 
 use super::waiters::Answer;
-use crate::config::NodeConfig;
 use crate::member::{FinishedJob, Member, NodeError, ProposeError, ReadError, SnapshotDir, Status};
 use crate::membership::MemberChange;
 use crate::request_ids::RequestIds;
@@ -99,7 +98,6 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) status: watch::Sender<Status>,
     pub(super) recorder: Recorder,
     pub(super) snapshot_dir: SnapshotDir,
-    pub(super) request_bytes_max: usize,
     pub(super) open_streams: AtomicUsize,
     pub(super) syncs: AtomicU64,
     pub(super) ticks: AtomicU64,
@@ -121,7 +119,7 @@ impl<S: StateMachine> std::fmt::Debug for Mailbox<S> {
 }
 
 impl<S: StateMachine> Mailbox<S> {
-    pub(super) fn new(config: &NodeConfig, member: &Member<S>, recorder: Recorder) -> Self {
+    pub(super) fn new(member: &Member<S>, recorder: Recorder) -> Self {
         let mut status = Status::default();
         member.update_status(&mut status);
         member.update_voters(&mut status);
@@ -130,7 +128,6 @@ impl<S: StateMachine> Mailbox<S> {
             status: watch::Sender::new(status),
             recorder,
             snapshot_dir: member.snapshot_dir().clone(),
-            request_bytes_max: config.request_bytes_max,
             open_streams: AtomicUsize::new(0),
             syncs: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
@@ -285,6 +282,7 @@ fn bytes_of(message: &Message) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::NodeConfig;
     use crate::state_machine::tests::Tally;
     use raftwire::ClusterId;
     use raftwire_storage::disk::{Disk, OsDisk};
@@ -305,8 +303,8 @@ mod tests {
         config.join = true;
         config.wal.segment_bytes = 64 << 10;
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        let member = Member::open(config.clone(), Tally::open, &disk, 1).unwrap();
-        Mailbox::new(&config, &member, Recorder::default())
+        let member = Member::open(config, Tally::open, &disk, 1).unwrap();
+        Mailbox::new(&member, Recorder::default())
     }
 
     #[test]

@@ -62,6 +62,7 @@ struct Running<S: StateMachine> {
     mailbox: Arc<Mailbox<S>>,
     transport: Transport<Message>,
     driver: Driver,
+    config: NodeConfig,
     metrics: Metrics,
 }
 
@@ -100,15 +101,15 @@ impl<S: StateMachine> Node<S> {
         let mut member = Member::open(config.clone(), open_machine, &disk, unix_ms)?;
         let recorder = Recorder::default();
         member.set_recorder(recorder.clone());
-        let mailbox = Arc::new(Mailbox::new(&config, &member, recorder));
+        let mailbox = Arc::new(Mailbox::new(&member, recorder));
         let driver = Driver::start().map_err(NodeError::Thread)?;
         let (removed, metrics) = (member.members().removed(), member.metrics.clone());
         let transport = start_transport(&config, &mailbox, removed, driver.handle(), listener)
             .map_err(NodeError::Transport)?;
         drop(entered);
-        let run = run::run(member, mailbox.clone(), transport.clone(), config);
+        let run = run::run(member, mailbox.clone(), transport.clone(), config.clone());
         driver.handle().spawn(run.instrument(span));
-        Ok(Self { running: Arc::new(Running { mailbox, transport, driver, metrics }) })
+        Ok(Self { running: Arc::new(Running { mailbox, transport, driver, config, metrics }) })
     }
 
     fn mailbox(&self) -> &Mailbox<S> {
@@ -129,7 +130,7 @@ impl<S: StateMachine> Node<S> {
         bytes: usize,
         encode: impl FnOnce(u64, &mut BytesMut),
     ) -> Result<S::Outcome, ProposeError> {
-        let limit = self.mailbox().request_bytes_max;
+        let limit = self.config().request_bytes_max;
         if bytes > limit {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
@@ -166,6 +167,12 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().request(ClientRequest::TransferLeader { to });
     }
 
+    /// Returns the settings that the member started with.
+    #[must_use]
+    pub fn config(&self) -> &NodeConfig {
+        &self.running.config
+    }
+
     /// Returns the state machine.
     ///
     /// The state may be old. Wait for [`read`](Self::read) first to see all writes that other
@@ -183,10 +190,9 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().status.borrow().clone()
     }
 
-    /// Returns the term in the [`status`](Self::status).
-    #[must_use]
-    pub fn term(&self) -> u64 {
-        self.mailbox().status.borrow().term
+    /// Reads the [`status`](Self::status) without copying it. The member waits for `read`.
+    pub fn with_status<T>(&self, read: impl FnOnce(&Status) -> T) -> T {
+        read(&self.mailbox().status.borrow())
     }
 
     /// Waits until the [`status`](Self::status) satisfies a condition on the term, the leader, the role or the

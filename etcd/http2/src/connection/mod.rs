@@ -137,7 +137,6 @@ struct Connection<S, H: Handler> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     fn new(socket: S, input: BytesMut, handler: H) -> Self {
-        const { assert!(H::CALL_BYTES_MAX < STREAM_WINDOW, "a call fits the window") };
         let (taken_sender, taken) = unbounded_channel();
         let mut output = BytesMut::new();
         // 3: SETTINGS_MAX_CONCURRENT_STREAMS, 4: SETTINGS_INITIAL_WINDOW_SIZE, 6: SETTINGS_MAX_HEADER_LIST_SIZE.

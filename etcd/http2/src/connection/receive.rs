@@ -259,7 +259,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 beyond_limit = Reason::RefusedStream;
                 // This copies the payload, which is a part of a larger buffer and would keep all of it in memory.
                 body.extend_from_slice(&payload);
-                is_too_long = body.len() > H::CALL_BYTES_MAX;
+                is_too_long = body.len() > self.handler.call_bytes_max();
+                stream.taken_bytes += payload.len();
                 payload.len()
             }
             Incoming::Body(_) if payload.is_empty() => 0,
@@ -284,6 +285,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.waiting_calls.push_back(head.stream);
             Ok(())
         } else {
+            self.open_window(head.stream);
             Ok(())
         }
     }
@@ -313,7 +315,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         stream.held_bytes -= bytes + PIECE_BYTES;
         self.held_bytes -= bytes + PIECE_BYTES;
         stream.taken_bytes += bytes;
-        if stream.taken_bytes >= STREAM_WINDOW / 2 && matches!(stream.request, Incoming::Body(_)) {
+        self.open_window(id);
+    }
+
+    /// Lets the client send more on a stream, once half of the window is free again.
+    fn open_window(&mut self, id: u32) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let is_read = matches!(stream.request, Incoming::Call { .. } | Incoming::Body(_));
+        if stream.taken_bytes >= STREAM_WINDOW / 2 && is_read {
             let bytes = std::mem::take(&mut stream.taken_bytes);
             stream.receive_window += bytes;
             self.write_window(id, bytes);

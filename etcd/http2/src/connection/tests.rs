@@ -30,7 +30,9 @@ impl Handler for Echo {
     type Method = Bytes;
     type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, crate::BodyError>;
 
-    const CALL_BYTES_MAX: usize = 2 << 20;
+    fn call_bytes_max(&self) -> usize {
+        2 << 20
+    }
 
     fn method(&self, path: &[u8]) -> Option<Bytes> {
         (path != b"/stream").then(|| Bytes::copy_from_slice(path))

@@ -17,14 +17,8 @@ use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstDecoder;
 
-/// The maximum size of a message. etcd allows requests of 1.5 MiB, and 512 KiB for what is around them.
-const MESSAGE_BYTES_MAX: usize = 2 << 20;
-
 /// What is before a message: a flag for compression, and the length.
-const PREFIX_BYTES: usize = 5;
-
-/// The longest body of a call.
-pub(super) const CALL_BYTES_MAX: usize = PREFIX_BYTES + MESSAGE_BYTES_MAX;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// How much is encoded at once if many messages are ready.
 const PART_BYTES: usize = 32 << 10;
@@ -78,15 +72,14 @@ fn encode(message: &impl Message, len: usize, out: &mut BytesMut) {
 }
 
 /// Decodes the message of a call.
-pub(super) fn decode<Q: Message + Default>(mut body: Bytes) -> Result<Q, Status> {
+pub(super) fn decode<Q: Message + Default>(mut body: Bytes, bytes_max: usize) -> Result<Q, Status> {
     if body.len() < PREFIX_BYTES {
         return Err(Status::internal("grpc: the request has no message"));
     }
     let is_compressed = body.get_u8() != 0;
     let len = body.get_u32() as usize;
-    if len > MESSAGE_BYTES_MAX {
-        let text =
-            format!("grpc: received message larger than max ({len} vs. {MESSAGE_BYTES_MAX})");
+    if len > bytes_max {
+        let text = format!("grpc: received message larger than max ({len} vs. {bytes_max})");
         return Err(Status::resource_exhausted(text));
     }
     if is_compressed {
@@ -119,7 +112,8 @@ where
     A: Message + 'static,
     S: Stream<Item = Result<A, Status>> + Send + 'static,
 {
-    Box::pin(ready(respond(method(api, requests(request)))))
+    let requests = requests(&api, request);
+    Box::pin(ready(respond(method(api, requests))))
 }
 
 /// Calls a method with one request and a stream of responses.
@@ -135,7 +129,7 @@ where
     F: Future<Output = Result<S, ApiError>> + Send + 'static,
 {
     Box::pin(async {
-        let request = match requests(request).message().await {
+        let request = match requests(&api, request).message().await {
             Ok(Some(request)) => request,
             Ok(None) => return Status::internal("grpc: the request has no message").into_http(),
             Err(status) => return status.into_http(),
@@ -147,9 +141,9 @@ where
     })
 }
 
-fn requests<Q: Message + Default + 'static>(request: Request<Body>) -> Streaming<Q> {
+fn requests<Q: Message + Default + 'static>(api: &Api, request: Request<Body>) -> Streaming<Q> {
     let decoder = ProstDecoder::default();
-    Streaming::new_request(decoder, request.into_body(), None, Some(MESSAGE_BYTES_MAX))
+    Streaming::new_request(decoder, request.into_body(), None, Some(api.message_bytes_max))
 }
 
 fn respond<A: Message + 'static>(

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 /// Counts the requests of clients, and the bytes of their messages.
 #[derive(Debug)]
-pub struct GrpcMetrics {
+pub(super) struct GrpcMetrics {
     started: IntCounterVec,
     handled: IntCounterVec,
     received_bytes: IntCounter,
@@ -180,7 +180,7 @@ pub(super) fn text(api: &Api) -> prometheus::Result<String> {
         (
             "etcd_debugging_mvcc_compact_revision",
             "The revision of the last compaction",
-            store.compact_revision().unsigned_abs(),
+            store.compact_revision().max(0).unsigned_abs(),
         ),
         ("etcd_server_proposals_committed_total", "The last committed entry", status.commit),
         ("etcd_server_proposals_applied_total", "The last applied entry", status.applied),

@@ -30,12 +30,12 @@ pub use error::ApiError;
 pub(crate) use http::respond;
 pub use listener::serve;
 pub(crate) use listener::{accept, serve_http1};
-pub use metrics::GrpcMetrics;
 pub use peers::PeerHandler;
 pub(crate) use peers::ask;
 
-use crate::Server;
 use crate::kv::{Operation, Reply};
+use crate::server::{Server, message_bytes_max};
+use metrics::GrpcMetrics;
 use raftwire::MemberId;
 use raftwire::tls::Tls;
 use raftwire_consensus::{ProposeError, ReadError, Status};
@@ -69,11 +69,31 @@ pub struct Api {
     pub progress_period: Duration,
     /// The quota for the database, in bytes.
     pub quota_bytes: u64,
+    /// The maximum size of a client's message.
+    message_bytes_max: usize,
     /// Counts the requests of clients.
-    pub grpc: Arc<GrpcMetrics>,
+    grpc: Arc<GrpcMetrics>,
 }
 
 impl Api {
+    /// Returns the API of a member, with etcd's default settings.
+    #[must_use]
+    pub fn new(server: Server) -> Self {
+        let config = server.node.config();
+        Self {
+            id: config.id,
+            cluster_id: config.cluster.0,
+            peer_tls: config.tls.clone(),
+            protects_quorum: true,
+            timeout: config.request_timeout,
+            progress_period: Duration::from_secs(600),
+            quota_bytes: 2 << 30,
+            message_bytes_max: message_bytes_max(config),
+            grpc: Arc::default(),
+            server,
+        }
+    }
+
     fn store(&self) -> &Store {
         self.server.node.machine().store()
     }
@@ -85,7 +105,8 @@ impl Api {
     /// Returns the header of a response.
     fn header(&self, revision: i64) -> Option<ResponseHeader> {
         let (cluster_id, member_id) = (self.cluster_id, self.id.0);
-        Some(ResponseHeader { cluster_id, member_id, revision, raft_term: self.server.node.term() })
+        let raft_term = self.server.node.with_status(|status| status.term);
+        Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
     }
 
     /// Completes a header of the store, which has only a revision.

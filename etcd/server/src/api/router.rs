@@ -1,6 +1,6 @@
 //! Finds the method for a path.
 
-use super::grpc::{CALL_BYTES_MAX, Encoded, decode, response, server_stream, streams};
+use super::grpc::{Encoded, PREFIX_BYTES, decode, response, server_stream, streams};
 use super::metrics::Answering;
 use super::{Api, ApiError, http};
 use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
@@ -89,7 +89,9 @@ impl Handler for Router {
     type Method = usize;
     type Body = Body;
 
-    const CALL_BYTES_MAX: usize = CALL_BYTES_MAX;
+    fn call_bytes_max(&self) -> usize {
+        self.0.message_bytes_max.saturating_add(PREFIX_BYTES)
+    }
 
     fn method(&self, path: &[u8]) -> Option<usize> {
         let (service, name) = split(std::str::from_utf8(path).ok()?)?;
@@ -145,7 +147,7 @@ where
     Box::new(move |api, number, body| {
         let mut answering = Answering::begin(&api.grpc, number);
         answering.received(body.len());
-        let request = decode(body);
+        let request = decode(body, api.message_bytes_max);
         Box::pin(async move {
             let answer = match request {
                 Ok(request) => method(api, request).await.map_err(Status::from),

@@ -9,7 +9,7 @@ use raftwire::MemberId;
 use raftwire_bolt::Database;
 use raftwire_consensus::{Answers, Committed, StateMachine, disk_histogram};
 use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, RangeRequest, TxnResponse};
-use raftwire_mvcc::{Error, Frozen, KeyValue, Store};
+use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::fmt;
 use std::io::{self, Read};
@@ -33,6 +33,7 @@ const CLUSTER_VERSION: &str = "clusterVersion";
 /// The state machine of a member: the store, in the file `db`.
 pub struct Applier {
     store: Store,
+    options: Options,
     disk: Arc<dyn Disk>,
     /// The file of the store.
     file: PathBuf,
@@ -112,16 +113,25 @@ impl Applier {
     /// # Errors
     ///
     /// The file cannot be read, or is not etcd's.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<Self> {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> io::Result<Self> {
         let file = dir.join("db");
-        let store = open(&*disk, &file)?;
+        let store = open(&*disk, &file, options.clone())?;
         let (applied, _) = store.saved_index().map_err(io::Error::other)?;
         let (applied, now_ms) = (Mutex::new(applied), AtomicU64::new(0));
         let commit_seconds = disk_histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "How long commits of the database take",
         );
-        Ok(Self { store, disk, file, applied, cleaning: Mutex::default(), now_ms, commit_seconds })
+        Ok(Self {
+            store,
+            options,
+            disk,
+            file,
+            applied,
+            cleaning: Mutex::default(),
+            now_ms,
+            commit_seconds,
+        })
     }
 
     fn commit_store(&self) -> io::Result<()> {
@@ -297,7 +307,7 @@ impl StateMachine for Applier {
     }
 
     fn load(&self, file: &Path, index: u64) -> io::Result<(Store, PathBuf)> {
-        let store = open(&*self.disk, file)?;
+        let store = open(&*self.disk, file, self.options.clone())?;
         match store.saved_index().map_err(io::Error::other)? {
             (saved, _) if saved == index => Ok((store, file.to_owned())),
             (saved, _) => {
@@ -322,12 +332,12 @@ impl Applier {
     }
 }
 
-fn open(disk: &dyn Disk, file: &Path) -> io::Result<Store> {
+fn open(disk: &dyn Disk, file: &Path, store_options: Options) -> io::Result<Store> {
     let mut options = raftwire_bolt::Options::default();
     // etcd has no such buckets.
     options.is_nested = false;
     let opened = Database::with_file(disk.open_database(file)?, &options);
-    let store = opened.map_err(Error::from).and_then(|it| Store::open(it, Default::default()));
+    let store = opened.map_err(Error::from).and_then(|it| Store::open(it, store_options));
     store.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
 }
 
@@ -359,7 +369,7 @@ mod tests {
         let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir.path());
         config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        let open = |dir: &Path| Applier::open(disk.clone(), dir);
+        let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
         let mut member = Member::open(config, open, &disk, 1).unwrap();
         turns(&mut member);
         member.campaign();

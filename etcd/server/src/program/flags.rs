@@ -2,7 +2,7 @@
 
 use super::listen_url::ListenUrl;
 use super::tls::TlsFlags;
-use clap::builder::BoolishValueParser;
+use clap::builder::{BoolishValueParser, RangedU64ValueParser};
 use clap::{Arg, ArgAction, Args, Command, FromArgMatches};
 use jiff::SignedDuration;
 use raftwire::transport::PeerUrl;
@@ -76,8 +76,8 @@ pub struct Flags {
     /// How many applied entries stay in memory for slow members
     #[arg(long, value_name = "COUNT", default_value_t = 5000)]
     pub snapshot_catchup_entries: u64,
-    /// Maximum size of a request
-    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19)]
+    /// Maximum size of a request, up to 32 MiB
+    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19, value_parser = RangedU64ValueParser::<usize>::new().range(..=32 << 20))]
     pub max_request_bytes: usize,
     /// Quota for the database. 0 is the default of 2 GiB, and a negative one means no quota
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]

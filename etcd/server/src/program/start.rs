@@ -22,7 +22,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 use tracing::{error, info};
 
-const QUOTA_BYTES: u64 = 2 << 30;
+/// The shortest time between two progress notifications of a watch, as in etcd.
+const PROGRESS_PERIOD_MIN: Duration = Duration::from_millis(100);
 /// How long a member waits before it tries again to publish itself.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
 
@@ -97,23 +98,18 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
     let mut peers = peers.into_iter();
     let first = peers.next().ok_or(StartError::NoPeerUrl)?;
 
-    let (id, cluster_id) = (config.id, config.cluster.0);
-    let (timeout, peer_tls) = (config.request_timeout, config.tls.clone());
-    let api = Arc::new(Api {
-        server: Server::start(config, first, Arc::new(OsDisk::default()))?,
-        id,
-        cluster_id,
-        peer_tls,
-        protects_quorum: flags.strict_reconfig_check,
-        timeout,
-        progress_period: flags.watch_progress_notify_interval.max(Duration::from_millis(1)),
-        quota_bytes: match u64::try_from(flags.quota_backend_bytes) {
-            Ok(0) => QUOTA_BYTES,
-            Ok(bytes) => bytes,
-            Err(_) => u64::MAX,
-        },
-        grpc: Arc::default(),
-    });
+    let mut api = Api::new(Server::start(config, first, Arc::new(OsDisk::default()))?);
+    api.protects_quorum = flags.strict_reconfig_check;
+    api.progress_period = match flags.watch_progress_notify_interval {
+        Duration::ZERO => api.progress_period,
+        period => period.max(PROGRESS_PERIOD_MIN),
+    };
+    api.quota_bytes = match u64::try_from(flags.quota_backend_bytes) {
+        Ok(0) => api.quota_bytes,
+        Ok(bytes) => bytes,
+        Err(_) => u64::MAX,
+    };
+    let api = Arc::new(api);
     handler.set(&api);
     peers.try_for_each(|listener| api.server.node.listen(listener))?;
     driver.handle().block_on(async {

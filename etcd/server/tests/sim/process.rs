@@ -141,7 +141,7 @@ impl Process {
         self.lives += 1;
         self.config.election_seed = Some(random.u64(..));
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
-        let open = |dir: &Path| Applier::open(disk.clone(), dir);
+        let open = |dir: &Path| Applier::open(disk.clone(), dir, Default::default());
         let member = Member::open(self.config.clone(), open, &disk, self.lives)?;
         let mut status = Status::default();
         member.update_status(&mut status);

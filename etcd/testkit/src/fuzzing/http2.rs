@@ -16,7 +16,9 @@ impl Handler for Echo {
     type Method = ();
     type Body = Either<RequestBody, Empty<Bytes>>;
 
-    const CALL_BYTES_MAX: usize = 1000;
+    fn call_bytes_max(&self) -> usize {
+        1000
+    }
 
     fn method(&self, path: &[u8]) -> Option<()> {
         (path != b"/").then_some(())
