@@ -4,10 +4,9 @@ use crate::api::Api;
 use crate::kv::Operation;
 use crate::member_checks::check_members;
 use crate::messages::LeaseRevokeRequest;
-use raftwire_consensus::Role;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, interval};
+use tokio::time::sleep;
 
 /// How often the member looks for work.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -16,35 +15,33 @@ const REVOKED_MAX: usize = 100;
 
 /// Runs the background work of a member. It keeps the time of leases. While it leads, it also revokes
 /// the expired ones, and compares the members.
-pub async fn lead(api: Arc<Api>, election_timeout: Duration) {
-    tokio::join!(keep_leases(&api, election_timeout), check_members(&api));
+pub async fn lead(api: Arc<Api>) {
+    tokio::join!(keep_leases(&api), check_members(&api));
 }
 
-async fn keep_leases(api: &Api, election_timeout: Duration) {
-    let (start, mut ticks) = (Instant::now(), interval(PERIOD));
+async fn keep_leases(api: &Api) {
+    let node = &api.server.node;
+    let (machine, store) = (node.machine(), node.machine().store());
     let mut led_term = None;
     loop {
-        ticks.tick().await;
-        let machine = api.server.node.machine();
-        machine.set_now(start.elapsed());
-        let (now, store) = (machine.now(), machine.store());
-        let status = api.server.node.status();
-        let term = (status.role == Role::Leader).then_some(status.term);
+        sleep(PERIOD).await;
+        let term = api.led_term().await.ok();
         if term != led_term {
-            // A new leader must have all leases of the one before.
-            if term.is_some() && api.server.node.read().await.is_err() {
-                continue;
-            }
-            led_term = term;
-            match term {
-                Some(_) => store.start_leases(now, election_timeout),
-                None => store.stop_leases(),
-            }
+            store.stop_leases();
+            led_term = None;
         }
-        if term.is_none() {
+        let Some(term) = term else { continue };
+        // A new leader must have all leases of the one before.
+        if led_term.is_none() && api.confirm_term(term).await.is_ok() {
+            store.start_leases(machine.now(), node.config().election_timeout());
+            led_term = Some(term);
+        }
+        let expired = store.expired_leases(machine.now(), REVOKED_MAX);
+        // A member that was replaced must not revoke the leases that clients renew elsewhere.
+        if expired.is_empty() || api.confirm_term(term).await.is_err() {
             continue;
         }
-        for id in store.expired_leases(now, REVOKED_MAX) {
+        for id in expired {
             let server = api.server.clone();
             tokio::spawn(async move {
                 let _ = server.propose(Operation::LeaseRevoke(LeaseRevokeRequest { id })).await;

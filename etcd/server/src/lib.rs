@@ -17,6 +17,7 @@ mod duties;
 pub mod kv;
 mod member_checks;
 pub mod messages;
+mod peer_client;
 pub mod program;
 mod server;
 

@@ -18,8 +18,9 @@ use raftwire_etcd::messages::{
     LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse, LockRequest, LockResponse, MemberAddRequest, MemberAddResponse,
-    MemberListRequest, MembersResponse, ProclaimRequest, RangeStreamResponse, ResignRequest,
-    ServingStatus, StatusRequest, StatusResponse, UnlockRequest, WatchOperation, WatchRequest,
+    MemberIdRequest, MemberListRequest, MembersResponse, ProclaimRequest, RangeStreamResponse,
+    ResignRequest, ServingStatus, StatusRequest, StatusResponse, UnlockRequest, WatchOperation,
+    WatchRequest,
 };
 use raftwire_etcd::{Server, lead};
 use raftwire_mvcc::KeyValue;
@@ -46,7 +47,11 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        Self::start_on(|_| Arc::new(OsDisk::default()), |_| {}).await
+        Self::start_with(|_| {}).await
+    }
+
+    async fn start_with(configure: fn(&mut NodeConfig)) -> Self {
+        Self::start_on(|_| Arc::new(OsDisk::default()), configure).await
     }
 
     /// `disk` returns the disk for a directory.
@@ -71,7 +76,7 @@ impl Cluster {
         for (server, handler) in members.into_iter().zip(handlers) {
             let api = Arc::new(Api::new(server));
             handler.set(&api);
-            tokio::spawn(lead(api.clone(), Duration::from_secs(1)));
+            tokio::spawn(lead(api.clone()));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             clients.push(Client::new(&listener.local_addr().unwrap().to_string()));
             tokio::spawn(serve(api, listener, None));
@@ -83,6 +88,14 @@ impl Cluster {
 impl Client {
     async fn put(&self, put: PutRequest) -> Result<PutResponse, Status> {
         self.call("/etcdserverpb.KV/Put", put).await
+    }
+
+    /// Returns the new time to live of a lease.
+    async fn renew(&self, id: i64) -> Result<i64, Status> {
+        let request = LeaseKeepAliveRequest { id };
+        let renewed: LeaseKeepAliveResponse =
+            self.call("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
+        Ok(renewed.ttl)
     }
 
     async fn get(&self, key: &'static str) -> Option<KeyValue> {
@@ -208,8 +221,8 @@ async fn reports_a_member_with_other_data() {
         .await;
 }
 
-#[tokio::test]
-async fn a_leader_whose_disk_hangs_is_replaced() {
+/// Returns a cluster, the position of its leader, and the disk of the leader.
+async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
     let disks = RefCell::new(Vec::new());
     let disk = |dir: &Path| -> Arc<dyn Disk> {
         let disk = FaultDisk::new(1);
@@ -217,15 +230,48 @@ async fn a_leader_whose_disk_hangs_is_replaced() {
         disks.borrow_mut().push(disk.clone());
         Arc::new(disk)
     };
-    let Cluster { clients, _dirs, .. } =
+    let cluster =
         Cluster::start_on(disk, |config| config.request_timeout = Duration::from_secs(3)).await;
-    let disks = disks.into_inner();
+    let clients = &cluster.clients;
     clients[0].put(put("a", "1")).await.unwrap();
     let path = "/etcdserverpb.Maintenance/Status";
     let status: StatusResponse = clients[0].call(path, StatusRequest {}).await.unwrap();
     let leader = usize::try_from(status.leader).unwrap() - 1;
+    (cluster, leader, disks.into_inner().remove(leader))
+}
 
-    let hanging = disks[leader].hang();
+#[tokio::test]
+async fn a_lease_survives_a_leader_whose_disk_hangs() {
+    let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let (old, other) = (&clients[leader], &clients[(leader + 1) % 3]);
+    let grant = LeaseGrantRequest { ttl: 4, id: 7 };
+    let _: LeaseGrantResponse = old.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    old.put(PutRequest { lease: 7, ..put("leased", "1") }).await.unwrap();
+    assert_eq!(old.renew(7).await.unwrap(), 4);
+    let renewing = async {
+        loop {
+            assert_ne!(other.renew(7).await.ok(), Some(0));
+        }
+    };
+    let hanging = async {
+        let hanging = disk.hang();
+        // Both requests time out. By the clock of the old leader, the lease has expired then.
+        old.put(put("a", "2")).await.unwrap_err();
+        old.renew(7).await.unwrap_err();
+        drop(hanging);
+        while old.put(put("a", "3")).await.is_err() {}
+    };
+    tokio::select! {
+        () = renewing => {}
+        () = hanging => {}
+    }
+    assert!(other.get("leased").await.is_some());
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_hangs_is_replaced() {
+    let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let hanging = disk.hang();
     let through_others =
         async { while clients[(leader + 1) % 3].put(put("a", "3")).await.is_err() {} };
     let (refused, ()) = tokio::join!(clients[leader].put(put("a", "2")), through_others);
@@ -464,8 +510,7 @@ async fn limits_follow_the_settings() {
         config.request_bytes_max = 10 << 20;
         config.election_ticks = 15;
     };
-    let Cluster { clients, _dirs, .. } =
-        Cluster::start_on(|_| Arc::new(OsDisk::default()), configure).await;
+    let Cluster { clients, _dirs, .. } = Cluster::start_with(configure).await;
     let put = |bytes| clients[0].put(PutRequest { value: vec![7; bytes].into(), ..put("a", "") });
     put(9 << 20).await.unwrap();
     assert_eq!(clients[1].get("a").await.unwrap().value.len(), 9 << 20);
@@ -475,4 +520,42 @@ async fn limits_follow_the_settings() {
     let lease: LeaseGrantResponse =
         clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
     assert_eq!(lease.ttl, 3);
+}
+
+#[tokio::test]
+async fn only_a_learner_that_has_caught_up_is_promoted() {
+    let Cluster { clients, _dirs, .. } =
+        Cluster::start_with(|config| config.members[2].is_learner = true).await;
+    let promote = |client: usize, id| {
+        let path = "/etcdserverpb.Cluster/MemberPromote";
+        clients[client].call::<_, MembersResponse>(path, MemberIdRequest { id })
+    };
+    // Members are only added after the others have been connected for some seconds.
+    let add = async || loop {
+        let add =
+            MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: true };
+        match clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add).await
+        {
+            Err(error) if error.code() == Code::Unavailable => {
+                tokio::time::sleep(Duration::from_millis(50)).await
+            }
+            added => return added,
+        }
+    };
+    assert_eq!(
+        add().await.unwrap_err().message(),
+        "etcdserver: too many learner members in cluster"
+    );
+    let promoted = promote(1, 3).await.unwrap();
+    assert!(promoted.members.iter().all(|member| !member.is_learner));
+    let absent = add().await.unwrap().member.unwrap().id;
+    for client in 0..2 {
+        for (id, text) in [
+            (absent, "etcdserver: can only promote a learner member which is in sync with leader"),
+            (3, "etcdserver: can only promote a learner member"),
+            (9, "etcdserver: member not found"),
+        ] {
+            assert_eq!(promote(client, id).await.unwrap_err().message(), text);
+        }
+    }
 }

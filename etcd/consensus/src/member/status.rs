@@ -32,10 +32,12 @@ pub struct Status {
     pub voters_outgoing: Vec<u64>,
     /// The members without a vote.
     pub learners: Vec<u64>,
+    /// The learners that have 90 % of the log, as etcd demands for a promotion. Only a leader knows them.
+    pub ready_learners: Vec<u64>,
 }
 
 impl<S: StateMachine> Member<S> {
-    /// Updates `status`, except for its lists of members.
+    /// Updates `status`, except for its lists of voters and learners.
     pub fn update_status(&self, status: &mut Status) {
         let raft = &self.raft;
         status.id = self.config.id;
@@ -47,6 +49,10 @@ impl<S: StateMachine> Member<S> {
         status.first_index = raft.log().first_index();
         status.last_index = raft.log().last().index;
         status.snapshot_index = self.snapshot.index;
+        let enough = status.last_index - status.last_index / 10;
+        let ready = raft.members().iter().filter(|it| it.is_learner && it.matched >= enough);
+        status.ready_learners.clear();
+        status.ready_learners.extend(ready.map(|learner| learner.id.0));
     }
 
     /// Updates the lists of members in `status`. They change only with the membership.

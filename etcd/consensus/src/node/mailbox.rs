@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
 
 /// A client's request for the state machine.
 pub(super) struct Proposal<O> {
@@ -101,6 +102,7 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) open_streams: AtomicUsize,
     pub(super) syncs: AtomicU64,
     pub(super) ticks: AtomicU64,
+    last_tick: Mutex<Instant>,
     ids: Arc<RequestIds>,
     queues: Mutex<Queues<S>>,
     /// The size of the received messages that wait for the loop.
@@ -131,6 +133,7 @@ impl<S: StateMachine> Mailbox<S> {
             open_streams: AtomicUsize::new(0),
             syncs: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
+            last_tick: Mutex::new(Instant::now()),
             ids: member.ids(),
             queues: Mutex::default(),
             received_bytes: AtomicUsize::new(0),
@@ -138,6 +141,10 @@ impl<S: StateMachine> Mailbox<S> {
             notify: Notify::new(),
             end: watch::Sender::new(None),
         }
+    }
+
+    pub(super) fn last_tick(&self) -> MutexGuard<'_, Instant> {
+        self.last_tick.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn queues(&self) -> MutexGuard<'_, Queues<S>> {

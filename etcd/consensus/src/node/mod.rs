@@ -225,6 +225,14 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().ticks.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the member's thread has missed three ticks, for example because its disk hangs.
+    ///
+    /// The [`status`](Self::status) may be out of date then.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.mailbox().last_tick().elapsed() > self.config().tick.saturating_mul(3)
+    }
+
     /// Returns the number of open streams. With all streams open there are four for each peer.
     #[must_use]
     pub fn open_streams(&self) -> usize {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 use tokio::task::JoinSet;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use tracing::{Span, debug, error, warn};
 
 /// Runs the member until it is stopped or fails.
@@ -295,6 +295,7 @@ impl<S: StateMachine> NodeLoop<S> {
     fn tick(&mut self) -> Result<(), NodeError> {
         self.member.metrics.failed_proposals.inc_by(self.waiters.tick());
         self.mailbox.ticks.fetch_add(1, Ordering::Relaxed);
+        *self.mailbox.last_tick() = Instant::now();
         if self.member.is_removed() {
             self.removed_ticks += 1;
             if self.removed_ticks > REMOVED_TICKS {

@@ -6,12 +6,17 @@ use crate::messages::{
     MembersResponse,
 };
 use crate::program::member_id;
+use bytes::Bytes;
+use hyper::{Response, StatusCode};
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
-use raftwire_consensus::MemberChange;
+use raftwire_consensus::{ChangeRefused, MemberChange};
 use std::sync::Arc;
 use std::time::SystemTime;
 use tonic::Code;
+
+/// The path to which members forward a promotion, without the decimal id of the learner.
+pub(super) const PROMOTE: &str = "/members/promote/";
 
 impl Api {
     pub(super) async fn list_members(
@@ -30,6 +35,13 @@ impl Api {
     ) -> Result<MemberAddResponse, ApiError> {
         let urls = parse_urls(&request.peer_urls)?;
         self.check_addition(request.is_learner)?;
+        if request.is_learner {
+            self.read().await?;
+            if self.status().learners.len() >= self.learners_max {
+                let refused = "etcdserver: too many learner members in cluster";
+                return Err(ApiError::Other(Code::FailedPrecondition, refused));
+            }
+        }
         #[expect(clippy::disallowed_methods, reason = "as in etcd, the time makes the id unique")]
         let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let id = member_id(&urls, &time.as_secs().to_string());
@@ -57,8 +69,38 @@ impl Api {
         self: Arc<Self>,
         request: MemberIdRequest,
     ) -> Result<MembersResponse, ApiError> {
-        self.change(MemberChange::Promote { id: MemberId(request.id) }).await?;
+        let id = MemberId(request.id);
+        let parse = |response: Response<Bytes>| match response.status() {
+            StatusCode::OK => Some(Ok(())),
+            StatusCode::NOT_FOUND => Some(Err(ChangeRefused::Unknown(id).into())),
+            StatusCode::PRECONDITION_FAILED => {
+                let is_behind = String::from_utf8_lossy(response.body()).contains("in sync");
+                let not_learner = ChangeRefused::NotLearner(id).into();
+                Some(Err(if is_behind { ApiError::LearnerBehind } else { not_learner }))
+            }
+            _ => None,
+        };
+        let path = format!("{PROMOTE}{}", id.0);
+        self.ask_leader(|| self.promote_here(id), (&path, Bytes::new()), parse).await?;
+        // The leader may have applied the change before this member.
+        self.read().await?;
         self.members()
+    }
+
+    /// Promotes a learner if this member is the leader. No other member knows whether it has caught up.
+    pub(super) async fn promote_here(&self, id: MemberId) -> Result<(), ApiError> {
+        self.confirm_term(self.led_term().await?).await?;
+        let status = self.status();
+        if status.voters.contains(&id.0) {
+            return Err(ChangeRefused::NotLearner(id).into());
+        }
+        if !status.learners.contains(&id.0) {
+            return Err(ChangeRefused::Unknown(id).into());
+        }
+        if !status.ready_learners.contains(&id.0) {
+            return Err(ApiError::LearnerBehind);
+        }
+        self.change(MemberChange::Promote { id }).await
     }
 
     pub(super) async fn update_member(

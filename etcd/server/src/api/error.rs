@@ -17,6 +17,12 @@ pub enum ApiError {
     /// The state could not be confirmed.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// Only the leader can answer the request.
+    #[error("etcdserver: not leader")]
+    NotLeader,
+    /// The learner lacks too many entries to get a vote.
+    #[error("etcdserver: can only promote a learner member which is in sync with leader")]
+    LearnerBehind,
     /// Another error of etcd's API.
     #[error("{1}")]
     Other(Code, &'static str),
@@ -27,10 +33,19 @@ impl ApiError {
     pub(super) const UNEXPECTED: Self = Self::Other(Code::Internal, "etcdserver: unexpected reply");
 }
 
+impl From<ChangeRefused> for ApiError {
+    fn from(refused: ChangeRefused) -> Self {
+        ProposeError::Refused(refused).into()
+    }
+}
+
 impl From<ApiError> for Status {
     fn from(error: ApiError) -> Self {
         let (code, text) = match &error {
             ApiError::Store(error) => return store_status(error),
+            ApiError::NotLeader | ApiError::LearnerBehind => {
+                return Self::failed_precondition(error.to_string());
+            }
             ApiError::Propose(ProposeError::Dropped) => {
                 (Code::Unavailable, "etcdserver: no leader")
             }
@@ -79,10 +94,12 @@ fn store_status(error: &Error) -> Status {
 
 fn refused_text(refused: &ChangeRefused) -> (Code, &'static str) {
     match refused {
-        ChangeRefused::Removed(_) | ChangeRefused::Exists(_) => {
+        ChangeRefused::Exists(_) => {
             (Code::FailedPrecondition, "etcdserver: member ID already exist")
         }
-        ChangeRefused::Unknown(_) => (Code::NotFound, "etcdserver: member not found"),
+        ChangeRefused::Removed(_) | ChangeRefused::Unknown(_) => {
+            (Code::NotFound, "etcdserver: member not found")
+        }
         ChangeRefused::UrlTaken(_) => {
             (Code::FailedPrecondition, "etcdserver: Peer URLs already exists")
         }

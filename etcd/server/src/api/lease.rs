@@ -1,22 +1,26 @@
 //! The service `Lease`.
+//!
+//! Only the leader knows how long leases live, so the others forward requests about them.
 
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseIdentity, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
-    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseIdentity, LeaseInternalRequest,
+    LeaseInternalResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
 };
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use raftwire_consensus::ReadError;
+use hyper::{Response, StatusCode};
+use prost::Message;
 use raftwire_mvcc::{Error, LEASE_BYTES};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
-/// How often a member asks again for the answer of a leader, as in etcd.
-const LEADER_POLL: Duration = Duration::from_millis(50);
+/// The paths to which members forward requests.
+pub(super) const KEEP_ALIVE: &str = "/leases";
+pub(super) const TIME_TO_LIVE: &str = "/leases/internal";
 
 impl Api {
     pub(super) async fn grant_lease(
@@ -55,69 +59,67 @@ impl Api {
         })
     }
 
-    async fn renew_lease(&self, id: i64) -> Result<LeaseKeepAliveResponse, ApiError> {
+    async fn renew_lease(self: &Arc<Self>, id: i64) -> Result<LeaseKeepAliveResponse, ApiError> {
         // As in etcd, the revision is from before the renewal.
         let header = self.header(self.store().revision());
-        let renewed = async {
-            loop {
-                match self.renew_here(id) {
-                    Err(Error::NotPrimary) => {}
-                    renewed => return renewed.map(|response| response.ttl),
-                }
-                match self.forward_keep_alive(id).await {
-                    Some(renewed) => return renewed,
-                    None => sleep(LEADER_POLL).await,
-                }
-            }
+        let forwarded = (KEEP_ALIVE, LeaseKeepAliveRequest { id }.encode_to_vec().into());
+        let parse = |response: Response<Bytes>| match response.status() {
+            StatusCode::OK => Message::decode(response.into_body()).ok().map(Ok),
+            StatusCode::NOT_FOUND => Some(Ok(LeaseKeepAliveResponse::default())),
+            _ => None,
         };
-        let ttl = match timeout(self.timeout, renewed).await.map_err(|_| ReadError::Timeout)? {
-            // Such a lease is no error.
-            Err(Error::LeaseNotFound) => 0,
-            renewed => renewed?,
-        };
-        Ok(LeaseKeepAliveResponse { header, id, ttl })
+        let renewed = self.ask_leader(|| self.renew_here(id), forwarded, parse).await?;
+        Ok(LeaseKeepAliveResponse { header, id, ..renewed })
     }
 
-    /// Renews a lease if this member is the leader.
-    pub(super) fn renew_here(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
-        match self.store().renew_lease(id, self.server.node.machine().now()) {
-            // It is about to be revoked.
-            Err(Error::LeaseExpired) => Err(Error::LeaseNotFound),
-            renewed => Ok(LeaseKeepAliveResponse { header: None, id, ttl: renewed? }),
+    /// Renews a lease if this member is the leader. An unknown or expired lease gets 0 seconds.
+    pub(super) async fn renew_here(&self, id: i64) -> Result<LeaseKeepAliveResponse, ApiError> {
+        self.led_term().await?;
+        let renew = || self.store().renew_lease(id, self.server.node.machine().now());
+        let mut renewed = renew();
+        if matches!(renewed, Err(Error::LeaseNotFound)) {
+            // A follower may have applied the grant before this member.
+            self.read().await?;
+            renewed = renew();
         }
+        let ttl = match renewed {
+            Err(Error::NotPrimary) => return Err(ApiError::NotLeader),
+            Err(Error::LeaseNotFound | Error::LeaseExpired) => 0,
+            renewed => renewed?,
+        };
+        Ok(LeaseKeepAliveResponse { header: None, id, ttl })
     }
 
     pub(super) async fn lease_time_to_live(
         self: Arc<Self>,
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, ApiError> {
-        self.read().await?;
-        let found = async {
-            loop {
-                if let Ok(response) = self.time_to_live_here(request) {
-                    return response;
-                }
-                match self.forward_time_to_live(request).await {
-                    Some(response) => return response,
-                    None => sleep(LEADER_POLL).await,
-                }
+        let body = LeaseInternalRequest { time_to_live: Some(request) }.encode_to_vec().into();
+        let parse = |response: Response<Bytes>| match response.status() {
+            StatusCode::OK => {
+                LeaseInternalResponse::decode(response.into_body()).ok()?.time_to_live.map(Ok)
             }
+            StatusCode::NOT_FOUND => Some(Ok(unknown_lease(request.id))),
+            _ => None,
         };
-        let mut response = timeout(self.timeout, found).await.map_err(|_| ReadError::Timeout)?;
+        let here = || self.time_to_live_here(request);
+        let mut response = self.ask_leader(here, (TIME_TO_LIVE, body), parse).await?;
         response.header = self.header(self.store().revision());
         Ok(response)
     }
 
     /// Returns the state of a lease if this member is the leader.
-    pub(super) fn time_to_live_here(
+    pub(super) async fn time_to_live_here(
         &self,
         request: LeaseTimeToLiveRequest,
-    ) -> Result<LeaseTimeToLiveResponse, Error> {
+    ) -> Result<LeaseTimeToLiveResponse, ApiError> {
+        self.read().await?;
         let (now, id) = (self.server.node.machine().now(), request.id);
         let Some(lease) = self.store().lease(id, request.keys, now) else {
-            return Ok(LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() });
+            return Ok(unknown_lease(id));
         };
-        let remaining = lease.remaining.ok_or(Error::NotPrimary)?;
+        self.led_term().await?;
+        let remaining = lease.remaining.ok_or(ApiError::NotLeader)?;
         let ttl = remaining.as_secs().try_into().unwrap_or(i64::MAX);
         let (granted_ttl, keys) = (lease.granted_ttl, lease.keys);
         Ok(LeaseTimeToLiveResponse { header: None, id, ttl, granted_ttl, keys })
@@ -131,4 +133,8 @@ impl Api {
         let leases = self.store().leases().into_iter().map(|id| LeaseIdentity { id }).collect();
         Ok(LeaseLeasesResponse { header: self.header(self.store().revision()), leases })
     }
+}
+
+fn unknown_lease(id: i64) -> LeaseTimeToLiveResponse {
+    LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() }
 }

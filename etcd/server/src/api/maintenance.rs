@@ -90,7 +90,7 @@ impl Api {
     ) -> Result<MoveLeaderResponse, ApiError> {
         let status = self.status();
         if status.role != Role::Leader {
-            return Err(ApiError::Other(Code::FailedPrecondition, "etcdserver: not leader"));
+            return Err(ApiError::NotLeader);
         }
         if !status.voters.contains(&request.target_id) {
             let refused = "etcdserver: bad leader transferee";

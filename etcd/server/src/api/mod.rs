@@ -6,7 +6,8 @@
 //! grpc       encodes and decodes the messages
 //! kv, range, watch, lease, cluster, maintenance, election, http, metrics     the methods
 //! quorum     refuses changes of the members that would endanger the quorum
-//! peers      what members ask each other by HTTP
+//! leader     forwards requests that only the leader can answer
+//! peers      answers the HTTP requests of other members
 //! error      the texts and codes that clients of etcd expect
 //! ```
 
@@ -16,6 +17,7 @@ mod error;
 mod grpc;
 mod http;
 mod kv;
+mod leader;
 mod lease;
 mod listener;
 mod maintenance;
@@ -31,13 +33,12 @@ pub(crate) use http::respond;
 pub use listener::serve;
 pub(crate) use listener::{accept, serve_http1};
 pub use peers::PeerHandler;
-pub(crate) use peers::ask;
 
 use crate::kv::{Operation, Reply};
+use crate::peer_client::PeerClient;
 use crate::server::{Server, message_bytes_max};
 use metrics::GrpcMetrics;
 use raftwire::MemberId;
-use raftwire::tls::Tls;
 use raftwire_consensus::{ProposeError, ReadError, Status};
 use raftwire_mvcc::Store;
 use raftwire_mvcc::messages::ResponseHeader;
@@ -59,8 +60,8 @@ pub struct Api {
     pub id: MemberId,
     /// The id of the cluster.
     pub cluster_id: u64,
-    /// TLS for requests to other members.
-    pub peer_tls: Option<Tls>,
+    /// How many learners the cluster may have.
+    pub learners_max: usize,
     /// Whether to refuse changes of the members that would endanger the quorum.
     pub protects_quorum: bool,
     /// How long a request may take.
@@ -71,6 +72,7 @@ pub struct Api {
     pub quota_bytes: u64,
     /// The maximum size of a client's message.
     message_bytes_max: usize,
+    peers: PeerClient,
     /// Counts the requests of clients.
     grpc: Arc<GrpcMetrics>,
 }
@@ -83,12 +85,13 @@ impl Api {
         Self {
             id: config.id,
             cluster_id: config.cluster.0,
-            peer_tls: config.tls.clone(),
+            learners_max: 1,
             protects_quorum: true,
             timeout: config.request_timeout,
             progress_period: Duration::from_secs(600),
             quota_bytes: 2 << 30,
             message_bytes_max: message_bytes_max(config),
+            peers: PeerClient::new(config.tls.clone()),
             grpc: Arc::default(),
             server,
         }

@@ -1,39 +1,30 @@
 //! What members ask each other by HTTP, on the port for members.
-//!
-//! Only the leader knows how long leases live, so the others forward requests about them.
 
+use super::cluster::PROMOTE;
+use super::leader::PROTOBUF;
+use super::lease::{KEEP_ALIVE, TIME_TO_LIVE};
 use super::{Api, ApiError, http};
 use crate::messages::{
     ClusterMember, HashKvRequest, HashKvResponse, LeaseInternalRequest, LeaseInternalResponse,
-    LeaseKeepAliveRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseKeepAliveRequest,
 };
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper::{Request, Response, StatusCode, header};
-use hyper_util::rt::TokioIo;
+use hyper::{Request, StatusCode};
 use prost::Message;
-use raftwire::tls::Tls;
-use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, PeerUrl, ResponseFuture};
-use raftwire_mvcc::Error;
+use raftwire::MemberId;
+use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
+use raftwire_consensus::{ChangeRefused, ProposeError};
 use serde_json::json;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
-const KEEP_ALIVE: &str = "/leases";
-const TIME_TO_LIVE: &str = "/leases/internal";
 /// The path of a running hash, without its revision. Members of etcd do not have it.
 const RUNNING_HASH: &str = "/raftwire/running-hash/";
-const PROTOBUF: &str = "application/protobuf";
 
 /// How long a member may take to answer a leader that checks it.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(1);
-/// The maximum size of a response from another member. The keys of a lease may be many.
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// Answers other members.
 ///
@@ -67,8 +58,11 @@ impl Api {
         let response = match (request.head.method.as_str(), request.head.target.as_str()) {
             ("GET", "/version") => json_response(http::version(&self)),
             ("GET", "/members") => self.members_json(),
-            ("POST", KEEP_ALIVE) => self.answer_keep_alive(&request.body),
-            ("POST", TIME_TO_LIVE) => self.answer_time_to_live(&request.body),
+            ("POST", KEEP_ALIVE) => self.answer_keep_alive(&request.body).await,
+            ("POST", TIME_TO_LIVE) => self.answer_time_to_live(&request.body).await,
+            ("POST", target) if target.starts_with(PROMOTE) => {
+                self.answer_promotion(&target[PROMOTE.len()..]).await
+            }
             ("GET", "/members/hashkv") => match request.head.headers.get(CLUSTER_ID) {
                 Some(other) if other != cluster_id.as_bytes() => {
                     HttpResponse::error(412, "cluster ID mismatch")
@@ -126,100 +120,49 @@ impl Api {
 
     /// Returns the response of a member, unless there is an error or it takes longer than a second.
     pub(crate) async fn get_from(&self, to: &ClusterMember, path: &str) -> Option<Bytes> {
-        let request = Request::get(path).body(Full::default()).ok()?;
-        let response = timeout(CHECK_TIME_MAX, self.ask_member(to, request)).await.ok()?.ok()?;
+        let request = Request::get(path).body(Bytes::new()).ok()?;
+        let urls = self.server.node.machine().peer_urls(MemberId(to.id));
+        let response =
+            timeout(CHECK_TIME_MAX, self.peers.ask_any(&urls, &request)).await.ok()??;
         (response.status() == StatusCode::OK).then(|| response.into_body())
     }
 
-    fn answer_keep_alive(&self, body: &Bytes) -> HttpResponse {
+    async fn answer_keep_alive(&self, body: &Bytes) -> HttpResponse {
         let Ok(request) = LeaseKeepAliveRequest::decode(body.clone()) else {
             return HttpResponse::error(400, "error unmarshalling request");
         };
-        match self.renew_here(request.id) {
+        match self.renew_here(request.id).await {
+            Ok(response) if response.ttl == 0 => HttpResponse::error(404, "lease not found"),
             Ok(response) => protobuf(&response),
-            Err(Error::LeaseNotFound) => HttpResponse::error(404, "lease not found"),
             Err(error) => HttpResponse::error(400, &error.to_string()),
         }
     }
 
-    fn answer_time_to_live(&self, body: &Bytes) -> HttpResponse {
+    async fn answer_time_to_live(&self, body: &Bytes) -> HttpResponse {
         let request = LeaseInternalRequest::decode(body.clone()).ok();
         let Some(request) = request.and_then(|request| request.time_to_live) else {
             return HttpResponse::error(400, "error unmarshalling request");
         };
-        match self.time_to_live_here(request) {
+        match self.time_to_live_here(request).await {
             Ok(response) => protobuf(&LeaseInternalResponse { time_to_live: Some(response) }),
             Err(error) => HttpResponse::error(400, &error.to_string()),
         }
     }
 
-    /// Asks the leader to renew a lease. Returns `None` if there is no answer from a leader.
-    pub(super) async fn forward_keep_alive(&self, id: i64) -> Option<Result<i64, Error>> {
-        let request = LeaseKeepAliveRequest { id };
-        let (status, body) = self.ask_leader(KEEP_ALIVE, request.encode_to_vec()).await.ok()?;
-        match status {
-            StatusCode::OK => {
-                let response = crate::messages::LeaseKeepAliveResponse::decode(body).ok()?;
-                Some(Ok(response.ttl))
+    async fn answer_promotion(&self, id: &str) -> HttpResponse {
+        // No member has the id 0.
+        match self.promote_here(MemberId(id.parse().unwrap_or(0))).await {
+            Ok(()) => self.members_json(),
+            Err(ApiError::Propose(ProposeError::Refused(ChangeRefused::Unknown(_)))) => {
+                HttpResponse::error(404, "membership: ID not found")
             }
-            StatusCode::NOT_FOUND => Some(Err(Error::LeaseNotFound)),
-            _ => None,
+            Err(ApiError::Propose(ProposeError::Refused(ChangeRefused::NotLearner(_)))) => {
+                HttpResponse::error(412, "membership: can only promote a learner member")
+            }
+            Err(error @ ApiError::LearnerBehind) => HttpResponse::error(412, &error.to_string()),
+            Err(error) => HttpResponse::error(500, &error.to_string()),
         }
     }
-
-    /// Asks the leader for the state of a lease. Returns `None` if there is no answer from a leader.
-    pub(super) async fn forward_time_to_live(
-        &self,
-        request: LeaseTimeToLiveRequest,
-    ) -> Option<LeaseTimeToLiveResponse> {
-        let request = LeaseInternalRequest { time_to_live: Some(request) };
-        let (status, body) = self.ask_leader(TIME_TO_LIVE, request.encode_to_vec()).await.ok()?;
-        let response = LeaseInternalResponse::decode(body).ok()?;
-        response.time_to_live.filter(|_| status == StatusCode::OK)
-    }
-
-    async fn ask_leader(&self, path: &str, body: Vec<u8>) -> Result<(StatusCode, Bytes), AskError> {
-        let leader = self.status().leader.ok_or("there is no leader")?;
-        let members = self.server.node.machine().members().map_err(ApiError::from)?;
-        let leader = members.into_iter().find(|member| member.id == leader.0);
-        let request = Request::post(path).header(header::CONTENT_TYPE, PROTOBUF);
-        let request = request.body(Full::new(body.into()))?;
-        let response = self.ask_member(&leader.ok_or("the leader is unknown")?, request).await?;
-        Ok((response.status(), response.into_body()))
-    }
-
-    async fn ask_member(
-        &self,
-        to: &ClusterMember,
-        request: Request<Full<Bytes>>,
-    ) -> Result<Response<Bytes>, AskError> {
-        let url: PeerUrl = to.peer_urls.first().ok_or("the member has no address")?.parse()?;
-        self.in_time(ask(&url, self.peer_tls.as_ref(), request)).await?
-    }
-}
-
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
-
-type AskError = Box<dyn std::error::Error + Send + Sync>;
-
-/// Sends a request to a member.
-pub(crate) async fn ask(
-    url: &PeerUrl,
-    tls: Option<&Tls>,
-    mut request: Request<Full<Bytes>>,
-) -> Result<Response<Bytes>, AskError> {
-    let socket = TcpStream::connect(url.authority()).await?;
-    let socket: Box<dyn Socket> = match tls {
-        Some(tls) => Box::new(tls.connect(socket, url.host()).await?),
-        None => Box::new(socket),
-    };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
-    tokio::spawn(connection);
-    request.headers_mut().insert(header::HOST, url.authority().parse()?);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
-    Ok(Response::from_parts(head, body.to_bytes()))
 }
 
 fn json_response(text: String) -> HttpResponse {

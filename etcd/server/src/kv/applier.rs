@@ -14,9 +14,9 @@ use raftwire_storage::disk::Disk;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How many bytes of changes may wait for the disk. The next request waits for a commit.
 const UNSAVED_BYTES_MAX: usize = 64 << 20;
@@ -41,8 +41,8 @@ pub struct Applier {
     applied: Mutex<u64>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
-    /// The time since the start, for leases. It is not exact.
-    now_ms: AtomicU64,
+    /// The times of leases count from this moment.
+    started: Instant,
     /// How long commits of the store take.
     pub(crate) commit_seconds: Histogram,
 }
@@ -117,7 +117,7 @@ impl Applier {
         let file = dir.join("db");
         let store = open(&*disk, &file, options.clone())?;
         let (applied, _) = store.saved_index().map_err(io::Error::other)?;
-        let (applied, now_ms) = (Mutex::new(applied), AtomicU64::new(0));
+        let (applied, started) = (Mutex::new(applied), Instant::now());
         let commit_seconds = disk_histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "How long commits of the database take",
@@ -129,7 +129,7 @@ impl Applier {
             file,
             applied,
             cleaning: Mutex::default(),
-            now_ms,
+            started,
             commit_seconds,
         })
     }
@@ -152,15 +152,9 @@ impl Applier {
         String::from_utf8(version.into()).ok()
     }
 
-    /// Returns the time since the start, as of the last call of [`set_now`](Self::set_now).
-    #[must_use]
-    pub fn now(&self) -> Duration {
-        Duration::from_millis(self.now_ms.load(Ordering::Relaxed))
-    }
-
-    /// Sets the time for leases. Call it a few times a second.
-    pub fn set_now(&self, now: Duration) {
-        self.now_ms.store(u64::try_from(now.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    /// Returns the time since the start, for leases.
+    pub(crate) fn now(&self) -> Duration {
+        self.started.elapsed()
     }
 
     /// Returns the pair of `key`.

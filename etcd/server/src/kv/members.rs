@@ -5,6 +5,7 @@ use super::request::MemberAttributes;
 use crate::messages::ClusterMember;
 use bytes::Bytes;
 use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
 use raftwire_consensus::Members;
 use raftwire_mvcc::Error;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,17 @@ impl Applier {
         let mut members: Vec<_> = members.collect();
         members.sort_unstable_by_key(|member| member.id);
         Ok(members)
+    }
+
+    /// Returns the addresses at which a member accepts the others.
+    pub(crate) fn peer_urls(&self, id: MemberId) -> Vec<PeerUrl> {
+        let urls = self.stored_member(id).ok().flatten().and_then(|member| member.peer_urls);
+        urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
+    }
+
+    fn stored_member(&self, id: MemberId) -> Result<Option<StoredMember>, Error> {
+        let stored = self.store().value(MEMBERS, &key(id))?;
+        Ok(stored.and_then(|value| serde_json::from_slice(&value).ok()))
     }
 
     /// Returns the members as a JSON array, as etcd's members tell each other.
@@ -91,8 +103,7 @@ impl Applier {
         id: MemberId,
         change: impl FnOnce(&mut StoredMember),
     ) -> Result<(), Error> {
-        let stored = self.store().value(MEMBERS, &key(id))?;
-        let stored = stored.and_then(|value| serde_json::from_slice(&value).ok());
+        let stored = self.stored_member(id)?;
         let mut member = stored.unwrap_or_else(|| StoredMember { id: id.0, ..Default::default() });
         change(&mut member);
         let value = serde_json::to_vec(&member).unwrap_or_default();

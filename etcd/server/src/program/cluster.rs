@@ -8,7 +8,8 @@
 
 use super::flags::{ClusterState, Flags};
 use super::{ListenUrl, cluster_id, member_id};
-use crate::api::{accept, ask, respond, serve_http1};
+use crate::api::{accept, respond, serve_http1};
+use crate::peer_client::PeerClient;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use hyper::body::Incoming;
@@ -223,10 +224,11 @@ async fn list(
     tls: Option<&Tls>,
     time_max: Duration,
 ) -> Option<(ClusterId, Vec<ListedMember>)> {
+    let client = PeerClient::new(tls.cloned());
     for url in urls {
         let asked = async {
             let request = Request::get("/members").body(Default::default()).ok()?;
-            let response = ask(url, tls, request).await.ok()?;
+            let response = client.ask_any(std::slice::from_ref(url), &request).await?;
             let cluster = response.headers().get(CLUSTER_ID)?.to_str().ok()?.parse().ok()?;
             Some((cluster, serde_json::from_slice(response.body()).ok()?))
         };

@@ -82,6 +82,9 @@ pub struct Flags {
     /// Quota for the database. 0 is the default of 2 GiB, and a negative one means no quota
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
     pub quota_backend_bytes: i64,
+    /// How many learners the cluster may have
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    pub max_learners: usize,
     /// Refuse changes of the members that would endanger the quorum
     #[arg(long, default_value_t = true)]
     pub strict_reconfig_check: bool,

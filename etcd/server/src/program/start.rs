@@ -99,6 +99,7 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
     let first = peers.next().ok_or(StartError::NoPeerUrl)?;
 
     let mut api = Api::new(Server::start(config, first, Arc::new(OsDisk::default()))?);
+    api.learners_max = flags.max_learners;
     api.protects_quorum = flags.strict_reconfig_check;
     api.progress_period = match flags.watch_progress_notify_interval {
         Duration::ZERO => api.progress_period,
@@ -115,7 +116,7 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
     driver.handle().block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Thread)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
-        tokio::spawn(lead(api.clone(), Duration::from_millis(flags.election_timeout)));
+        tokio::spawn(lead(api.clone()));
         let serving = async {
             publish(&api, flags).await;
             info!("ready to serve client requests");

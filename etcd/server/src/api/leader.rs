@@ -1,0 +1,91 @@
+//! Requests that only the leader can answer. Other members forward them.
+
+use super::{Api, ApiError};
+use bytes::Bytes;
+use hyper::{Request, Response, header};
+use raftwire_consensus::{Role, Status};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// How often a member asks again for the answer of a leader, as in etcd.
+const LEADER_POLL: Duration = Duration::from_millis(50);
+
+/// How many requests are forwarded at a time. Each takes one of the leader's 256 places for connections.
+static FORWARDING: Semaphore = Semaphore::const_new(32);
+
+pub(super) const PROTOBUF: &str = "application/protobuf";
+
+impl Api {
+    /// Returns the term in which this member leads.
+    ///
+    /// The role alone is not enough. A member whose disk hangs does not notice that it was replaced.
+    pub(crate) async fn led_term(&self) -> Result<u64, ApiError> {
+        let term = self.server.node.with_status(led).ok_or(ApiError::NotLeader)?;
+        if self.server.node.is_stalled() {
+            self.confirm_term(term).await?;
+        }
+        Ok(term)
+    }
+
+    /// Asks a quorum whether this member still leads in `term`, and waits for all committed entries.
+    pub(crate) async fn confirm_term(&self, term: u64) -> Result<(), ApiError> {
+        self.read().await?;
+        let is_same = self.server.node.with_status(led) == Some(term);
+        is_same.then_some(()).ok_or(ApiError::NotLeader)
+    }
+
+    /// Returns the answer of the leader, and waits until there is one.
+    ///
+    /// `here` answers if this member leads, and returns [`ApiError::NotLeader`] otherwise. Then `body` is
+    /// posted to `path` on the leader. If `parse` returns `None` for the response, both are tried again.
+    pub(super) async fn ask_leader<T, F: Future<Output = Result<T, ApiError>>>(
+        self: &Arc<Self>,
+        here: impl Fn() -> F,
+        (path, body): (&str, Bytes),
+        parse: impl Fn(Response<Bytes>) -> Option<Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        let answer = async {
+            loop {
+                match here().await {
+                    Err(ApiError::NotLeader) => {}
+                    answer => return answer,
+                }
+                match self.forward(path, body.clone()).await.and_then(&parse) {
+                    Some(answer) => return answer,
+                    None => sleep(LEADER_POLL).await,
+                }
+            }
+        };
+        self.in_time(answer).await?
+    }
+
+    /// Posts a request to the leader. Gives up if the leader changes, because the old one may hang.
+    async fn forward(self: &Arc<Self>, path: &str, body: Bytes) -> Option<Response<Bytes>> {
+        let node = &self.server.node;
+        let leader =
+            node.with_status(|status| status.leader).filter(|leader| *leader != self.id)?;
+        let urls = node.machine().peer_urls(leader);
+        let request = Request::post(path).header(header::CONTENT_TYPE, PROTOBUF);
+        let (api, request) = (self.clone(), request.body(body).ok()?);
+        // A new task waits for the permit, for the same reason as in `run_in_turn`.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let asked = async {
+                let _permit = FORWARDING.acquire().await;
+                api.peers.ask_any(&urls, &request).await
+            };
+            tokio::select! {
+                response = api.in_time(asked) => response.ok()?,
+                () = api.server.node.wait_for(|status| status.leader != Some(leader)) => None,
+            }
+        });
+        task.join_next().await?.ok()?
+    }
+}
+
+fn led(status: &Status) -> Option<u64> {
+    (status.role == Role::Leader).then_some(status.term)
+}
