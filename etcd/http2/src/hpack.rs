@@ -36,9 +36,12 @@ const STATIC: [(&str, &str); 61] = [
 
 /// A header field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Field {
-    pub(crate) name: Bytes,
-    pub(crate) value: Bytes,
+#[non_exhaustive]
+pub struct Field {
+    /// The name, in lower case.
+    pub name: Bytes,
+    /// The value.
+    pub value: Bytes,
 }
 
 impl Field {

@@ -25,6 +25,7 @@ mod stream;
 pub use body::{BodyError, RequestBody};
 pub use connection::serve;
 pub use frame::Reason;
+pub use hpack::Field;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -48,7 +49,9 @@ pub trait Handler: Send {
     fn call_bytes_max(&self) -> usize;
 
     /// Returns the method that `path` names, unless its requests or responses are streams.
-    fn method(&self, path: &[u8]) -> Option<Self::Method>;
+    ///
+    /// `fields` has the metadata of the call.
+    fn method(&self, path: &[u8], fields: &[Field]) -> Option<Self::Method>;
 
     /// Calls a method.
     fn call(&self, method: Self::Method, body: Bytes) -> BoxFuture<'static, Reply<Self::Body>>;

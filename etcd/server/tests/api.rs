@@ -98,9 +98,13 @@ impl Client {
         Ok(renewed.ttl)
     }
 
+    async fn range(&self, key: &'static str, serializable: bool) -> Result<RangeResponse, Status> {
+        let request = RangeRequest { key: key.into(), serializable, ..Default::default() };
+        self.call("/etcdserverpb.KV/Range", request).await
+    }
+
     async fn get(&self, key: &'static str) -> Option<KeyValue> {
-        let request = RangeRequest { key: key.into(), ..Default::default() };
-        let found: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await.unwrap();
+        let found = self.range(key, false).await.unwrap();
         Some(KeyValue::decode(found.kvs.into_iter().next()?).unwrap())
     }
 }
@@ -558,4 +562,51 @@ async fn only_a_learner_that_has_caught_up_is_promoted() {
             assert_eq!(promote(client, id).await.unwrap_err().message(), text);
         }
     }
+}
+
+#[tokio::test]
+async fn a_client_that_requires_a_leader_learns_that_there_is_none() {
+    let Cluster { servers, clients, _dirs } = Cluster::start().await;
+    let mut strict = clients[0].clone();
+    strict.metadata.insert("hasleader", "true".parse().unwrap());
+    clients[0].put(put("a", "1")).await.unwrap();
+    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
+    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    // The client closes its half of this stream, and still gets events.
+    let mut watch: Streaming<WatchResponse> =
+        strict.open_with_one("/etcdserverpb.Watch/Watch", create).await;
+    assert!(watch.message().await.unwrap().unwrap().created);
+    strict.put(put("a", "2")).await.unwrap();
+    assert_eq!(watch.message().await.unwrap().unwrap().events.len(), 1);
+
+    tokio::join!(servers[1].node.stop(), servers[2].node.stop());
+    let errors = [
+        watch.message().await.unwrap_err(),
+        strict.range("a", true).await.unwrap_err(),
+        strict.renew(1).await.unwrap_err(),
+    ];
+    for error in errors {
+        assert_eq!((error.code(), error.message()), (Code::Unavailable, "etcdserver: no leader"));
+    }
+    assert_eq!(clients[0].range("a", true).await.unwrap().count, 1);
+}
+
+#[tokio::test]
+async fn a_learner_serves_only_its_own_state() {
+    let Cluster { servers, clients, _dirs } =
+        Cluster::start_with(|config| config.members[2].is_learner = true).await;
+    servers[2].node.wait_for(|status| status.is_learner()).await;
+    let learner = &clients[2];
+    let errors = [
+        learner.put(put("a", "1")).await.unwrap_err(),
+        learner.range("a", false).await.unwrap_err(),
+        learner.renew(1).await.unwrap_err(),
+    ];
+    for error in errors {
+        let text = "etcdserver: rpc not supported for learner";
+        assert_eq!((error.code(), error.message()), (Code::FailedPrecondition, text));
+    }
+    assert_eq!(learner.range("a", true).await.unwrap().count, 0);
+    let path = "/etcdserverpb.Maintenance/Status";
+    assert!(learner.call::<_, StatusResponse>(path, StatusRequest {}).await.unwrap().is_learner);
 }

@@ -36,6 +36,14 @@ pub struct Status {
     pub ready_learners: Vec<u64>,
 }
 
+impl Status {
+    /// Returns whether the member itself has no vote.
+    #[must_use]
+    pub fn is_learner(&self) -> bool {
+        self.learners.contains(&self.id.0)
+    }
+}
+
 impl<S: StateMachine> Member<S> {
     /// Updates `status`, except for its lists of voters and learners.
     pub fn update_status(&self, status: &mut Status) {

@@ -195,7 +195,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             return Err(Violation::Stream(id, Reason::RefusedStream));
         }
         let target = Target::of(fields).ok_or_else(malformed)?;
-        let method = if target.method == "POST" { self.handler.method(target.path) } else { None };
+        let method =
+            if target.method == "POST" { self.handler.method(target.path, fields) } else { None };
         let mut answer = None;
         let request = if let Some(method) = method {
             Incoming::Call { method, body: BytesMut::new() }

@@ -34,7 +34,7 @@ impl Handler for Echo {
         2 << 20
     }
 
-    fn method(&self, path: &[u8]) -> Option<Bytes> {
+    fn method(&self, path: &[u8], _: &[crate::Field]) -> Option<Bytes> {
         (path != b"/stream").then(|| Bytes::copy_from_slice(path))
     }
 

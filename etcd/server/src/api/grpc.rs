@@ -1,8 +1,9 @@
 //! The messages of gRPC in HTTP bodies.
 
+use super::admission::ClientMetadata;
 use super::{Api, ApiError};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -112,8 +113,9 @@ where
     A: Message + 'static,
     S: Stream<Item = Result<A, Status>> + Send + 'static,
 {
+    let abort = abort(&api, &request);
     let requests = requests(&api, request);
-    Box::pin(ready(respond(method(api, requests))))
+    Box::pin(ready(respond(method(api, requests), abort)))
 }
 
 /// Calls a method with one request and a stream of responses.
@@ -129,16 +131,25 @@ where
     F: Future<Output = Result<S, ApiError>> + Send + 'static,
 {
     Box::pin(async {
+        let abort = abort(&api, &request);
         let request = match requests(&api, request).message().await {
             Ok(Some(request)) => request,
             Ok(None) => return Status::internal("grpc: the request has no message").into_http(),
             Err(status) => return status.into_http(),
         };
         match method(api, request).await {
-            Ok(responses) => respond(responses),
+            Ok(responses) => respond(responses, abort),
             Err(error) => Status::from(error).into_http(),
         }
     })
+}
+
+/// Returns a future with the error that ends a stream early.
+fn abort(api: &Arc<Api>, request: &Request<Body>) -> BoxFuture<'static, ApiError> {
+    match ClientMetadata::from_headers(request.headers()).requires_leader {
+        true => api.clone().leader_lost().boxed(),
+        false => pending().boxed(),
+    }
 }
 
 fn requests<Q: Message + Default + 'static>(api: &Api, request: Request<Body>) -> Streaming<Q> {
@@ -148,8 +159,9 @@ fn requests<Q: Message + Default + 'static>(api: &Api, request: Request<Body>) -
 
 fn respond<A: Message + 'static>(
     messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
+    abort: BoxFuture<'static, ApiError>,
 ) -> Response<Body> {
-    response(Body::new(Messages { messages: messages.boxed(), end: None, is_over: false }))
+    response(Body::new(Messages { messages: messages.boxed(), abort, end: None, is_over: false }))
 }
 
 /// Returns a response with this body.
@@ -162,6 +174,7 @@ pub(super) fn response(body: Body) -> Response<Body> {
 /// The body of a response with several messages.
 struct Messages<A> {
     messages: BoxStream<'static, Result<A, Status>>,
+    abort: BoxFuture<'static, ApiError>,
     /// Set after the last message.
     end: Option<Status>,
     is_over: bool,
@@ -175,6 +188,11 @@ impl<A: Message> hyper::body::Body for Messages<A> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if self.end.is_none()
+            && let Poll::Ready(error) = self.abort.poll_unpin(context)
+        {
+            self.end = Some(error.into());
+        }
         let mut data = BytesMut::new();
         while self.end.is_none() && data.len() < PART_BYTES {
             match self.messages.poll_next_unpin(context) {

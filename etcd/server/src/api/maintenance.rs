@@ -45,7 +45,7 @@ impl Api {
             raft_applied_index: status.applied,
             errors: errors.into_iter().collect(),
             db_size_in_use: bytes(in_use),
-            is_learner: status.learners.contains(&status.id.0),
+            is_learner: status.is_learner(),
             storage_version: STORAGE_VERSION.to_owned(),
             db_size_quota: bytes(self.quota_bytes),
             downgrade_info: Some(DowngradeInfo::default()),

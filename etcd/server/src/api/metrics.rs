@@ -164,11 +164,7 @@ pub(super) fn text(api: &Api) -> prometheus::Result<String> {
             "Whether this member is the leader",
             (status.role == Role::Leader).into(),
         ),
-        (
-            "etcd_server_is_learner",
-            "Whether this member has no vote",
-            status.learners.contains(&status.id.0).into(),
-        ),
+        ("etcd_server_is_learner", "Whether this member has no vote", status.is_learner().into()),
         ("etcd_server_quota_backend_bytes", "The quota for the database", api.quota_bytes),
         ("etcd_mvcc_db_total_size_in_bytes", "The size of the database file", size),
         ("etcd_mvcc_db_total_size_in_use_in_bytes", "The size of the pages in use", in_use),

@@ -3,6 +3,7 @@
 //! ```text
 //! listener   accepts connections
 //! router     finds the method for a path
+//! admission  refuses requests to a learner, and those that require a missing leader
 //! grpc       encodes and decodes the messages
 //! kv, range, watch, lease, cluster, maintenance, election, http, metrics     the methods
 //! quorum     refuses changes of the members that would endanger the quorum
@@ -11,6 +12,7 @@
 //! error      the texts and codes that clients of etcd expect
 //! ```
 
+mod admission;
 mod cluster;
 mod election;
 mod error;

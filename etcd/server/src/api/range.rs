@@ -68,6 +68,9 @@ impl Api {
         self: Arc<Self>,
         request: RangeRequest,
     ) -> Result<Encoded, ApiError> {
+        if !request.serializable {
+            self.check_not_learner()?;
+        }
         match self.short_range(&request).await? {
             Some(response) => Encoded::whole(&response),
             None => {

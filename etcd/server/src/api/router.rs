@@ -1,5 +1,6 @@
 //! Finds the method for a path.
 
+use super::admission::ClientMetadata;
 use super::grpc::{Encoded, PREFIX_BYTES, decode, response, server_stream, streams};
 use super::metrics::Answering;
 use super::{Api, ApiError, http};
@@ -9,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use hyper::{Request, Response};
 use prost::Message;
-use raftwire_http2::{Handler, RequestBody};
+use raftwire_http2::{Field, Handler, RequestBody};
 use std::future::ready;
 use std::sync::Arc;
 use tonic::body::Body;
@@ -20,8 +21,15 @@ pub(super) struct Router(pub(super) Arc<Api>);
 
 type Reply = raftwire_http2::Reply<Body>;
 
-/// Calls a method, which has this number, with the body of a request.
-type Call = Box<dyn FnOnce(Arc<Api>, usize, Bytes) -> BoxFuture<'static, Reply>>;
+/// A call whose header fields have arrived.
+pub(super) struct CallHead {
+    /// A position in [`CALLS`].
+    method: usize,
+    metadata: ClientMetadata,
+}
+
+/// Calls a method with the body of a request.
+type Call = Box<dyn FnOnce(Arc<Api>, CallHead, Bytes) -> BoxFuture<'static, Reply>>;
 
 /// The service, the name, and the function.
 type Method = (&'static str, &'static str, fn() -> Call);
@@ -85,22 +93,23 @@ fn split(path: &str) -> Option<(&str, &str)> {
 }
 
 impl Handler for Router {
-    /// A position in [`CALLS`].
-    type Method = usize;
+    type Method = CallHead;
     type Body = Body;
 
     fn call_bytes_max(&self) -> usize {
         self.0.message_bytes_max.saturating_add(PREFIX_BYTES)
     }
 
-    fn method(&self, path: &[u8]) -> Option<usize> {
+    fn method(&self, path: &[u8], fields: &[Field]) -> Option<CallHead> {
         let (service, name) = split(std::str::from_utf8(path).ok()?)?;
-        CALLS.iter().position(|method| method.1 == name && method.0 == service)
+        let method = CALLS.iter().position(|method| method.1 == name && method.0 == service)?;
+        let metadata = ClientMetadata::new(fields.iter().map(|it| (&*it.name, &*it.value)));
+        Some(CallHead { method, metadata })
     }
 
-    fn call(&self, method: usize, body: Bytes) -> BoxFuture<'static, Reply> {
-        let (_, _, call) = CALLS[method];
-        call()(self.0.clone(), method, body)
+    fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply> {
+        let (_, _, call) = CALLS[head.method];
+        call()(self.0.clone(), head, body)
     }
 
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Body>> {
@@ -109,7 +118,10 @@ impl Handler for Router {
         let stream = STREAMS.iter().position(|method| split(path) == Some((method.0, method.1)));
         if let Some(stream) = stream {
             let answering = Answering::begin(&api.grpc, CALLS.len() + stream);
-            let (.., answer) = STREAMS[stream];
+            let (_, name, _, answer) = STREAMS[stream];
+            if let Err(error) = api.admit(name, ClientMetadata::from_headers(request.headers())) {
+                return Box::pin(ready(answering.stream(Status::from(error).into_http())));
+            }
             return Box::pin(answer(api, request).map(|response| answering.stream(response)));
         }
         if is_grpc(&request) {
@@ -144,10 +156,11 @@ where
     Q: Message + Default + Send + 'static,
     F: Future<Output = Result<Encoded, ApiError>> + Send + 'static,
 {
-    Box::new(move |api, number, body| {
-        let mut answering = Answering::begin(&api.grpc, number);
+    Box::new(move |api, head, body| {
+        let mut answering = Answering::begin(&api.grpc, head.method);
         answering.received(body.len());
-        let request = decode(body, api.message_bytes_max);
+        let admitted = api.admit(CALLS[head.method].1, head.metadata).map_err(Status::from);
+        let request = admitted.and_then(|()| decode(body, api.message_bytes_max));
         Box::pin(async move {
             let answer = match request {
                 Ok(request) => method(api, request).await.map_err(Status::from),

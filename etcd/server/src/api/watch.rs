@@ -2,13 +2,13 @@
 
 use super::{Api, ApiError};
 use crate::messages::{WatchCancelRequest, WatchOperation, WatchRequest};
-use futures_util::Stream;
+use futures_util::stream::{Fuse, Stream, StreamExt};
 use raftwire_mvcc::WatchStream;
 use raftwire_mvcc::messages::WatchResponse;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::time::{Interval, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::{Status, Streaming};
 
 /// The watches of one client.
@@ -17,7 +17,7 @@ use tonic::{Status, Streaming};
 /// queue further requests.
 pub(super) struct Watches {
     api: Arc<Api>,
-    requests: Streaming<WatchRequest>,
+    requests: Fuse<Streaming<WatchRequest>>,
     stream: WatchStream,
     progress: Interval,
     /// How many responses are sent before the task reads requests again.
@@ -31,8 +31,9 @@ impl Api {
     pub(super) fn watch(self: Arc<Self>, requests: Streaming<WatchRequest>) -> Watches {
         let stream = self.store().watch_stream();
         let mut progress = interval(self.progress_period);
+        progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         progress.reset();
-        Watches { api: self, requests, stream, progress, turn: 0 }
+        Watches { api: self, requests: requests.fuse(), stream, progress, turn: 0 }
     }
 }
 
@@ -59,12 +60,13 @@ impl Stream for Watches {
                 while !self.stream.is_full() {
                     match Pin::new(&mut self.requests).poll_next(context) {
                         Poll::Ready(Some(Ok(request))) => self.execute(request),
-                        // The client has closed the stream.
-                        Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(None),
-                        Poll::Pending => break,
+                        Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
+                        // A client that has sent its last request still gets events.
+                        Poll::Ready(None) | Poll::Pending => break,
                     }
                 }
-                if self.progress.poll_tick(context).is_ready() {
+                // Only a poll that returns `Pending` wakes the task for the next tick.
+                while self.progress.poll_tick(context).is_ready() {
                     self.stream.notify_progress();
                 }
                 self.turn = TURN;

@@ -3,21 +3,31 @@
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 #[derive(Clone)]
-pub(crate) struct Client(Channel);
+pub(crate) struct Client {
+    channel: Channel,
+    /// Sent with each request.
+    pub(crate) metadata: MetadataMap,
+}
 
 impl Client {
     /// Connects with the first request. Must be called on a runtime.
     pub(crate) fn new(address: &str) -> Self {
-        Self(Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy())
+        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
+        Self { channel, metadata: MetadataMap::new() }
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        Request::from_parts(self.metadata.clone(), Default::default(), message)
     }
 
     async fn grpc(&self) -> Result<tonic::client::Grpc<Channel>, Status> {
-        let mut client = tonic::client::Grpc::new(self.0.clone())
+        let mut client = tonic::client::Grpc::new(self.channel.clone())
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(usize::MAX);
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -30,7 +40,7 @@ impl Client {
         request: Q,
     ) -> Result<A, Status> {
         let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
-        Ok(self.grpc().await?.unary(Request::new(request), path, codec).await?.into_inner())
+        Ok(self.grpc().await?.unary(self.request(request), path, codec).await?.into_inner())
     }
 
     /// Opens a stream with these requests, which stays open.
@@ -40,7 +50,7 @@ impl Client {
         requests: Vec<Q>,
     ) -> Streaming<A> {
         let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
-        let requests = Request::new(stream::iter(requests).chain(stream::pending()));
+        let requests = self.request(stream::iter(requests).chain(stream::pending()));
         self.grpc().await.unwrap().streaming(requests, path, codec).await.unwrap().into_inner()
     }
 
@@ -52,6 +62,6 @@ impl Client {
     ) -> Streaming<A> {
         let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
         let mut client = self.grpc().await.unwrap();
-        client.server_streaming(Request::new(request), path, codec).await.unwrap().into_inner()
+        client.server_streaming(self.request(request), path, codec).await.unwrap().into_inner()
     }
 }

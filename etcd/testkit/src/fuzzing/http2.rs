@@ -6,7 +6,7 @@ use futures_util::future::{BoxFuture, ready};
 use http::{Request, Response};
 use http_body_util::{Either, Empty};
 use raftwire::fuzzing::Env;
-use raftwire_http2::{Handler, PREFACE, Reply, RequestBody, serve};
+use raftwire_http2::{Field, Handler, PREFACE, Reply, RequestBody, serve};
 use tokio::io::{empty, join, sink};
 
 /// Returns the body of each request.
@@ -20,7 +20,7 @@ impl Handler for Echo {
         1000
     }
 
-    fn method(&self, path: &[u8]) -> Option<()> {
+    fn method(&self, path: &[u8], _: &[Field]) -> Option<()> {
         (path != b"/").then_some(())
     }
 

@@ -1,0 +1,87 @@
+//! Decides whether the member serves a gRPC request, by its metadata and the role of the member.
+
+use super::{Api, ApiError};
+use hyper::HeaderMap;
+use raftwire_consensus::Status;
+use std::sync::Arc;
+use tokio::time::timeout;
+use tonic::Code;
+
+/// The methods that a learner serves. A range must also be serializable.
+const LEARNER_METHODS: [&str; 3] = ["Range", "Status", "Snapshot"];
+
+/// After so many election timeouts without a leader, streams that require one end, as in etcd.
+const LEADERLESS_ELECTIONS: u32 = 3;
+
+const NO_LEADER: ApiError = ApiError::Other(Code::Unavailable, "etcdserver: no leader");
+
+/// What a client says about a request in its header fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ClientMetadata {
+    /// The client prefers an error to waiting for a leader, so that it can try another member.
+    pub(super) requires_leader: bool,
+    has_invalid_version: bool,
+}
+
+impl ClientMetadata {
+    pub(super) fn new<'a>(fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Self {
+        let mut metadata = Self::default();
+        for (name, value) in fields {
+            match name {
+                b"hasleader" => metadata.requires_leader |= value == b"true",
+                b"client-api-version" => {
+                    metadata.has_invalid_version |= str::from_utf8(value).is_err()
+                }
+                _ => {}
+            }
+        }
+        metadata
+    }
+
+    pub(super) fn from_headers(headers: &HeaderMap) -> Self {
+        Self::new(headers.iter().map(|(name, value)| (name.as_ref(), value.as_bytes())))
+    }
+}
+
+impl Api {
+    /// Checks a request before its method is called.
+    pub(super) fn admit(&self, method: &str, metadata: ClientMetadata) -> Result<(), ApiError> {
+        if !LEARNER_METHODS.contains(&method) {
+            self.check_not_learner()?;
+        }
+        if metadata.has_invalid_version {
+            return Err(ApiError::Other(
+                Code::InvalidArgument,
+                "etcdserver: invalid client api version",
+            ));
+        }
+        if metadata.requires_leader && !self.server.node.with_status(has_leader) {
+            return Err(NO_LEADER);
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_not_learner(&self) -> Result<(), ApiError> {
+        if self.server.node.with_status(Status::is_learner) {
+            let refused = "etcdserver: rpc not supported for learner";
+            return Err(ApiError::Other(Code::FailedPrecondition, refused));
+        }
+        Ok(())
+    }
+
+    /// Waits until the member has been without a leader for long. Returns the error for a stream.
+    pub(super) async fn leader_lost(self: Arc<Self>) -> ApiError {
+        let node = &self.server.node;
+        let time_max = node.config().election_timeout().saturating_mul(LEADERLESS_ELECTIONS);
+        loop {
+            node.wait_for(|status| !has_leader(status)).await;
+            if timeout(time_max, node.wait_for(has_leader)).await.is_err() {
+                return NO_LEADER;
+            }
+        }
+    }
+}
+
+fn has_leader(status: &Status) -> bool {
+    status.leader.is_some()
+}
