@@ -609,4 +609,21 @@ async fn a_learner_serves_only_its_own_state() {
     assert_eq!(learner.range("a", true).await.unwrap().count, 0);
     let path = "/etcdserverpb.Maintenance/Status";
     assert!(learner.call::<_, StatusResponse>(path, StatusRequest {}).await.unwrap().is_learner);
+
+    for (path, status, end) in [
+        ("/livez", 200, "\r\nok\n"),
+        ("/livez?verbose", 200, "\r\n[+]serializable_read ok\nok\n"),
+        (
+            "/readyz",
+            503,
+            "[+]linearizable_read ok\n[-]non_learner failed: not supported for learner\n\n",
+        ),
+        ("/readyz?exclude=wings&exclude=non_learner", 200, "\r\nok\n"),
+        ("/readyz/linearizable_read?verbose=1", 200, "\r\n[+]linearizable_read ok\nok\n"),
+        ("/livez/linearizable_read", 404, "404 page not found\n"),
+    ] {
+        let response = get(&learner.url, path, "").await;
+        let has_status = response.starts_with(&format!("HTTP/1.1 {status}"));
+        assert!(has_status && response.ends_with(end), "{path}: {response}");
+    }
 }

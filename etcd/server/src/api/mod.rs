@@ -5,7 +5,7 @@
 //! router     finds the method for a path
 //! admission  refuses requests to a learner, and those that require a missing leader
 //! grpc       encodes and decodes the messages
-//! kv, range, watch, lease, cluster, maintenance, election, http, metrics     the methods
+//! kv, range, watch, lease, cluster, maintenance, election, http, health, metrics     the methods
 //! quorum     refuses changes of the members that would endanger the quorum
 //! leader     forwards requests that only the leader can answer
 //! peers      answers the HTTP requests of other members
@@ -17,6 +17,7 @@ mod cluster;
 mod election;
 mod error;
 mod grpc;
+mod health;
 mod http;
 mod kv;
 mod leader;

@@ -11,6 +11,7 @@ use tonic_prost::ProstCodec;
 #[derive(Clone)]
 pub(crate) struct Client {
     channel: Channel,
+    pub(crate) url: String,
     /// Sent with each request.
     pub(crate) metadata: MetadataMap,
 }
@@ -18,8 +19,9 @@ pub(crate) struct Client {
 impl Client {
     /// Connects with the first request. Must be called on a runtime.
     pub(crate) fn new(address: &str) -> Self {
-        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
-        Self { channel, metadata: MetadataMap::new() }
+        let url = format!("http://{address}");
+        let channel = Endpoint::from_shared(url.clone()).unwrap().connect_lazy();
+        Self { channel, url, metadata: MetadataMap::new() }
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
