@@ -170,18 +170,30 @@ pub(crate) fn selects(request: &RangeRequest) -> bool {
 ///
 /// Without a sort order, etcd applies the limit first, even if there is a sort target.
 fn needs_all(request: &RangeRequest) -> bool {
-    let is_by_key = match request.sort_order() {
-        SortOrder::None => true,
-        SortOrder::Ascend => request.sort_target() == SortTarget::Key,
-        SortOrder::Descend => false,
-    };
-    let filters = [
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
-    ];
-    !is_by_key || filters != [0; 4]
+    request.has_custom_order() || request.has_revision_filters()
+}
+
+impl RangeRequest {
+    /// Returns whether the request has a sort order other than ascending keys.
+    #[must_use]
+    pub fn has_custom_order(&self) -> bool {
+        match self.sort_order() {
+            SortOrder::None => false,
+            SortOrder::Ascend => self.sort_target() != SortTarget::Key,
+            SortOrder::Descend => true,
+        }
+    }
+
+    /// Returns whether the request leaves out pairs by their revisions.
+    #[must_use]
+    pub fn has_revision_filters(&self) -> bool {
+        [
+            self.min_mod_revision,
+            self.max_mod_revision,
+            self.min_create_revision,
+            self.max_create_revision,
+        ] != [0; 4]
+    }
 }
 
 /// Applies the filters and the order of a request.

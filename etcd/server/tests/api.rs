@@ -305,6 +305,13 @@ async fn errors_are_those_of_etcd() {
         (error.code(), error.message()),
         (Code::InvalidArgument, "etcdserver: request is too large")
     );
+    for (sort_order, min_mod_revision) in [(2, 0), (0, 1)] {
+        let range =
+            RangeRequest { key: "a".into(), sort_order, min_mod_revision, ..Default::default() };
+        let parts =
+            clients[0].call::<_, RangeStreamResponse>("/etcdserverpb.KV/RangeStream", range);
+        assert_eq!(parts.await.unwrap_err().code(), Code::Unimplemented);
+    }
     // These members have not told their names, so they count as not started.
     let add = MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: false };
     let added = clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add);

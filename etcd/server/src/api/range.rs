@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// How many long ranges are read at the same time. Other processors serve short requests.
 static READING: Semaphore = Semaphore::const_new(2);
@@ -84,6 +84,13 @@ impl Api {
         self: Arc<Self>,
         request: RangeRequest,
     ) -> Result<impl Stream<Item = Result<RangeStreamResponse, Status>> + Send, ApiError> {
+        let unsupported = |text| ApiError::Other(Code::Unimplemented, text);
+        if request.has_custom_order() {
+            return Err(unsupported("RangeStream does not support custom sort orders"));
+        }
+        if request.has_revision_filters() {
+            return Err(unsupported("RangeStream does not support revision filters"));
+        }
         let part = |response| RangeStreamResponse { response: Some(response) };
         if let Some(response) = self.short_range(&request).await? {
             return Ok(stream::once(ready(Ok(part(response)))).left_stream());
