@@ -41,6 +41,7 @@ use tonic::{Code, Status, Streaming};
 
 struct Cluster {
     servers: Vec<Server>,
+    apis: Vec<Arc<Api>>,
     clients: Vec<Client>,
     _dirs: Vec<TempDir>,
 }
@@ -72,16 +73,17 @@ impl Cluster {
             },
             |id| disk(paths[usize::try_from(id).unwrap() - 1]),
         );
-        let (servers, mut clients) = (members.clone(), Vec::new());
+        let (servers, mut apis, mut clients) = (members.clone(), Vec::new(), Vec::new());
         for (server, handler) in members.into_iter().zip(handlers) {
             let api = Arc::new(Api::new(server));
             handler.set(&api);
+            apis.push(api.clone());
             tokio::spawn(lead(api.clone()));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             clients.push(Client::new(&listener.local_addr().unwrap().to_string()));
             tokio::spawn(serve(api, listener, None));
         }
-        Self { servers, clients, _dirs: dirs }
+        Self { servers, apis, clients, _dirs: dirs }
     }
 }
 
@@ -213,7 +215,7 @@ async fn reports_a_member_with_other_data() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));
     let _guard = tracing::subscriber::set_default(subscriber.finish());
-    let Cluster { servers, clients, _dirs } = Cluster::start().await;
+    let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
     clients[0].put(put("a", "1")).await.unwrap();
     let follows = |server: &&Server| server.node.status().role != Role::Leader;
     let follower = servers.iter().find(follows).unwrap();
@@ -573,7 +575,7 @@ async fn only_a_learner_that_has_caught_up_is_promoted() {
 
 #[tokio::test]
 async fn a_client_that_requires_a_leader_learns_that_there_is_none() {
-    let Cluster { servers, clients, _dirs } = Cluster::start().await;
+    let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
     let mut strict = clients[0].clone();
     strict.metadata.insert("hasleader", "true".parse().unwrap());
     clients[0].put(put("a", "1")).await.unwrap();
@@ -600,7 +602,7 @@ async fn a_client_that_requires_a_leader_learns_that_there_is_none() {
 
 #[tokio::test]
 async fn a_learner_serves_only_its_own_state() {
-    let Cluster { servers, clients, _dirs } =
+    let Cluster { servers, clients, _dirs, .. } =
         Cluster::start_with(|config| config.members[2].is_learner = true).await;
     servers[2].node.wait_for(|status| status.is_learner()).await;
     let learner = &clients[2];
@@ -633,4 +635,19 @@ async fn a_learner_serves_only_its_own_state() {
         let has_status = response.starts_with(&format!("HTTP/1.1 {status}"));
         assert!(has_status && response.ends_with(end), "{path}: {response}");
     }
+}
+
+#[tokio::test]
+async fn a_leader_that_stops_has_a_successor() {
+    let (Cluster { apis, _dirs, .. }, leader, _) = with_simulated_disks().await;
+    let old = &apis[leader];
+    old.stop().await.unwrap();
+    assert!(old.server.node.status().leader.is_some_and(|leader| leader != old.id));
+}
+
+#[tokio::test]
+async fn a_stop_does_not_wait_for_a_disk_that_hangs() {
+    let (Cluster { apis, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let _hanging = disk.hang();
+    apis[leader].stop().await.unwrap_err();
 }

@@ -3,7 +3,7 @@
 mod receive;
 mod send;
 
-use crate::frame::{self, Head};
+use crate::frame::{self, Head, Reason};
 use crate::stream::{Call, NextPart, Stream};
 use crate::{Error, Handler, PREFACE, hpack};
 use bytes::{Buf, BufMut, BytesMut};
@@ -63,18 +63,32 @@ const ENDED_EARLY_MAX: usize = 100;
 ///
 /// `received` has the first bytes of the client, which begin with the [`PREFACE`].
 ///
+/// When `stop` resolves, the client is told to send new requests elsewhere. Open requests go on.
+///
 /// # Errors
 ///
 /// The socket failed, or the client violated the protocol.
-pub async fn serve<S, H>(socket: S, mut received: BytesMut, handler: H) -> Result<(), Error>
+pub async fn serve<S, H>(
+    socket: S,
+    mut received: BytesMut,
+    handler: H,
+    stop: impl Future<Output = ()>,
+) -> Result<(), Error>
 where
     S: AsyncRead + AsyncWrite + Unpin,
     H: Handler,
 {
     received.advance(PREFACE.len().min(received.len()));
     let mut connection = Connection::new(socket, received, handler);
+    let mut stop = pin!(stop);
+    let serving = poll_fn(|cx| {
+        if connection.last_accepted.is_none() && stop.as_mut().poll(cx).is_ready() {
+            connection.write_go_away(Reason::NoError);
+        }
+        connection.poll(cx)
+    });
     // One task answers hundreds of calls at once, which is more than tokio's budget for a task.
-    let result = unconstrained(poll_fn(|cx| connection.poll(cx))).await;
+    let result = unconstrained(serving).await;
     if let Err(Error::Protocol { reason, .. }) = &result {
         connection.write_go_away(*reason);
     }
@@ -106,6 +120,8 @@ struct Connection<S, H: Handler> {
     /// How often the client may still change its settings.
     settings_left: u32,
     last_stream: u32,
+    /// The last stream before a GOAWAY. Later ones are refused.
+    last_accepted: Option<u32>,
     streams: HashMap<u32, Stream<H>>,
     /// Streams whose request was not complete when they ended.
     ended_early: VecDeque<u32>,
@@ -158,6 +174,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             unfinished: None,
             settings_left: SETTINGS_MAX,
             last_stream: 0,
+            last_accepted: None,
             streams: HashMap::new(),
             ended_early: VecDeque::new(),
             held_bytes: 0,

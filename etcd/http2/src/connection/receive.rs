@@ -191,7 +191,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             return Err(Violation::Connection(Reason::StreamClosed, what));
         }
         self.last_stream = id;
-        if self.streams.len() >= STREAMS_MAX as usize || self.held_bytes > HELD_BYTES_MAX {
+        let is_full =
+            self.streams.len() >= STREAMS_MAX as usize || self.held_bytes > HELD_BYTES_MAX;
+        if is_full || self.last_accepted.is_some() {
             return Err(Violation::Stream(id, Reason::RefusedStream));
         }
         let target = Target::of(fields).ok_or_else(malformed)?;

@@ -213,7 +213,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
 
     pub(super) fn write_go_away(&mut self, reason: Reason) {
         Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output);
-        self.output.put_u32(self.last_stream);
+        self.output.put_u32(*self.last_accepted.get_or_insert(self.last_stream));
         self.output.put_u32(reason as u32);
     }
 }

@@ -24,6 +24,7 @@ struct Echo {
     /// Each unfinished request holds a clone.
     running: Arc<()>,
     large_answers: Arc<AtomicUsize>,
+    stop: Arc<tokio::sync::Notify>,
 }
 
 impl Handler for Echo {
@@ -39,7 +40,7 @@ impl Handler for Echo {
     }
 
     fn call(&self, path: Bytes, body: Bytes) -> BoxFuture<'static, Reply<Self::Body>> {
-        let Self { running, large_answers } = self.clone();
+        let Self { running, large_answers, .. } = self.clone();
         Box::pin(async move {
             let _running = running;
             match &path[..] {
@@ -71,7 +72,8 @@ impl Handler for Echo {
 /// Serves one connection. Returns the client's end.
 fn start(echo: &Echo) -> (DuplexStream, JoinHandle<Result<(), Error>>) {
     let (client, server) = duplex(64 << 10);
-    (client, tokio::spawn(serve(server, BytesMut::from(PREFACE), echo.clone())))
+    let stop = echo.stop.clone().notified_owned();
+    (client, tokio::spawn(serve(server, BytesMut::from(PREFACE), echo.clone(), stop)))
 }
 
 /// Connects a client of `hyper`.
@@ -122,6 +124,17 @@ async fn calls_may_have_any_size() {
     for call in calls.collect::<Vec<_>>() {
         call.await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn after_a_stop_only_open_calls_go_on() {
+    let echo = Echo::default();
+    let mut client = connect(&echo).await;
+    let mut call = |path| client.send_request(request(path, Full::<Bytes>::default()));
+    let open = call("/large").await.unwrap();
+    echo.stop.notify_one();
+    call("/echo").await.unwrap_err();
+    assert_eq!(open.into_body().collect().await.unwrap().to_bytes().len(), 1 << 20);
 }
 
 #[tokio::test]

@@ -35,9 +35,11 @@ static CONNECTIONS: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(usize::try_from(files).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))
 });
 
-/// Answers clients that connect to `listener`.
+/// Answers clients that connect to `listener`, until [`Api::stop`] is called.
 pub async fn serve(api: Arc<Api>, listener: TcpListener, tls: Option<Tls>) {
-    accept(listener, tls, move |socket| serve_client(api.clone(), socket)).await;
+    let stopping = api.stopping.clone();
+    let accepting = accept(listener, tls, move |socket| serve_client(api.clone(), socket));
+    stopping.run_until_cancelled(accepting).await;
 }
 
 /// Passes each connection to `listener` to `serve`.
@@ -94,7 +96,8 @@ async fn serve_client(
         }
     }
     if received.starts_with(PREFACE) {
-        return Ok(raftwire_http2::serve(socket, received, Router(api)).await?);
+        let stop = api.stopping.cancelled();
+        return Ok(raftwire_http2::serve(socket, received, Router(api.clone()), stop).await?);
     }
     let answer = move |request: Request<Incoming>| {
         let api = api.clone();

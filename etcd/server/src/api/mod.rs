@@ -9,6 +9,7 @@
 //! quorum     refuses changes of the members that would endanger the quorum
 //! leader     forwards requests that only the leader can answer
 //! peers      answers the HTTP requests of other members
+//! stop       ends the service
 //! error      the texts and codes that clients of etcd expect
 //! ```
 
@@ -29,6 +30,7 @@ mod peers;
 mod quorum;
 mod range;
 mod router;
+mod stop;
 mod watch;
 
 pub use error::ApiError;
@@ -50,6 +52,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 /// The etcd release that clients see. They choose features by it.
 pub const ETCD_VERSION: &str = "3.7.4";
@@ -76,6 +80,10 @@ pub struct Api {
     /// The maximum size of a client's message.
     message_bytes_max: usize,
     peers: PeerClient,
+    /// Tells listeners and connections to accept nothing new.
+    stopping: CancellationToken,
+    /// Counts the open calls.
+    calls: TaskTracker,
     /// Counts the requests of clients.
     grpc: Arc<GrpcMetrics>,
 }
@@ -95,6 +103,8 @@ impl Api {
             quota_bytes: 2 << 30,
             message_bytes_max: message_bytes_max(config),
             peers: PeerClient::new(config.tls.clone()),
+            stopping: CancellationToken::new(),
+            calls: TaskTracker::new(),
             grpc: Arc::default(),
             server,
         }

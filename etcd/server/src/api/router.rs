@@ -13,6 +13,7 @@ use prost::Message;
 use raftwire_http2::{Field, Handler, RequestBody};
 use std::future::ready;
 use std::sync::Arc;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -26,6 +27,7 @@ pub(super) struct CallHead {
     /// A position in [`CALLS`].
     method: usize,
     metadata: ClientMetadata,
+    open: TaskTrackerToken,
 }
 
 /// Calls a method with the body of a request.
@@ -104,7 +106,7 @@ impl Handler for Router {
         let (service, name) = split(std::str::from_utf8(path).ok()?)?;
         let method = CALLS.iter().position(|method| method.1 == name && method.0 == service)?;
         let metadata = ClientMetadata::new(fields.iter().map(|it| (&*it.name, &*it.value)));
-        Some(CallHead { method, metadata })
+        Some(CallHead { method, metadata, open: self.0.calls.token() })
     }
 
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply> {
@@ -162,6 +164,7 @@ where
         let admitted = api.admit(CALLS[head.method].1, head.metadata).map_err(Status::from);
         let request = admitted.and_then(|()| decode(body, api.message_bytes_max));
         Box::pin(async move {
+            let _open = head.open;
             let answer = match request {
                 Ok(request) => method(api, request).await.map_err(Status::from),
                 Err(status) => Err(status),

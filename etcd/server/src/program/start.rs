@@ -6,10 +6,9 @@ use super::{ListenUrl, log};
 use crate::api::{self, Api, PeerHandler};
 use crate::kv::{ClusterMemberAttrSetRequest, MemberAttributes, Operation};
 use crate::{Server, lead};
-use raftwire::MemberId;
 use raftwire::tls::TlsError;
 use raftwire::transport::Driver;
-use raftwire_consensus::{NodeError, Role};
+use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
@@ -48,6 +47,8 @@ enum StartError {
     Node(#[from] NodeError),
     #[error("{0}")]
     Ended(Arc<NodeError>),
+    #[error("it has not stopped in time: check its disk. The next start recovers from the log")]
+    Stalled,
 }
 
 /// Runs a member until it ends or gets a signal.
@@ -130,14 +131,8 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
         };
         tokio::select! {
             failed = serving => failed,
-            _ = terminate.recv() => {
-                stop(&api).await;
-                Ok(())
-            }
-            _ = interrupt.recv() => {
-                stop(&api).await;
-                Ok(())
-            }
+            _ = terminate.recv() => stop(&api).await,
+            _ = interrupt.recv() => stop(&api).await,
             ended = api.server.node.ended() => ended.map_or(Ok(()), |error| Err(StartError::Ended(error))),
         }
     })
@@ -157,16 +152,11 @@ async fn publish(api: &Api, flags: &Flags) {
     }
 }
 
-/// Hands the leadership over and stops.
-async fn stop(api: &Api) {
-    let node = &api.server.node;
-    let status = node.status();
-    // The member that has been connected for the longest time is the most reliable one.
-    let others = status.voters.iter().map(|id| MemberId(*id));
-    let successor = others.filter_map(|id| Some((node.connected_for(id)?, id))).max();
-    if let (Role::Leader, Some((_, successor))) = (status.role, successor) {
-        node.transfer_leader(successor);
-        let _ = api.in_time(node.wait_for(|status| status.role != Role::Leader)).await;
+async fn stop(api: &Arc<Api>) -> Result<(), StartError> {
+    if api.stop().await.is_err() {
+        // Dropping the member would wait for its thread.
+        std::mem::forget(api.clone());
+        return Err(StartError::Stalled);
     }
-    node.stop().await;
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::{BoxFuture, pending, ready};
 use http::{Request, Response};
 use http_body_util::{Either, Empty};
 use raftwire::fuzzing::Env;
@@ -40,7 +40,7 @@ impl Handler for Echo {
 pub(super) fn connection(input: &[u8], env: &Env) {
     let received = BytesMut::from_iter(PREFACE.iter().chain(input));
     let peak = (env.peak_of)(&mut || {
-        let served = serve(join(empty(), sink()), received.clone(), Echo).now_or_never();
+        let served = serve(join(empty(), sink()), received.clone(), Echo, pending()).now_or_never();
         assert!(served.is_some(), "the connection has ended");
     });
     let peak_max = 256 * input.len() + (256 << 10);
