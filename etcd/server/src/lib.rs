@@ -19,6 +19,7 @@ mod member_checks;
 pub mod messages;
 mod peer_client;
 pub mod program;
+mod publish;
 mod server;
 
 pub use duties::lead;

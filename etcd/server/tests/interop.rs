@@ -2,7 +2,7 @@
 //!
 //! The programs `wal-3.6` and `wal-3.7` of `perf/peers/go` run these packages. Both sides summarize
 //! a log: its owner, hard state and snapshot, and a digest of the entries. The summaries must be
-//! equal.
+//! equal. The last test exchanges entries with real servers.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
@@ -12,6 +12,7 @@ mod support;
 use raftwire::MemberId;
 use raftwire::raftpb::{Dialect, Snapshot, SnapshotMetadata};
 use raftwire_consensus::{MemberChange, NodeConfig};
+use raftwire_etcd::messages::{MemberListRequest, MembersResponse};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalReader};
@@ -24,9 +25,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use support::checks::check_requests;
+use support::client::Client;
 use support::cluster::{Cluster, Options};
 use support::load::{Load, Running};
 use support::local::LocalCluster;
+use support::process::{Process, wait};
+use support::until;
 use tempfile::TempDir;
 
 const RELEASES: [&str; 2] = ["3.6", "3.7"];
@@ -338,6 +342,51 @@ fn reads_the_logs_that_etcd_wrote() {
                 // Opening the log has repaired it.
                 assert_eq!(etcd(release, "open", &wal, &[]).unwrap(), wrote);
             }
+        }
+    }
+}
+
+/// A process of etcd, which is killed when this is dropped.
+struct EtcdServer(std::process::Child);
+
+impl Drop for EtcdServer {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn both_sides_read_the_attributes_that_the_other_publishes() {
+    for release in ["3.4", "3.5", "3.6", "3.7"] {
+        let dir = tempfile::tempdir().unwrap();
+        // No other program uses this address, so its ports are free.
+        let host = format!("127.{}.{}.1", fastrand::u8(1..), fastrand::u8(..));
+        let flags = |name: &str| {
+            [
+                format!("--name={name}"),
+                format!("--data-dir={}/{name}", dir.path().display()),
+                format!("--initial-cluster=1=http://{host}:12380,2=http://{host}:22380"),
+                format!("--listen-peer-urls=http://{host}:{name}2380"),
+                format!("--initial-advertise-peer-urls=http://{host}:{name}2380"),
+                format!("--listen-client-urls=http://{host}:{name}2379"),
+                format!("--advertise-client-urls=http://{host}:{name}2379"),
+            ]
+        };
+        let ours = Process::start(&flags("1"), &dir.path().join("1.log")).unwrap();
+        let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
+        let mut etcd = Command::new(Path::new(&folder).join(format!("member-{release}")));
+        etcd.arg("etcd").args(flags("2")).stderr(std::process::Stdio::null());
+        let _etcd = EtcdServer(etcd.spawn().unwrap());
+        let ours = until(&format!("the member is ready beside etcd {release}"), || ours.client());
+        for client in [ours, wait(async { Client::new(&format!("{host}:22379")) })] {
+            until(&format!("{} knows both members with etcd {release}", client.url), || {
+                let listed =
+                    client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
+                let MembersResponse { members, .. } = wait(listed).ok()?;
+                (members.iter().flat_map(|member| &member.client_urls).count() == 2).then_some(())
+            });
         }
     }
 }

@@ -31,7 +31,8 @@ pub(super) async fn answer(api: &Arc<Api>, request: &Request<()>) -> Response<Bo
 
 /// Returns the response to `GET /version`, for clients and members.
 pub(super) fn version(api: &Api) -> String {
-    let cluster = api.server.node.machine().cluster_version().unwrap_or_default();
+    let cluster = api.server.node.machine().cluster_version();
+    let cluster = cluster.map_or_else(|| "not_decided".to_owned(), |version| version.to_string());
     json!({ "etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": cluster }).to_string()
 }
 

@@ -132,10 +132,12 @@ pub(super) fn text(api: &Api) -> prometheus::Result<String> {
     registry.register(Box::new(handled.clone()))?;
     registry.register(Box::new(received_bytes.clone()))?;
     registry.register(Box::new(sent_bytes.clone()))?;
-    let cluster_version = api.server.node.machine().cluster_version().unwrap_or_default();
+    let cluster_version = api.server.node.machine().cluster_version();
+    let cluster_version = cluster_version.map(|it| it.to_string()).unwrap_or_default();
+    let cluster_version = cluster_version.strip_suffix(".0").unwrap_or_default();
     for (name, help, label, value) in [
         ("etcd_server_version", "The compatible release", "server_version", ETCD_VERSION),
-        ("etcd_cluster_version", "The cluster's version", "cluster_version", &cluster_version),
+        ("etcd_cluster_version", "The cluster's version", "cluster_version", cluster_version),
         ("etcd_server_id", "The id of the member", "server_id", &api.id.to_string()),
     ] {
         let gauge = IntGauge::with_opts(Opts::new(name, help).const_label(label, value))?;

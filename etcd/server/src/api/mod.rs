@@ -131,7 +131,7 @@ impl Api {
     }
 
     /// Waits until this member has all writes that were acknowledged before the call.
-    async fn read(&self) -> Result<(), ApiError> {
+    pub(crate) async fn read(&self) -> Result<(), ApiError> {
         Ok(self.in_time(self.server.node.read()).await??)
     }
 

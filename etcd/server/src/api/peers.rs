@@ -111,6 +111,13 @@ impl Api {
         }
     }
 
+    /// Returns all members except this one.
+    pub(crate) fn other_members(&self) -> Vec<ClusterMember> {
+        let mut others = self.server.node.machine().members().unwrap_or_default();
+        others.retain(|member| member.id != self.id.0);
+        others
+    }
+
     /// Returns the [running hash](raftwire_mvcc::Store::running_hash) of a member, if it has that
     /// revision.
     pub(crate) async fn running_hash_of(&self, to: &ClusterMember, revision: i64) -> Option<u64> {

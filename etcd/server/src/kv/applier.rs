@@ -1,6 +1,7 @@
 //! Applies the requests in the log to the store.
 
-use super::request::{InternalRaftRequest, Operation, reads_range};
+use super::cluster_version::ClusterVersion;
+use super::request::{Operation, decode, reads_range};
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use bytes::Bytes;
 use prometheus::Histogram;
@@ -8,7 +9,9 @@ use prost::Message;
 use raftwire::MemberId;
 use raftwire_bolt::Database;
 use raftwire_consensus::{Answers, Committed, StateMachine, disk_histogram};
-use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, RangeRequest, TxnResponse};
+use raftwire_mvcc::messages::{
+    DeleteRangeResponse, PutResponse, RangeRequest, Request, TxnRequest, TxnResponse,
+};
 use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::fmt;
@@ -146,10 +149,9 @@ impl Applier {
     }
 
     /// Returns the version that all members understand, once a leader has set it.
-    #[must_use]
-    pub fn cluster_version(&self) -> Option<String> {
+    pub(crate) fn cluster_version(&self) -> Option<ClusterVersion> {
         let version = self.store.value(CLUSTER, &CLUSTER_VERSION.into()).ok()??;
-        String::from_utf8(version.into()).ok()
+        ClusterVersion::parse(str::from_utf8(&version).ok()?)
     }
 
     /// Returns the time since the start, for leases.
@@ -199,7 +201,7 @@ impl Applier {
             Operation::DeleteRange(range) => {
                 return store.delete_range(&range).map(Reply::DeleteRange);
             }
-            Operation::Txn(txn) => return store.txn(&txn).map(Reply::Txn),
+            Operation::Txn(txn) => return self.txn(txn).map(Reply::Txn),
             Operation::Compaction(compaction) => store.compact(compaction.revision)?,
             Operation::LeaseGrant(LeaseGrantRequest { id, ttl }) => {
                 let ttl = store.grant_lease(id, ttl, self.now())?;
@@ -223,6 +225,20 @@ impl Applier {
             }
         }
         Ok(Reply::Done { revision: store.revision() })
+    }
+
+    fn txn(&self, mut txn: TxnRequest) -> Result<TxnResponse, Error> {
+        let response = self.store.txn(&txn);
+        if matches!(response, Err(Error::Compacted | Error::FutureRevision))
+            && self.cluster_version().is_some_and(ClusterVersion::ignores_failed_ranges)
+        {
+            // The client gets the error, but this member must have the same data as the others.
+            for branch in [&mut txn.success, &mut txn.failure] {
+                branch.retain(|op| !matches!(op.request, Some(Request::Range(_))));
+            }
+            self.store.txn(&txn)?;
+        }
+        response
     }
 }
 
@@ -248,17 +264,13 @@ impl StateMachine for Applier {
             if let Some(members) = members {
                 self.set_members(members).map_err(io::Error::other)?;
             }
-            let Some(request) = request else { continue };
-            // etcd 3.4 and 3.5 write some entries in another format. They change nothing here.
-            let Ok(request) = InternalRaftRequest::decode(request.clone()) else { continue };
-            let Some(operation) = request.operation else { continue };
+            let Some((id, operation)) = request.and_then(decode) else { continue };
             let reply = self.execute(operation);
             if let Err(error @ (Error::Database(_) | Error::Failed | Error::Invalid { .. })) = reply
             {
                 entry.fail();
                 return Err(io::Error::other(error));
             }
-            let id = request.header.map_or(0, |header| header.id);
             if answers.is_awaited(index, id) {
                 answers.push(id, Applied { index, reply });
             }
@@ -342,10 +354,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::RequestHeader;
+    use crate::kv::{InternalRaftRequest, RequestHeader};
     use raftwire::{ClusterId, MemberId};
     use raftwire_consensus::{Founder, Member, NodeConfig};
-    use raftwire_mvcc::messages::PutRequest;
+    use raftwire_mvcc::messages::{PutRequest, RequestOp};
     use raftwire_storage::disk::OsDisk;
 
     fn turns(member: &mut Member<Applier>) {
@@ -385,5 +397,23 @@ mod tests {
         }
         assert_eq!(store.revision(), 6);
         assert!(store.unsaved().1 < UNSAVED_BYTES_MAX);
+    }
+
+    #[test]
+    fn a_transaction_with_a_failed_range_writes_in_older_clusters() {
+        let dir = tempfile::tempdir().unwrap();
+        let applier =
+            Applier::open(Arc::new(OsDisk::new()), dir.path(), Options::default()).unwrap();
+        let success = [
+            Request::Range(RangeRequest { key: "a".into(), revision: 99, ..Default::default() }),
+            Request::Put(PutRequest { key: "a".into(), ..Default::default() }),
+        ];
+        let success = success.map(|request| RequestOp { request: Some(request) }).to_vec();
+        let txn = TxnRequest { success, ..Default::default() };
+        for (version, revision) in [("3.0.0", 1), ("3.6.0", 2), ("3.7.0", 2)] {
+            applier.store.set_value(CLUSTER, CLUSTER_VERSION.into(), Some(version.into()));
+            assert!(matches!(applier.txn(txn.clone()), Err(Error::FutureRevision)));
+            assert_eq!(applier.store.revision(), revision, "{version}");
+        }
     }
 }

@@ -1,11 +1,13 @@
 //! The requests in the log, in etcd's format.
 
+use super::v2_request::V2Request;
 use crate::messages::{
     CompactionRequest, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
 };
 use bytes::Bytes;
 use prost::{Message, Oneof};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
+use serde::{Deserialize, Serialize};
 
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Message)]
@@ -78,14 +80,25 @@ pub struct ClusterMemberAttrSetRequest {
 }
 
 /// What a member tells clients about itself.
-#[derive(Clone, PartialEq, Eq, Message)]
+#[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MemberAttributes {
     /// Its name.
     #[prost(string, tag = "1")]
     pub name: String,
     /// Its addresses for clients.
     #[prost(string, repeated, tag = "2")]
+    #[serde(rename = "clientURLs")]
     pub client_urls: Vec<String>,
+}
+
+/// Returns the id and the operation in the data of an entry, in the format of any release.
+pub(super) fn decode(data: &Bytes) -> Option<(u64, Operation)> {
+    if let Some(old) = V2Request::read(data) {
+        return Some((old.id, old.operation()?));
+    }
+    let request = InternalRaftRequest::decode(data.clone()).ok()?;
+    Some((request.header.map_or(0, |header| header.id), request.operation?))
 }
 
 /// Returns whether a request reads or deletes a range of keys, which may be large.

@@ -4,7 +4,8 @@ use super::cluster::{self, ClusterError};
 use super::flags::Flags;
 use super::{ListenUrl, log};
 use crate::api::{self, Api, PeerHandler};
-use crate::kv::{ClusterMemberAttrSetRequest, MemberAttributes, Operation};
+use crate::kv::MemberAttributes;
+use crate::publish::publish;
 use crate::{Server, lead};
 use raftwire::tls::TlsError;
 use raftwire::transport::Driver;
@@ -119,7 +120,11 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
         let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
         tokio::spawn(lead(api.clone()));
         let serving = async {
-            publish(&api, flags).await;
+            let (name, client_urls) = (flags.name.clone(), flags.advertise_client_urls.clone());
+            let attributes = MemberAttributes { name, client_urls };
+            while publish(&api, attributes.clone()).await.is_err() {
+                sleep(PUBLISH_PAUSE).await;
+            }
             info!("ready to serve client requests");
             for (listener, tls) in clients {
                 let address = listener.local_addr().map_err(StartError::Thread)?.to_string();
@@ -140,16 +145,6 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
 
 fn listen(url: &ListenUrl) -> Result<std::net::TcpListener, StartError> {
     url.listen().map_err(|error| StartError::Listen { url: url.clone(), error })
-}
-
-/// Tells all members the name and the addresses of this one. Waits until there is a leader.
-async fn publish(api: &Api, flags: &Flags) {
-    let (name, client_urls) = (flags.name.clone(), flags.advertise_client_urls.clone());
-    let attributes = Some(MemberAttributes { name, client_urls });
-    let request = ClusterMemberAttrSetRequest { member_id: api.id.0, attributes };
-    while api.propose(Operation::MemberAttributes(request.clone())).await.is_err() {
-        sleep(PUBLISH_PAUSE).await;
-    }
 }
 
 async fn stop(api: &Arc<Api>) -> Result<(), StartError> {
