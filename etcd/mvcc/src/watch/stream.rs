@@ -194,12 +194,17 @@ impl WatchStream {
     fn respond(&self, mut changes: Vec<Change>) {
         // The order of the events of each watch stays.
         changes.sort_by_key(|change| change.watch);
-        let responses = changes.chunk_by(|a, b| a.watch == b.watch).map(|changes| {
-            let last = &changes[changes.len() - 1];
-            let events = changes.iter().map(|change| change.event.clone()).collect();
-            with_events(last.watch, last.revision, events)
-        });
-        self.queue.lock().respond_first(responses.collect());
+        let mut responses: Vec<WatchResponse> = Vec::new();
+        for Change { watch, revision, event } in changes {
+            match responses.last_mut().filter(|last| last.watch_id == watch) {
+                Some(last) => {
+                    last.header = ResponseHeader::at(revision);
+                    last.events.push(event);
+                }
+                None => responses.push(with_events(watch, revision, vec![event])),
+            }
+        }
+        self.queue.lock().respond_first(responses);
     }
 
     /// Adds the previous pairs to a response with events, unless the watch was canceled.

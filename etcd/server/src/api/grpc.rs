@@ -2,7 +2,7 @@
 
 use super::admission::ClientMetadata;
 use super::{Api, ApiError};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use http_body_util::StreamBody;
@@ -36,10 +36,11 @@ pub(super) enum Encoded {
 
 impl Encoded {
     pub(super) fn whole(message: &impl Message) -> Result<Self, ApiError> {
-        let (mut body, len) = (BytesMut::new(), message.encoded_len());
+        let len = message.encoded_len();
         check_len(len)?;
+        let mut body = Vec::with_capacity(PREFIX_BYTES + len);
         encode(message, len, &mut body);
-        Ok(Self::Whole(body.freeze()))
+        Ok(Self::Whole(body.into()))
     }
 
     /// Returns a message of `len` bytes, which begins with `head`.
@@ -49,9 +50,9 @@ impl Encoded {
         parts: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
     ) -> Result<Self, ApiError> {
         check_len(len)?;
-        let mut first = BytesMut::new();
+        let mut first = Vec::new();
         encode(head, len, &mut first);
-        let data = stream::once(ready(Ok(first.freeze()))).chain(parts).map_ok(Frame::data);
+        let data = stream::once(ready(Ok(first.into()))).chain(parts).map_ok(Frame::data);
         let frames = data.chain(stream::once(ready(Ok(end(&Status::ok(""))))));
         Ok(Self::Parts { bytes: PREFIX_BYTES + len, body: Body::new(StreamBody::new(frames)) })
     }
@@ -64,12 +65,12 @@ fn check_len(len: usize) -> Result<(), ApiError> {
 }
 
 /// Encodes a message, or the beginning of one with `len` bytes.
-fn encode(message: &impl Message, len: usize, out: &mut BytesMut) {
-    out.reserve(PREFIX_BYTES + message.encoded_len());
+///
+/// prost writes single bytes. That takes a function call each with a `BytesMut`, and none with a `Vec`.
+fn encode(message: &impl Message, len: usize, out: &mut Vec<u8>) {
     out.put_u8(0);
     out.put_uint(len as u64, 4);
-    // The buffer has room for it.
-    let _ = message.encode(out);
+    message.encode_raw(out);
 }
 
 /// Decodes the message of a call.
@@ -193,11 +194,13 @@ impl<A: Message> hyper::body::Body for Messages<A> {
         {
             self.end = Some(error.into());
         }
-        let mut data = BytesMut::new();
+        let mut data = Vec::new();
         while self.end.is_none() && data.len() < PART_BYTES {
             match self.messages.poll_next_unpin(context) {
                 Poll::Ready(Some(Ok(message))) => {
-                    encode(&message, message.encoded_len(), &mut data);
+                    let len = message.encoded_len();
+                    data.reserve(PREFIX_BYTES + len);
+                    encode(&message, len, &mut data);
                 }
                 Poll::Ready(Some(Err(status))) => self.end = Some(status),
                 Poll::Ready(None) => self.end = Some(Status::ok("")),
@@ -206,7 +209,7 @@ impl<A: Message> hyper::body::Body for Messages<A> {
             }
         }
         if !data.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(data.freeze()))));
+            return Poll::Ready(Some(Ok(Frame::data(data.into()))));
         }
         let end = self.end.as_ref().map(end).filter(|_| !self.is_over);
         self.is_over = true;
