@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// A single key, or all keys from one on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyRange<K> {
     pub(crate) start: K,
     pub(crate) end: End<K>,

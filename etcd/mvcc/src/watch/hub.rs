@@ -48,9 +48,15 @@ impl Hub {
         watchers.push(watcher);
     }
 
-    pub(crate) fn remove(&mut self, range: &KeyRange<Arc<[u8]>>, queue: &Arc<Queue>, id: i64) {
+    /// Removes a watch of a client. Without an `id`, removes all its watches of the range.
+    pub(crate) fn remove(
+        &mut self,
+        range: &KeyRange<Arc<[u8]>>,
+        queue: &Arc<Queue>,
+        id: Option<i64>,
+    ) {
         if let Some(edges) = edges(range) {
-            self.remove_range(&edges, queue, id);
+            self.retain_range(&edges, |watcher| !watcher.is(queue, id));
         } else if let Some(watchers) = self.keys.get_mut(&range.start) {
             watchers.retain(|watcher| !watcher.is(queue, id));
             if watchers.is_empty() {
@@ -59,9 +65,9 @@ impl Hub {
         }
     }
 
-    fn remove_range(&mut self, edges: &Range<Edge>, queue: &Arc<Queue>, id: i64) {
+    fn retain_range(&mut self, edges: &Range<Edge>, keep: impl FnMut(&Watcher) -> bool) {
         let Some(watchers) = self.ranges.get_mut(edges) else { return };
-        watchers.retain(|watcher| !watcher.is(queue, id));
+        watchers.retain(keep);
         if watchers.is_empty() {
             self.ranges.remove(edges);
         }
@@ -131,15 +137,15 @@ impl Hub {
             }
             if has_ranges {
                 let key = Edge::Key(pair.key[..].into());
-                let mut behind = Vec::new();
-                for (edges, watchers) in self.ranges.iter_contains(&(key.clone()..key.clone())) {
+                let mut found = Vec::new();
+                for (edges, _) in self.ranges.iter_contains(&(key.clone()..key.clone())) {
                     // The tree also returns ranges that end at the key.
-                    let watchers = watchers.iter().filter(|_| edges.end != key);
-                    let lost = watchers.filter(|watcher| !push(watcher));
-                    behind.extend(lost.map(|watcher| (edges.clone(), watcher.clone())));
+                    if edges.end != key {
+                        found.push(edges.clone());
+                    }
                 }
-                for (edges, watcher) in behind {
-                    self.remove_range(&edges, &watcher.queue, watcher.id);
+                for edges in found {
+                    self.retain_range(&edges, &mut push);
                 }
             }
         }
@@ -156,8 +162,8 @@ impl Edge {
 }
 
 impl Watcher {
-    fn is(&self, queue: &Arc<Queue>, id: i64) -> bool {
-        self.id == id && Arc::ptr_eq(&self.queue, queue)
+    fn is(&self, queue: &Arc<Queue>, id: Option<i64>) -> bool {
+        id.is_none_or(|id| self.id == id) && Arc::ptr_eq(&self.queue, queue)
     }
 }
 

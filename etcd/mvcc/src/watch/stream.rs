@@ -14,6 +14,7 @@ use crate::state::State;
 use crate::store::{Shared, Store};
 use bytes::Bytes;
 use prost::Message;
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -73,7 +74,7 @@ impl WatchStream {
     pub fn cancel(&self, id: i64) {
         self.update(|state, hub, client| {
             let Some(watch) = client.remove(id) else { return };
-            hub.remove(&watch.range, &self.queue, id);
+            hub.remove(&watch.range, &self.queue, Some(id));
             client.respond(WatchResponse {
                 header: ResponseHeader::at(state.revision),
                 watch_id: id,
@@ -277,10 +278,11 @@ impl WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        let mut hub = self.shared().hub();
-        let client = &mut *self.queue.lock();
-        for (id, watch) in mem::take(&mut client.watches) {
-            hub.remove(&watch.range, &self.queue, id);
+        let watches = mem::take(&mut self.queue.lock().watches);
+        // Each removal looks at all watches of its range. Writes go on between two removals.
+        let ranges: BTreeSet<_> = watches.into_values().map(|watch| watch.range).collect();
+        for range in &ranges {
+            self.shared().hub().remove(range, &self.queue, None);
         }
     }
 }
