@@ -45,6 +45,12 @@ pub struct Config {
     /// Such reads may return old data if the clocks of the members differ in speed. They need
     /// `check_quorum`.
     pub lease_reads: bool,
+    /// Whether a leader answers the read of a follower at once if the two are a quorum. The default is
+    /// false, as in etcd.
+    ///
+    /// With three voters, such a read takes two messages instead of six. It does not depend on clocks,
+    /// and followers need not have this setting.
+    pub pair_reads: bool,
     /// Whether followers forward proposals to the leader. The default is true.
     pub forward_proposals: bool,
     /// Whether a leader refuses a membership change while another one is not applied. The default is
@@ -87,6 +93,7 @@ impl Config {
             check_quorum: true,
             pre_vote: true,
             lease_reads: false,
+            pair_reads: false,
             forward_proposals: true,
             check_conf_changes: true,
             step_down_on_removal: false,

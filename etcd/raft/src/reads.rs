@@ -120,7 +120,10 @@ impl Raft {
             if self.reads.held.len() < HELD_MAX {
                 self.reads.held.push(request);
             }
-        } else if self.config.lease_reads || self.is_only_voter() {
+        } else if self.config.lease_reads
+            || self.is_only_voter()
+            || self.is_quorum_with(request.from)
+        {
             self.answer_read(request.from, request.entries, index);
         } else if self.reads.unconfirmed.len() < UNCONFIRMED_MAX {
             let Message { from, entries, .. } = request;
@@ -128,6 +131,15 @@ impl Raft {
             self.reads.acknowledge(self.config.id, self.reads.last());
             self.broadcast_heartbeat();
         }
+    }
+
+    /// Returns whether a read needs no other confirmation than that of its own member.
+    ///
+    /// An answer to a heartbeat shows that a follower has no later term. The `reader` checks the same
+    /// when it gets the index, because it ignores messages of an older term.
+    fn is_quorum_with(&self, reader: MemberId) -> bool {
+        let confirms = |id| u64::from(id == reader || id == self.id());
+        self.config.pair_reads && self.membership.quorum_index(confirms) > 0
     }
 
     /// Handles the reads that arrived before the first commit of this leader.

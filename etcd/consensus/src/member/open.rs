@@ -187,6 +187,7 @@ fn raft_config(config: &NodeConfig) -> raftwire_raft::Config {
         inflight_messages_max: INFLIGHT_MESSAGES_MAX,
         check_quorum: config.check_quorum,
         pre_vote: config.pre_vote,
+        pair_reads: true,
         ..raftwire_raft::Config::new(config.id)
     }
 }

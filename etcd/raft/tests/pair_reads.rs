@@ -1,0 +1,43 @@
+//! Reads with `pair_reads`, which Go's raft does not have.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
+
+#[path = "support/group.rs"]
+mod group;
+
+use group::Group;
+use raftwire::raftpb::MessageType;
+
+#[test]
+fn a_leader_answers_a_read_at_once_only_if_it_is_a_quorum_with_the_reader() {
+    // The member after the voters is a learner.
+    for (voters, reader, needs_heartbeats) in
+        [(3, 1, false), (3, 0, true), (3, 3, true), (4, 1, true)]
+    {
+        let mut group = Group::new(voters, 1);
+        group.members[reader].read_index("read".into()).unwrap();
+        let mut has_heartbeats = false;
+        group.run(|message| {
+            has_heartbeats |= message.message_type == MessageType::HEARTBEAT;
+            true
+        });
+        assert!(group.members[reader].has_reads());
+        assert_eq!(has_heartbeats, needs_heartbeats, "member {reader} of {voters} voters");
+    }
+}
+
+#[test]
+fn a_reader_that_has_elected_another_leader_ignores_the_old_one() {
+    let mut group = Group::new(3, 0);
+    group.members[1].read_index("read".into()).unwrap();
+    let mut late = Vec::new();
+    group.members[1].take_messages(&mut late);
+    group.members[2].campaign();
+    group.run(|message| message.to.0 != 1);
+
+    group.members[0].step(late.remove(0)).unwrap();
+    group.members[0].take_messages(&mut late);
+    assert_eq!(late[0].message_type, MessageType::READ_INDEX_RESP);
+    group.members[1].step(late.remove(0)).unwrap();
+    assert!(!group.members[1].has_reads());
+}

@@ -1,0 +1,50 @@
+//! A group in one thread, whose writes finish at once.
+
+use raftwire::MemberId;
+use raftwire::raftpb::{ConfState, Message};
+use raftwire_raft::{Config, Raft, StoredState};
+
+pub(crate) struct Group {
+    /// They have the ids 1, 2, and so on.
+    pub(crate) members: Vec<Raft>,
+    network: Vec<Message>,
+}
+
+impl Group {
+    /// Returns a group whose first member leads.
+    pub(crate) fn new(voters: u64, learners: u64) -> Self {
+        let conf_state = ConfState {
+            voters: (1..=voters).map(MemberId).collect(),
+            learners: (voters + 1..=voters + learners).map(MemberId).collect(),
+            ..ConfState::default()
+        };
+        let members = (1..=voters + learners).map(|id| {
+            let config =
+                Config { pair_reads: true, check_quorum: false, ..Config::new(MemberId(id)) };
+            Raft::new(config, StoredState::founding(conf_state.clone())).unwrap()
+        });
+        let mut group = Self { members: members.collect(), network: Vec::new() };
+        group.members[0].campaign();
+        group.run(|_| true);
+        group
+    }
+
+    /// Delivers the messages for which `arrives` returns true, until no member sends any.
+    pub(crate) fn run(&mut self, mut arrives: impl FnMut(&Message) -> bool) {
+        loop {
+            for member in &mut self.members {
+                while let Some(write) = member.begin_write() {
+                    member.finish_write(write);
+                }
+                member.applied(member.log().committed());
+                member.take_messages(&mut self.network);
+            }
+            if self.network.is_empty() {
+                return;
+            }
+            for message in self.network.drain(..).filter(&mut arrives) {
+                self.members[usize::try_from(message.to.0).unwrap() - 1].step(message).unwrap();
+            }
+        }
+    }
+}
