@@ -1,4 +1,4 @@
-//! What a leader does by itself.
+//! What a member does by itself.
 
 use crate::api::Api;
 use crate::kv::Operation;
@@ -13,10 +13,12 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
 const REVOKED_MAX: usize = 100;
 
-/// Runs the background work of a member. It keeps the time of leases. While it leads, it also revokes
-/// the expired ones, and compares the members.
+/// Runs the background work of a member.
+///
+/// A leader revokes expired leases, and compares the members. A member without a leader ends the streams
+/// that require one.
 pub async fn lead(api: Arc<Api>) {
-    tokio::join!(keep_leases(&api), check_members(&api));
+    tokio::join!(keep_leases(&api), check_members(&api), api.monitor_leader());
 }
 
 async fn keep_leases(api: &Api) {
@@ -37,7 +39,7 @@ async fn keep_leases(api: &Api) {
             led_term = Some(term);
         }
         let expired = store.expired_leases(machine.now(), REVOKED_MAX);
-        // A member that was replaced must not revoke the leases that clients renew elsewhere.
+        // If this member was replaced before the leases expired, their clients may have renewed them elsewhere.
         if expired.is_empty() || api.confirm_term(term).await.is_err() {
             continue;
         }

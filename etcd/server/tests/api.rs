@@ -92,6 +92,22 @@ impl Client {
         self.call("/etcdserverpb.KV/Put", put).await
     }
 
+    fn requiring_leader(&self) -> Self {
+        let mut client = self.clone();
+        client.metadata.insert("hasleader", "true".parse().unwrap());
+        client
+    }
+
+    /// Creates a watch, and closes the client's half of the stream.
+    async fn watch(&self, key: &'static str) -> Streaming<WatchResponse> {
+        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+        let mut watch: Streaming<WatchResponse> =
+            self.open_with_one("/etcdserverpb.Watch/Watch", create).await;
+        assert!(watch.message().await.unwrap().unwrap().created);
+        watch
+    }
+
     /// Returns the new time to live of a lease.
     async fn renew(&self, id: i64) -> Result<i64, Status> {
         let request = LeaseKeepAliveRequest { id };
@@ -237,7 +253,8 @@ async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
         Arc::new(disk)
     };
     let cluster =
-        Cluster::start_on(disk, |config| config.request_timeout = Duration::from_secs(3)).await;
+        Cluster::start_on(disk, |config| config.request_timeout = Duration::from_secs(7)).await;
+    cluster.servers[0].node.wait_for(|status| status.leader.is_some()).await;
     let clients = &cluster.clients;
     clients[0].put(put("a", "1")).await.unwrap();
     let path = "/etcdserverpb.Maintenance/Status";
@@ -250,21 +267,25 @@ async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
 async fn a_lease_survives_a_leader_whose_disk_hangs() {
     let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
     let (old, other) = (&clients[leader], &clients[(leader + 1) % 3]);
-    let grant = LeaseGrantRequest { ttl: 4, id: 7 };
+    let grant = LeaseGrantRequest { ttl: 3, id: 7 };
     let _: LeaseGrantResponse = old.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
     old.put(PutRequest { lease: 7, ..put("leased", "1") }).await.unwrap();
-    assert_eq!(old.renew(7).await.unwrap(), 4);
+    assert_eq!(old.renew(7).await.unwrap(), 3);
     let renewing = async {
         loop {
             assert_ne!(other.renew(7).await.ok(), Some(0));
         }
     };
     let hanging = async {
+        let mut watch = old.requiring_leader().watch("leased").await;
         let hanging = disk.hang();
-        // Both requests time out. By the clock of the old leader, the lease has expired then.
-        old.put(put("a", "2")).await.unwrap_err();
-        old.renew(7).await.unwrap_err();
+        let writer = old.clone();
+        tokio::spawn(async move { writer.put(put("a", "2")).await });
+        // This takes more than 3 s. By the clock of the old leader, the lease has expired then.
+        assert_eq!(watch.message().await.unwrap_err().message(), "etcdserver: no leader");
+        tokio::time::timeout(Duration::from_millis(200), old.renew(7)).await.unwrap_err();
         drop(hanging);
+        assert_eq!(old.renew(7).await.unwrap(), 3);
         while old.put(put("a", "3")).await.is_err() {}
     };
     tokio::select! {
@@ -344,11 +365,7 @@ async fn a_lease_lives_while_any_member_renews_it() {
         assert_eq!((lease.granted_ttl, &*lease.keys), (2, &["a".into()][..]));
     }
     // Nobody renews it any more.
-    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let requests = vec![WatchRequest { operation: Some(WatchOperation::Create(create)) }];
-    let mut watch: Streaming<WatchResponse> =
-        clients[2].open("/etcdserverpb.Watch/Watch", requests).await;
-    assert!(watch.message().await.unwrap().unwrap().created);
+    let mut watch = clients[2].watch("a").await;
     let Event { r#type, .. } = watch.message().await.unwrap().unwrap().events[0];
     assert_eq!(r#type, 1, "deleted");
     assert_eq!(clients[0].get("a").await, None);
@@ -576,15 +593,9 @@ async fn only_a_learner_that_has_caught_up_is_promoted() {
 #[tokio::test]
 async fn a_client_that_requires_a_leader_learns_that_there_is_none() {
     let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
-    let mut strict = clients[0].clone();
-    strict.metadata.insert("hasleader", "true".parse().unwrap());
+    let strict = clients[0].requiring_leader();
     clients[0].put(put("a", "1")).await.unwrap();
-    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-    // The client closes its half of this stream, and still gets events.
-    let mut watch: Streaming<WatchResponse> =
-        strict.open_with_one("/etcdserverpb.Watch/Watch", create).await;
-    assert!(watch.message().await.unwrap().unwrap().created);
+    let mut watch = strict.watch("a").await;
     strict.put(put("a", "2")).await.unwrap();
     assert_eq!(watch.message().await.unwrap().unwrap().events.len(), 1);
 

@@ -190,7 +190,7 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().status.borrow().clone()
     }
 
-    /// Reads the [`status`](Self::status) without copying it. The member waits for `read`.
+    /// Reads the [`status`](Self::status) without copying it. The closure holds a lock, and must not block.
     pub fn with_status<T>(&self, read: impl FnOnce(&Status) -> T) -> T {
         read(&self.mailbox().status.borrow())
     }
@@ -225,12 +225,12 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().ticks.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the member's thread has missed three ticks, for example because its disk hangs.
+    /// Returns the time since the last tick.
     ///
-    /// The [`status`](Self::status) may be out of date then.
+    /// There are no ticks while the disk hangs, and the [`status`](Self::status) is not updated either.
     #[must_use]
-    pub fn is_stalled(&self) -> bool {
-        self.mailbox().last_tick().elapsed() > self.config().tick.saturating_mul(3)
+    pub fn since_tick(&self) -> Duration {
+        self.mailbox().last_tick().elapsed()
     }
 
     /// Returns the number of open streams. With all streams open there are four for each peer.

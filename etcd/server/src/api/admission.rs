@@ -4,7 +4,7 @@ use super::{Api, ApiError};
 use hyper::HeaderMap;
 use raftwire_consensus::Status;
 use std::sync::Arc;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tonic::Code;
 
 /// The methods that a learner serves. A range must also be serializable.
@@ -55,7 +55,7 @@ impl Api {
                 "etcdserver: invalid client api version",
             ));
         }
-        if metadata.requires_leader && !self.server.node.with_status(has_leader) {
+        if metadata.requires_leader && !self.has_leader() {
             return Err(NO_LEADER);
         }
         Ok(())
@@ -69,19 +69,28 @@ impl Api {
         Ok(())
     }
 
-    /// Waits until the member has been without a leader for long. Returns the error for a stream.
-    pub(super) async fn leader_lost(self: Arc<Self>) -> ApiError {
+    /// Returns whether the member knows a leader. It does not while its disk hangs.
+    fn has_leader(&self) -> bool {
         let node = &self.server.node;
-        let time_max = node.config().election_timeout().saturating_mul(LEADERLESS_ELECTIONS);
+        node.with_status(|status| status.leader.is_some())
+            && node.since_tick() < node.config().election_timeout()
+    }
+
+    /// Wakes the callers of [`leader_lost`](Self::leader_lost) when it is time.
+    pub(crate) async fn monitor_leader(&self) {
+        let mut elections = 0_u32;
         loop {
-            node.wait_for(|status| !has_leader(status)).await;
-            if timeout(time_max, node.wait_for(has_leader)).await.is_err() {
-                return NO_LEADER;
+            sleep(self.server.node.config().election_timeout()).await;
+            elections = if self.has_leader() { 0 } else { elections.saturating_add(1) };
+            if elections >= LEADERLESS_ELECTIONS {
+                self.leaderless.notify_waiters();
             }
         }
     }
-}
 
-fn has_leader(status: &Status) -> bool {
-    status.leader.is_some()
+    /// Waits until the member has been without a leader for long. Returns the error for the client.
+    pub(super) async fn leader_lost(self: Arc<Self>) -> ApiError {
+        self.leaderless.notified().await;
+        NO_LEADER
+    }
 }

@@ -4,6 +4,7 @@ use super::range::read_long;
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{CompactionRequest, CompactionResponse};
+use raftwire_consensus::ProposeError;
 use raftwire_mvcc::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, Request,
     RequestOp, TxnRequest, TxnResponse,
@@ -71,6 +72,9 @@ impl Api {
             return Err(ApiError::UNEXPECTED);
         };
         while request.physical && self.store().is_compacting() {
+            if self.server.node.since_tick() > self.timeout {
+                return Err(ProposeError::Timeout.into());
+            }
             tokio::time::sleep(COMPACTION_POLL).await;
         }
         Ok(CompactionResponse { header: self.header(revision) })

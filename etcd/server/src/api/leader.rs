@@ -22,9 +22,10 @@ impl Api {
     /// Returns the term in which this member leads.
     ///
     /// The role alone is not enough. A member whose disk hangs does not notice that it was replaced.
+    /// So a member that has missed three ticks asks a quorum, which may take a whole request timeout.
     pub(crate) async fn led_term(&self) -> Result<u64, ApiError> {
         let term = self.server.node.with_status(led).ok_or(ApiError::NotLeader)?;
-        if self.server.node.is_stalled() {
+        if self.server.node.since_tick() > self.server.node.config().tick.saturating_mul(3) {
             self.confirm_term(term).await?;
         }
         Ok(term)

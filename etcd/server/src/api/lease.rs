@@ -72,7 +72,7 @@ impl Api {
         Ok(LeaseKeepAliveResponse { header, id, ..renewed })
     }
 
-    /// Renews a lease if this member is the leader. An unknown or expired lease gets 0 seconds.
+    /// Renews a lease if this member is the leader. An unknown lease gets 0 seconds.
     pub(super) async fn renew_here(&self, id: i64) -> Result<LeaseKeepAliveResponse, ApiError> {
         self.led_term().await?;
         let renew = || self.store().renew_lease(id, self.server.node.machine().now());
@@ -83,8 +83,9 @@ impl Api {
             renewed = renew();
         }
         let ttl = match renewed {
-            Err(Error::NotPrimary) => return Err(ApiError::NotLeader),
-            Err(Error::LeaseNotFound | Error::LeaseExpired) => 0,
+            // An expired lease lives on if another member leads before it is revoked. So the caller asks again.
+            Err(Error::NotPrimary | Error::LeaseExpired) => return Err(ApiError::NotLeader),
+            Err(Error::LeaseNotFound) => 0,
             renewed => renewed?,
         };
         Ok(LeaseKeepAliveResponse { header: None, id, ttl })
@@ -113,12 +114,11 @@ impl Api {
         &self,
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, ApiError> {
-        self.read().await?;
+        self.confirm_term(self.led_term().await?).await?;
         let (now, id) = (self.server.node.machine().now(), request.id);
         let Some(lease) = self.store().lease(id, request.keys, now) else {
             return Ok(unknown_lease(id));
         };
-        self.led_term().await?;
         let remaining = lease.remaining.ok_or(ApiError::NotLeader)?;
         let ttl = remaining.as_secs().try_into().unwrap_or(i64::MAX);
         let (granted_ttl, keys) = (lease.granted_ttl, lease.keys);

@@ -49,7 +49,7 @@ use raftwire_mvcc::Store;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -82,6 +82,8 @@ pub struct Api {
     peers: PeerClient,
     /// Tells listeners and connections to accept nothing new.
     stopping: CancellationToken,
+    /// Ends the streams that require a leader.
+    leaderless: Notify,
     /// Counts the open calls.
     calls: TaskTracker,
     /// Counts the requests of clients.
@@ -104,6 +106,7 @@ impl Api {
             message_bytes_max: message_bytes_max(config),
             peers: PeerClient::new(config.tls.clone()),
             stopping: CancellationToken::new(),
+            leaderless: Notify::new(),
             calls: TaskTracker::new(),
             grpc: Arc::default(),
             server,

@@ -13,7 +13,7 @@ use crate::peer_client::PeerClient;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use hyper::body::Incoming;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::{CONNECTION, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode};
 use raftwire::tls::{Tls, TlsError};
 use raftwire::transport::PeerUrl;
@@ -193,6 +193,8 @@ fn introduce(
         let mut response = respond(status, "application/json", text);
         let cluster = HeaderValue::from_str(&cluster.to_string());
         response.headers_mut().extend(cluster.ok().map(|id| (CLUSTER_ID, id)));
+        // Later requests must reach the member itself.
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         std::future::ready(response)
     };
     let serve = move |socket| serve_http1(socket, BytesMut::new(), answer.clone());
