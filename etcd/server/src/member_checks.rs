@@ -11,8 +11,6 @@ use tokio::time::sleep;
 use tracing::error;
 
 const PERIOD: Duration = Duration::from_secs(3);
-/// How long the other members may take to apply a write.
-const LAG_MAX: Duration = Duration::from_millis(200);
 
 /// Checks the other members regularly while this member leads.
 pub(crate) async fn check_members(api: &Api) {
@@ -23,11 +21,12 @@ pub(crate) async fn check_members(api: &Api) {
         update_cluster_version(api).await;
         let others = api.other_members();
         let revision = store.revision();
-        sleep(LAG_MAX).await;
         if let Some(hash) = store.running_hash(revision) {
-            let hashes = join_all(others.iter().map(|it| api.running_hash_of(it, revision))).await;
-            for (ClusterMember { id, .. }, other) in others.iter().zip(hashes) {
-                if other.is_none_or(|other| other == hash) {
+            let answers =
+                join_all(others.iter().map(|it| api.has_running_hash(it, revision, hash))).await;
+            for (ClusterMember { id, .. }, is_equal) in others.iter().zip(answers) {
+                let Some(is_equal) = is_equal else { continue };
+                if is_equal {
                     reported.remove(id);
                 } else if reported.insert(*id) {
                     error!(

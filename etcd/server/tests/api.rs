@@ -239,8 +239,12 @@ async fn reports_a_member_with_other_data() {
     follower.node.machine().store().put(&put("b", "1")).unwrap();
     clients[0].put(put("a", "2")).await.unwrap();
     let text = format!("the data of member {} differs", follower.node.status().id);
-    servers::until(|| std::fs::read_to_string(log.path()).unwrap().contains(&text).then_some(()))
-        .await;
+    let logged = |text| std::fs::read_to_string(log.path()).unwrap().matches(text).count();
+    servers::until(|| (logged(&*text) == 1).then_some(())).await;
+    // The other follower never reaches the revision of this pair.
+    let leader = servers.iter().find(|server| !follows(server)).unwrap();
+    leader.node.machine().store().put(&put("c", "1")).unwrap();
+    servers::until(|| (logged("differs") == 2).then_some(())).await;
 }
 
 /// Returns a cluster, the position of its leader, and the disk of the leader.

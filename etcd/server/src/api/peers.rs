@@ -70,7 +70,7 @@ impl Api {
                 _ => self.answer_hash(&request.body).await,
             },
             ("GET", target) => match target.strip_prefix(RUNNING_HASH) {
-                Some(revision) => self.answer_running_hash(revision),
+                Some(revision) => self.answer_running_hash(revision).await,
                 None => HttpResponse::error(404, "404 page not found"),
             },
             _ => HttpResponse::error(404, "404 page not found"),
@@ -104,9 +104,19 @@ impl Api {
         }
     }
 
-    fn answer_running_hash(&self, revision: &str) -> HttpResponse {
-        match revision.parse().ok().and_then(|revision| self.store().running_hash(revision)) {
+    async fn answer_running_hash(&self, revision: &str) -> HttpResponse {
+        let Ok(revision) = revision.parse() else {
+            return HttpResponse::error(400, "invalid revision");
+        };
+        if revision > self.store().revision()
+            && let Err(error) = self.read().await
+        {
+            return HttpResponse::error(503, &error.to_string());
+        }
+        match self.store().running_hash(revision) {
             Some(hash) => HttpResponse::new(200, hash.to_string()),
+            // This member has applied the same entries as the leader, so it has lost a write.
+            None if revision > self.store().revision() => HttpResponse::new(200, "missing"),
             None => HttpResponse::error(404, "the revision is unknown"),
         }
     }
@@ -118,11 +128,16 @@ impl Api {
         others
     }
 
-    /// Returns the [running hash](raftwire_mvcc::Store::running_hash) of a member, if it has that
-    /// revision.
-    pub(crate) async fn running_hash_of(&self, to: &ClusterMember, revision: i64) -> Option<u64> {
+    /// Returns whether a member has this [running hash](raftwire_mvcc::Store::running_hash) at a revision.
+    /// Returns `None` if it does not answer, or has forgotten the revision.
+    pub(crate) async fn has_running_hash(
+        &self,
+        to: &ClusterMember,
+        revision: i64,
+        hash: u64,
+    ) -> Option<bool> {
         let answer = self.get_from(to, &format!("{RUNNING_HASH}{revision}")).await?;
-        str::from_utf8(&answer).ok()?.parse().ok()
+        Some(answer == hash.to_string())
     }
 
     /// Returns the response of a member, unless there is an error or it takes longer than a second.
