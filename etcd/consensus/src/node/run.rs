@@ -39,8 +39,10 @@ pub(super) async fn run<S: StateMachine>(
     let panicked = Some(NodeError::Panicked("the member panicked".to_owned()));
     let mut end = EndGuard { mailbox: &mailbox, error: panicked };
     let ended = node.run().await;
-    if let Err(error) = &ended {
-        error!("the member stops after an error: {error}");
+    match &ended {
+        Ok(()) => {}
+        Err(removed @ NodeError::Removed(_)) => warn!("the member stops: {removed}"),
+        Err(error) => error!("the member stops after an error: {error}"),
     }
     // Answer the clients first, because closing the streams takes a while.
     let NodeLoop { member, waiters, jobs, .. } = node;

@@ -138,7 +138,11 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
             failed = serving => failed,
             _ = terminate.recv() => stop(&api).await,
             _ = interrupt.recv() => stop(&api).await,
-            ended = api.server.node.ended() => ended.map_or(Ok(()), |error| Err(StartError::Ended(error))),
+            ended = api.server.node.ended() => {
+                // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
+                let failed = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
+                failed.map_or(Ok(()), |error| Err(StartError::Ended(error)))
+            }
         }
     })
 }
