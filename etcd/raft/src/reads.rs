@@ -1,7 +1,8 @@
 //! Linearizable reads without log entries. See section 6.4 of Diego Ongaro's thesis.
 //!
 //! The leader numbers the reads, and sends the number of the last one with its heartbeats. Once a
-//! quorum has answered a heartbeat, all reads up to its number are confirmed.
+//! quorum has answered a heartbeat, all reads up to its number are confirmed. Some reads need no
+//! heartbeat: see `lease_reads` and `pair_reads` in the configuration.
 
 use crate::error::StepError;
 use crate::membership::Membership;
@@ -133,7 +134,7 @@ impl Raft {
         }
     }
 
-    /// Returns whether a read needs no other confirmation than that of its own member.
+    /// Returns whether `pair_reads` is on, and the leader and `reader` form a quorum.
     ///
     /// An answer to a heartbeat shows that a follower has no later term. The `reader` checks the same
     /// when it gets the index, because it ignores messages of an older term.

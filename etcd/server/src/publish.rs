@@ -26,7 +26,7 @@ pub(crate) async fn publish(api: &Api, attributes: MemberAttributes) -> Result<(
 
 /// Raises the version of the cluster to the lowest version of all members.
 ///
-/// A member of etcd ends if the cluster gets a higher version than its own.
+/// A member of etcd panics if the cluster gets a higher version than its own.
 pub(crate) async fn update_cluster_version(api: &Api) {
     let current = || api.server.node.machine().cluster_version();
     // A new leader may not have applied the last version yet.

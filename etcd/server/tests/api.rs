@@ -550,6 +550,10 @@ async fn limits_follow_the_settings() {
     assert_eq!(clients[1].get("a").await.unwrap().value.len(), 9 << 20);
     assert_eq!(put(10 << 20).await.unwrap_err().message(), "etcdserver: request is too large");
     assert_eq!(put(11 << 20).await.unwrap_err().code(), Code::ResourceExhausted);
+    let create = WatchCreateRequest { key: vec![7; 11 << 20].into(), ..Default::default() };
+    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    let watch = clients[0].call::<_, WatchResponse>("/etcdserverpb.Watch/Watch", create).await;
+    assert_eq!(watch.unwrap_err().code(), Code::ResourceExhausted);
     let grant = LeaseGrantRequest { ttl: 1, id: 0 };
     let lease: LeaseGrantResponse =
         clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();

@@ -24,6 +24,9 @@ pub(super) const PREFIX_BYTES: usize = 5;
 /// How much is encoded at once if many messages are ready.
 const PART_BYTES: usize = 32 << 10;
 
+/// The requests of a stream. They may be polled after their end.
+pub(super) type Requests<Q> = BoxStream<'static, Result<Q, Status>>;
+
 /// The encoded message of a response.
 pub(super) enum Encoded {
     Whole(Bytes),
@@ -107,7 +110,7 @@ fn end(status: &Status) -> Frame<Bytes> {
 pub(super) fn streams<Q, A, S>(
     api: Arc<Api>,
     request: Request<Body>,
-    method: impl FnOnce(Arc<Api>, Streaming<Q>) -> S,
+    method: impl FnOnce(Arc<Api>, Requests<Q>) -> S,
 ) -> BoxFuture<'static, Response<Body>>
 where
     Q: Message + Default + 'static,
@@ -133,7 +136,7 @@ where
 {
     Box::pin(async {
         let abort = abort(&api, &request);
-        let request = match requests(&api, request).message().await {
+        let request = match requests(&api, request).try_next().await {
             Ok(Some(request)) => request,
             Ok(None) => return Status::internal("grpc: the request has no message").into_http(),
             Err(status) => return status.into_http(),
@@ -153,9 +156,15 @@ fn abort(api: &Arc<Api>, request: &Request<Body>) -> BoxFuture<'static, ApiError
     }
 }
 
-fn requests<Q: Message + Default + 'static>(api: &Api, request: Request<Body>) -> Streaming<Q> {
-    let decoder = ProstDecoder::default();
-    Streaming::new_request(decoder, request.into_body(), None, Some(api.message_bytes_max))
+fn requests<Q: Message + Default + 'static>(api: &Api, request: Request<Body>) -> Requests<Q> {
+    let (decoder, bytes_max) = (ProstDecoder::default(), api.message_bytes_max);
+    let requests = Streaming::new_request(decoder, request.into_body(), None, Some(bytes_max));
+    // tonic has another code than Go for a message that is too large.
+    let like_go = |status: Status| match status.code() {
+        Code::OutOfRange => Status::resource_exhausted(status.message()),
+        _ => status,
+    };
+    requests.map_err(like_go).fuse().boxed()
 }
 
 fn respond<A: Message + 'static>(

@@ -2,6 +2,7 @@
 //!
 //! Only the leader knows how long leases live, so the others forward requests about them.
 
+use super::grpc::Requests;
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{
@@ -16,7 +17,7 @@ use hyper::{Response, StatusCode};
 use prost::Message;
 use raftwire_mvcc::{Error, LEASE_BYTES};
 use std::sync::Arc;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// The paths to which members forward requests.
 pub(super) const KEEP_ALIVE: &str = "/leases";
@@ -51,7 +52,7 @@ impl Api {
 
     pub(super) fn keep_leases_alive(
         self: Arc<Self>,
-        requests: Streaming<LeaseKeepAliveRequest>,
+        requests: Requests<LeaseKeepAliveRequest>,
     ) -> impl Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send {
         requests.then(move |request| {
             let api = self.clone();

@@ -1,15 +1,16 @@
 //! The service `Watch`.
 
+use super::grpc::Requests;
 use super::{Api, ApiError};
 use crate::messages::{WatchCancelRequest, WatchOperation, WatchRequest};
-use futures_util::stream::{Fuse, Stream, StreamExt};
+use futures_util::Stream;
 use raftwire_mvcc::WatchStream;
 use raftwire_mvcc::messages::WatchResponse;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// The watches of one client.
 ///
@@ -17,7 +18,7 @@ use tonic::{Status, Streaming};
 /// queue further requests.
 pub(super) struct Watches {
     api: Arc<Api>,
-    requests: Fuse<Streaming<WatchRequest>>,
+    requests: Requests<WatchRequest>,
     stream: WatchStream,
     progress: Interval,
     /// How many responses are sent before the task reads requests again.
@@ -28,12 +29,12 @@ pub(super) struct Watches {
 const TURN: u32 = 100;
 
 impl Api {
-    pub(super) fn watch(self: Arc<Self>, requests: Streaming<WatchRequest>) -> Watches {
+    pub(super) fn watch(self: Arc<Self>, requests: Requests<WatchRequest>) -> Watches {
         let stream = self.store().watch_stream();
         let mut progress = interval(self.progress_period);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         progress.reset();
-        Watches { api: self, requests: requests.fuse(), stream, progress, turn: 0 }
+        Watches { api: self, requests, stream, progress, turn: 0 }
     }
 }
 

@@ -17,7 +17,7 @@ impl ClusterVersion {
 
     /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
     ///
-    /// etcd 3.4 ends if it gets the newer requests. etcd 3.7 ends if it gets the old ones.
+    /// etcd 3.4 panics if it gets the newer requests. etcd 3.7 panics if it gets the old ones.
     pub(crate) fn needs_v2_requests(self) -> bool {
         self > Self::UNDECIDED && self < Self(3, 5)
     }
