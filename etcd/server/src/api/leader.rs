@@ -13,8 +13,10 @@ use tokio::time::sleep;
 /// How often a member asks again for the answer of a leader, as in etcd.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
-/// How many requests are forwarded at a time. Each takes one of the leader's 256 places for connections.
-static FORWARDING: Semaphore = Semaphore::const_new(32);
+/// How many requests are forwarded at a time.
+///
+/// The leader keeps 32 connections from one address, and several members may share an address.
+static FORWARDING: Semaphore = Semaphore::const_new(8);
 
 pub(super) const PROTOBUF: &str = "application/protobuf";
 
