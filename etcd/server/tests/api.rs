@@ -339,6 +339,9 @@ async fn errors_are_those_of_etcd() {
             clients[0].call::<_, RangeStreamResponse>("/etcdserverpb.KV/RangeStream", range);
         assert_eq!(parts.await.unwrap_err().code(), Code::Unimplemented);
     }
+    let path = "/etcdserverpb.Cluster/MemberRemove";
+    let removed = clients[0].call::<_, MembersResponse>(path, MemberIdRequest { id: 0 }).await;
+    assert_eq!(removed.unwrap_err().code(), Code::NotFound);
     // These members have not told their names, so they count as not started.
     let add = MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: false };
     let added = clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add);

@@ -13,6 +13,7 @@ use raftwire::transport::PeerUrl;
 use raftwire_consensus::{ChangeRefused, MemberChange};
 use std::sync::Arc;
 use std::time::SystemTime;
+use tokio::time::sleep;
 use tonic::Code;
 
 /// The path to which members forward a promotion, without the decimal id of the learner.
@@ -97,7 +98,13 @@ impl Api {
         if !status.learners.contains(&id.0) {
             return Err(ChangeRefused::Unknown(id).into());
         }
-        if !status.ready_learners.contains(&id.0) {
+        let node = &self.server.node;
+        let is_ready = || node.with_status(|status| status.ready_learners.contains(&id.0));
+        if !is_ready() {
+            // The status may lack the last answer of the learner until the next heartbeat.
+            sleep(node.config().tick.saturating_mul(2)).await;
+        }
+        if !is_ready() {
             return Err(ApiError::LearnerBehind);
         }
         self.change(MemberChange::Promote { id }).await
@@ -113,6 +120,12 @@ impl Api {
     }
 
     async fn change(&self, change: MemberChange) -> Result<(), ApiError> {
+        // In the log, a change of member 0 succeeds without effect.
+        if let MemberChange::Remove { id } | MemberChange::Update { id, .. } = change
+            && id.0 == 0
+        {
+            return Err(ChangeRefused::Unknown(id).into());
+        }
         Ok(self.with_leader(self.server.node.change(change)).await??)
     }
 
