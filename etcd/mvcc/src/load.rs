@@ -114,7 +114,13 @@ fn read_versions(records: &Bucket, batches: &SyncSender<Versions>) -> Result<(),
     for record in records.range(..) {
         let (key, value) = record?;
         let (revision, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
-        let pair = decode(&value)?;
+        let mut pair = decode(&value)?;
+        // `etcdutl snapshot restore --bump-revision` writes an empty record. As in etcd, it counts as a
+        // put of the empty key, which no request can read.
+        if value.is_empty() {
+            (pair.create_revision, pair.mod_revision, pair.version) =
+                (revision.main, revision.main, 1);
+        }
         // A put and a deletion could have the same revision, because their keys differ.
         let is_valid = last.replace(revision) < Some(revision)
             && (deleted

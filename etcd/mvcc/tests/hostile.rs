@@ -99,3 +99,15 @@ fn an_invalid_database_is_refused_or_harmless() {
     }
     assert!(refused > 0 && opened > 0, "{refused} databases were refused, and {opened} opened");
 }
+
+#[test]
+fn an_empty_record_only_raises_the_revision() {
+    let (dir, mut batch) = (tempfile::tempdir().unwrap(), Batch::new());
+    batch.create_bucket("key");
+    batch.put("key", [&1000_u64.to_be_bytes()[..], b"_", &[0; 8]].concat(), Bytes::new());
+    let bumped = database(&dir, "bumped");
+    bumped.commit(batch).unwrap();
+    let store = Store::open(bumped, support::options()).unwrap();
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+    assert_eq!((store.revision(), store.range(&all).unwrap().count), (1000, 0));
+}
