@@ -8,7 +8,7 @@ use crate::write::PAIRS_BYTES;
 use bytes::Bytes;
 use interavl::IntervalTree;
 use prost::Message;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::task::Waker;
@@ -16,9 +16,12 @@ use std::task::Waker;
 /// All live watches, by what they watch.
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
-    keys: HashMap<Arc<[u8]>, Vec<Watcher>>,
-    ranges: IntervalTree<Edge, Vec<Watcher>>,
+    keys: HashMap<Arc<[u8]>, Watchers>,
+    ranges: IntervalTree<Edge, Watchers>,
 }
+
+/// The watches of one key or range, in the order of [`position`].
+type Watchers = VecDeque<Watcher>;
 
 /// A live watch.
 #[derive(Clone, Debug)]
@@ -45,7 +48,8 @@ impl Hub {
         };
         // Most keys have a single watch, and a vector would reserve memory for four.
         watchers.reserve_exact(usize::from(watchers.is_empty()));
-        watchers.push(watcher);
+        let (Ok(at) | Err(at)) = position(watchers, &watcher.queue, watcher.id);
+        watchers.insert(at, watcher);
     }
 
     /// Removes a watch of a client. Without an `id`, removes all its watches of the range.
@@ -55,19 +59,24 @@ impl Hub {
         queue: &Arc<Queue>,
         id: Option<i64>,
     ) {
+        let remove = |watchers: &mut Watchers| match id.map(|id| position(watchers, queue, id)) {
+            Some(Ok(at)) => drop(watchers.remove(at)),
+            Some(Err(_)) => {}
+            None => watchers.retain(|watcher| !Arc::ptr_eq(&watcher.queue, queue)),
+        };
         if let Some(edges) = edges(range) {
-            self.retain_range(&edges, |watcher| !watcher.is(queue, id));
+            self.update_range(&edges, remove);
         } else if let Some(watchers) = self.keys.get_mut(&range.start) {
-            watchers.retain(|watcher| !watcher.is(queue, id));
+            remove(watchers);
             if watchers.is_empty() {
                 self.keys.remove(&range.start);
             }
         }
     }
 
-    fn retain_range(&mut self, edges: &Range<Edge>, keep: impl FnMut(&Watcher) -> bool) {
+    fn update_range(&mut self, edges: &Range<Edge>, update: impl FnOnce(&mut Watchers)) {
         let Some(watchers) = self.ranges.get_mut(edges) else { return };
-        watchers.retain(keep);
+        update(watchers);
         if watchers.is_empty() {
             self.ranges.remove(edges);
         }
@@ -89,7 +98,7 @@ impl Hub {
         deleted: &[Box<[u8]>],
         wakers: &mut Vec<Waker>,
     ) {
-        let mut interrupt = |watchers: &[Watcher]| {
+        let mut interrupt = |watchers: &Watchers| {
             for watcher in watchers {
                 watcher.queue.fall_behind(watcher.id, revision.max(watcher.start), wakers);
             }
@@ -145,7 +154,7 @@ impl Hub {
                     }
                 }
                 for edges in found {
-                    self.retain_range(&edges, &mut push);
+                    self.update_range(&edges, |watchers| watchers.retain(&mut push));
                 }
             }
         }
@@ -161,10 +170,9 @@ impl Edge {
     }
 }
 
-impl Watcher {
-    fn is(&self, queue: &Arc<Queue>, id: Option<i64>) -> bool {
-        id.is_none_or(|id| self.id == id) && Arc::ptr_eq(&self.queue, queue)
-    }
+/// Returns where a watch is, or where it belongs. Ids usually grow, so a new watch is near the end.
+fn position(watchers: &Watchers, queue: &Arc<Queue>, id: i64) -> Result<usize, usize> {
+    watchers.binary_search_by_key(&(id, Arc::as_ptr(queue)), |it| (it.id, Arc::as_ptr(&it.queue)))
 }
 
 /// Returns the ends of a range, or `None` for a single key.

@@ -58,7 +58,13 @@ impl Stream for Watches {
         loop {
             let is_new_turn = self.turn == 0;
             if is_new_turn {
+                // Each cancellation searches the queue, so the responses must not pile up there.
+                let mut requests = 0..TURN;
                 while !self.stream.is_full() {
+                    if requests.next().is_none() {
+                        context.waker().wake_by_ref();
+                        break;
+                    }
                     match Pin::new(&mut self.requests).poll_next(context) {
                         Poll::Ready(Some(Ok(request))) => self.execute(request),
                         Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
