@@ -673,3 +673,20 @@ async fn a_stop_does_not_wait_for_a_disk_that_hangs() {
     let _hanging = disk.hang();
     apis[leader].stop().await.unwrap_err();
 }
+
+#[tokio::test]
+async fn a_burst_of_large_puts_waits_for_its_turn() {
+    let Cluster { servers, clients, _dirs, .. } = Cluster::start_with(|config| {
+        // The leader has room for 20 MiB beside the applied entries.
+        config.catch_up_bytes = 20 << 20;
+        config.election_ticks = 30;
+        config.request_timeout = Duration::from_secs(60);
+    })
+    .await;
+    clients[0].put(put("a", "")).await.unwrap();
+    let follower =
+        servers.iter().position(|server| server.node.status().role != Role::Leader).unwrap();
+    let large = PutRequest { value: vec![7; 1 << 20].into(), ..put("a", "") };
+    let puts = (0..80).map(|_| clients[follower].put(large.clone()));
+    futures_util::future::try_join_all(puts).await.unwrap();
+}

@@ -1,5 +1,6 @@
 //! The service `Cluster`.
 
+use super::propose::with_leader;
 use super::{Api, ApiError};
 use crate::messages::{
     MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest, MemberUpdateRequest,
@@ -126,7 +127,8 @@ impl Api {
         {
             return Err(ChangeRefused::Unknown(id).into());
         }
-        Ok(self.with_leader(self.server.node.change(change)).await??)
+        let changed = with_leader(&self.server, || self.server.node.change(change.clone()));
+        Ok(self.in_time(changed).await??)
     }
 
     /// As in etcd, the header has no revision.

@@ -6,6 +6,7 @@
 //! admission  refuses requests to a learner, and those that require a missing leader
 //! grpc       encodes and decodes the messages
 //! kv, range, watch, lease, cluster, maintenance, election, http, health, metrics     the methods
+//! propose    passes requests to the log
 //! quorum     refuses changes of the members that would endanger the quorum
 //! leader     forwards requests that only the leader can answer
 //! peers      answers the HTTP requests of other members
@@ -27,6 +28,7 @@ mod listener;
 mod maintenance;
 mod metrics;
 mod peers;
+mod propose;
 mod quorum;
 mod range;
 mod router;
@@ -39,7 +41,6 @@ pub use listener::serve;
 pub(crate) use listener::{accept, serve_http1};
 pub use peers::PeerHandler;
 
-use crate::kv::{Operation, Reply};
 use crate::peer_client::PeerClient;
 use crate::server::{Server, message_bytes_max};
 use metrics::GrpcMetrics;
@@ -80,6 +81,8 @@ pub struct Api {
     /// The maximum size of a client's message.
     message_bytes_max: usize,
     peers: PeerClient,
+    /// A permit for each byte of the large requests that may be on their way.
+    large_requests: Arc<Semaphore>,
     /// Tells listeners and connections to accept nothing new.
     stopping: CancellationToken,
     /// Ends the streams that require a leader.
@@ -105,6 +108,7 @@ impl Api {
             quota_bytes: 2 << 30,
             message_bytes_max: message_bytes_max(config),
             peers: PeerClient::new(config.tls.clone()),
+            large_requests: Arc::new(Semaphore::new(propose::LARGE_BYTES_MAX as usize)),
             stopping: CancellationToken::new(),
             leaderless: Notify::new(),
             calls: TaskTracker::new(),
@@ -163,20 +167,6 @@ impl Api {
             .await
         });
         task.join_next().await.and_then(Result::ok).unwrap_or(Err(ReadError::Stopped.into()))
-    }
-
-    /// Executes an operation through the log. Waits for a leader first.
-    pub(crate) async fn propose(&self, operation: Operation) -> Result<Reply, ApiError> {
-        Ok(self.with_leader(self.server.propose(operation)).await??.reply?)
-    }
-
-    /// Waits for a leader, and then for an answer that needs one.
-    async fn with_leader<T>(&self, answer: impl Future<Output = T>) -> Result<T, ProposeError> {
-        let answered = async {
-            self.server.node.wait_for(|status| status.leader.is_some()).await;
-            answer.await
-        };
-        self.in_time(answered).await
     }
 
     /// Limits the time of a wait for the member. Its thread answers nobody while its disk hangs.
