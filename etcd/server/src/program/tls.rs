@@ -78,6 +78,8 @@ impl TlsFlags {
         let Some(mut config) = self.config(files, generated, hosts)? else { return Ok(None) };
         config.ca.clone_from(&self.trusted_ca_file);
         config.crl.clone_from(&self.client_crl_file);
+        // etcd compares only the certificates of members with their addresses.
+        config.check_addresses = false;
         // gRPC needs HTTP/2.
         config.protocols.insert(0, "h2".to_owned());
         Tls::new(config).map(Some)

@@ -2,7 +2,11 @@
 
 use crate::authority::Authority;
 use crate::support::cluster::{Cluster, Options};
+use crate::support::process::{Process, wait};
 use crate::support::until;
+use raftwire::tls::Tls;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 /// Issues the members' certificates. Returns settings with which the members check them.
 fn options(authority: &Authority) -> Options {
@@ -46,17 +50,42 @@ fn a_member_with_a_foreign_certificate_cannot_join_in() {
     cluster.assert_equal();
 }
 
+#[test]
+fn the_certificate_of_a_client_need_not_name_its_address() {
+    let authority = Authority::new();
+    authority.issue("server", &["127.0.0.1"]);
+    let path = |file| authority.path(file).display().to_string();
+    let flags = [
+        format!("--data-dir={}", path("data")),
+        format!("--cert-file={}", path("server.crt")),
+        format!("--key-file={}", path("server.key")),
+        format!("--trusted-ca-file={}", path("ca.crt")),
+        "--listen-peer-urls=http://127.0.0.1:0".to_owned(),
+        "--listen-client-urls=https://127.0.0.1:0".to_owned(),
+    ];
+    let member = Process::start(&flags, &authority.path("log")).unwrap();
+    let address = until("the member serves clients", || member.client_address());
+    let tls = Tls::new(authority.issue("client", &["192.0.2.1"])).unwrap();
+    wait(async {
+        let socket = TcpStream::connect(address).await.unwrap();
+        let mut socket = tls.connect(socket, "127.0.0.1").await.unwrap();
+        socket.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    });
+}
+
 /// Only Linux has the address 127.0.0.2. From 127.0.0.1, the strangers would look like members.
 #[cfg(target_os = "linux")]
 mod strangers {
     use super::*;
-    use raftwire::tls::{Tls, TlsConfig};
+    use raftwire::tls::TlsConfig;
     use raftwire::transport::Driver;
     use rcgen::{CertificateParams, SerialNumber, date_time_ymd};
     use std::net::SocketAddr;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpSocket;
 
     /// Returns what the member answers to a request.

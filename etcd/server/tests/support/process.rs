@@ -50,8 +50,8 @@ impl Process {
         let file = File::options().create(true).append(true).open(log).unwrap();
         let log_begin = file.metadata().unwrap().len().try_into().unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"))
-            .args(flags)
             .arg("--listen-client-urls=http://127.0.0.1:0")
+            .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(file)
