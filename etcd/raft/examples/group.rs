@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A real program has one member in each process, sends the messages over a network, and writes to a
-//! disk what this one keeps in memory.
+//! disk what this one keeps in memory. It also stores snapshots, beginning with that of the founders. See
+//! "Further tasks" in the documentation of the crate.
 
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, Entry, EntryType, HardState, Message};
@@ -34,6 +35,9 @@ impl Member {
                 self.disk.1.push(entry.clone());
             }
             self.disk.0 = write.hard_state.unwrap_or(self.disk.0);
+            // Only new members and those behind a compaction get snapshots. This group has neither.
+            assert!(!write.has_snapshot);
+            // With a real disk, sync it here if `write.must_sync` is true.
             self.raft.finish_write(write);
         }
         for entry in self.raft.committed_entries().cloned().collect::<Vec<_>>() {

@@ -24,7 +24,7 @@ pub enum StartError {
         /// The index of the entry.
         index: u64,
     },
-    /// The stored commit index is not between the snapshot and the last entry.
+    /// The stored commit index or the applied index is after the last entry.
     #[error("the stored commit index {commit} is not between {first} and {last}")]
     Commit {
         /// The stored commit index.

@@ -7,7 +7,7 @@
 //! step  propose  read_index  tick  campaign  transfer_leader ...      inputs
 //!   └──────┴──────────┼────────┴──────┴────────────┘
 //!                     │
-//!      take_messages          messages that may be sent at once
+//!      take_messages          messages to send, as soon as changes_vote returns false
 //!      begin_write            entries, term, vote and snapshot to store
 //!      finish_write           they are durable: messages that waited for it may be sent
 //!      committed_entries      entries to apply
@@ -42,6 +42,21 @@
 //! assert_eq!(committed[1].data.as_deref(), Some(&b"hello"[..]));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! A program depends on `raftwire` for the messages, and on `raftwire-raft`. `examples/group.rs` has the
+//! loop of a whole group.
+//!
+//! # Further tasks
+//!
+//! - **Restart:** pass the last snapshot, the entries after it and the hard state to [`Raft::new`], as a
+//!   [`StoredState`].
+//! - **Read:** call [`Raft::read_index`], and wait until the index from [`Raft::drain_reads`] is applied.
+//! - **Change the members:** propose an entry of type `CONF_CHANGE` with an encoded
+//!   [`ConfChange`](raftwire::raftpb::ConfChange), in any dialect of etcd. Pass each committed entry to
+//!   [`Raft::apply_conf_change`]. A new member starts with the default [`StoredState`].
+//! - **Shorten the log:** store a snapshot, and call [`Raft::compact`].
+//! - **Send a snapshot:** if [`Raft::take_snapshot_request`] returns true, call [`Raft::offer_snapshot`]. After
+//!   the transfer, call [`Raft::report_snapshot`]. The receiver gets a [`Write`] with `has_snapshot`.
 //!
 //! # Modules
 //!

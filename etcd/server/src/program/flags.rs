@@ -127,9 +127,10 @@ impl Flags {
     pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
         let command = Command::new("raftwire-etcd")
             .version(concat!(env!("CARGO_PKG_VERSION"), "\netcd Version: 3.7.4"))
-            .about("A member of an etcd cluster, with etcd's flags")
             .args_override_self(true);
-        let command = Self::augment_args(command).mut_args(like_go);
+        let command = Self::augment_args(command)
+            .mut_args(like_go)
+            .about("A member of an etcd cluster, with etcd's flags");
         let matches = command.try_get_matches_from(args.map(with_two_dashes))?;
         Self::from_arg_matches(&matches)
     }
