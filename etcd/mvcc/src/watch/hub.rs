@@ -113,7 +113,7 @@ impl Hub {
             });
         } else {
             for key in deleted {
-                self.keys.remove(&**key).iter().for_each(|watchers| interrupt(watchers));
+                self.keys.remove(&**key).iter().for_each(&mut interrupt);
             }
         }
         let has_deleted = |edges: &Range<Edge>| {
@@ -122,7 +122,7 @@ impl Hub {
         };
         let ranges = self.ranges.iter().map(|(edges, _)| edges).filter(|edges| has_deleted(edges));
         for edges in ranges.cloned().collect::<Vec<_>>() {
-            self.ranges.remove(&edges).iter().for_each(|watchers| interrupt(watchers));
+            self.ranges.remove(&edges).iter().for_each(&mut interrupt);
         }
     }
 
