@@ -189,7 +189,12 @@ func (e *End) lead(cmd *runCommand) (*leader, error) {
 	}
 	// The goroutine that wrote a message may still use it after the answer. So each message rests for a
 	// window of others.
-	e.link.Prepare(Rings{Apps: max(2*int(cmd.Window), 16), Payloads: payloads})
+	apps := max(2*int(cmd.Window), 16)
+	if e.posts {
+		// Requests overtake each other. One may wait for a processor while many windows pass it.
+		apps = 2 * windowMax
+	}
+	e.link.Prepare(Rings{Apps: apps, Payloads: payloads})
 	e.failure = nil
 	e.leader = l
 	return l, nil
