@@ -8,6 +8,7 @@ use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use http_body_util::BodyExt;
 use hyper::{Request, Response};
 use prost::Message;
 use raftwire_http2::{Field, Handler, RequestBody};
@@ -130,7 +131,12 @@ impl Handler for Router {
             let status = Status::unimplemented(format!("unknown method {path}"));
             return Box::pin(ready(status.into_http()));
         }
-        Box::pin(async move { http::answer(&api, &request.map(drop)).await })
+        Box::pin(async move {
+            // A response before the end of the request would reset the stream.
+            let (head, mut body) = request.into_parts();
+            while let Some(Ok(_)) = body.frame().await {}
+            http::answer(&api, &Request::from_parts(head, ())).await
+        })
     }
 }
 
