@@ -7,6 +7,10 @@ use fastrand::Rng;
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// The faults continue until the clients have this many answers. With some seeds the kills follow
+/// each other so fast that the cluster answers few requests between them.
+const ANSWERS_MIN: u64 = 1000;
+
 /// The kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kinds {
@@ -23,7 +27,8 @@ pub(crate) struct FaultCounts {
     pub(crate) cuts: u32,
 }
 
-/// Causes faults until `kills` members were killed. All members run again afterwards.
+/// Causes faults until `kills` members were killed and the clients have [`ANSWERS_MIN`] answers.
+/// All members run again afterwards.
 pub(crate) fn cause_faults(
     cluster: &Cluster,
     load: &Running<'_>,
@@ -34,7 +39,7 @@ pub(crate) fn cause_faults(
     let mut faults =
         Faults { cluster, load, rng: Rng::with_seed(seed), counts: FaultCounts::default() };
     load.await_answers(50);
-    while faults.counts.kills < kills {
+    while faults.counts.kills < kills || load.answered() < ANSWERS_MIN {
         faults.wait();
         match (kinds, faults.rng.u8(..10)) {
             (Kinds::All, 0..3) => faults.pause(),
