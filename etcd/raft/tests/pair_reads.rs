@@ -6,7 +6,20 @@
 mod group;
 
 use group::Group;
-use raftwire::raftpb::MessageType;
+use raftwire::MemberId;
+use raftwire::raftpb::{ConfState, MessageType};
+
+/// Reads through a member, and returns whether the leader sent heartbeats for that.
+fn reads_with_heartbeats(mut group: Group, reader: usize) -> bool {
+    group.members[reader].read_index("read".into()).unwrap();
+    let mut has_heartbeats = false;
+    group.run(|message| {
+        has_heartbeats |= message.message_type == MessageType::HEARTBEAT;
+        true
+    });
+    assert!(group.members[reader].has_reads());
+    has_heartbeats
+}
 
 #[test]
 fn a_leader_answers_a_read_at_once_only_if_it_is_a_quorum_with_the_reader() {
@@ -14,16 +27,20 @@ fn a_leader_answers_a_read_at_once_only_if_it_is_a_quorum_with_the_reader() {
     for (voters, reader, needs_heartbeats) in
         [(3, 1, false), (3, 0, true), (3, 3, true), (4, 1, true)]
     {
-        let mut group = Group::new(voters, 1);
-        group.members[reader].read_index("read".into()).unwrap();
-        let mut has_heartbeats = false;
-        group.run(|message| {
-            has_heartbeats |= message.message_type == MessageType::HEARTBEAT;
-            true
-        });
-        assert!(group.members[reader].has_reads());
+        let has_heartbeats = reads_with_heartbeats(Group::new(voters, 1), reader);
         assert_eq!(has_heartbeats, needs_heartbeats, "member {reader} of {voters} voters");
     }
+}
+
+#[test]
+fn the_pair_must_be_a_quorum_in_both_halves_of_a_joint_configuration() {
+    let joint = ConfState {
+        voters: [1, 2, 3].map(MemberId).into(),
+        voters_outgoing: [1, 2, 4].map(MemberId).into(),
+        ..ConfState::default()
+    };
+    let read = |reader| reads_with_heartbeats(Group::with_conf_state(4, &joint), reader);
+    assert_eq!([1, 2, 3].map(read), [false, true, true]);
 }
 
 #[test]

@@ -13,12 +13,19 @@ pub(crate) struct Group {
 impl Group {
     /// Returns a group whose first member leads.
     pub(crate) fn new(voters: u64, learners: u64) -> Self {
-        let conf_state = ConfState {
-            voters: (1..=voters).map(MemberId).collect(),
-            learners: (voters + 1..=voters + learners).map(MemberId).collect(),
-            ..ConfState::default()
-        };
-        let members = (1..=voters + learners).map(|id| {
+        Self::with_conf_state(
+            voters + learners,
+            &ConfState {
+                voters: (1..=voters).map(MemberId).collect(),
+                learners: (voters + 1..=voters + learners).map(MemberId).collect(),
+                ..ConfState::default()
+            },
+        )
+    }
+
+    /// Returns such a group of `count` members with any configuration.
+    pub(crate) fn with_conf_state(count: u64, conf_state: &ConfState) -> Self {
+        let members = (1..=count).map(|id| {
             let config =
                 Config { pair_reads: true, check_quorum: false, ..Config::new(MemberId(id)) };
             Raft::new(config, StoredState::founding(conf_state.clone())).unwrap()
