@@ -20,8 +20,8 @@ pub struct Entry<'a> {
 impl Entry<'_> {
     /// Gives up an entry that could not be applied completely. The store refuses all later changes
     /// and commits.
-    pub fn fail(self) {
-        self.shared.write().failed = true;
+    pub fn fail(self, cause: &Error) {
+        self.shared.write().fail(cause);
     }
 }
 
@@ -29,7 +29,9 @@ impl Drop for Entry<'_> {
     fn drop(&mut self) {
         let mut state = self.shared.write();
         state.unsaved.set_applied(self.index, self.term);
-        state.failed |= thread::panicking();
+        if thread::panicking() {
+            state.fail("a thread panicked");
+        }
     }
 }
 
@@ -68,9 +70,7 @@ impl Store {
         }
         drop(applying);
         while let Some(changes) = state.saving.first().cloned() {
-            if state.failed {
-                return Err(Error::Failed);
-            }
+            state.check_failure()?;
             let database = state.database.clone();
             let revision = changes.last_revision().max(state.saved.revision);
             drop(state);
@@ -81,8 +81,7 @@ impl Store {
             if !Arc::ptr_eq(&state.database, &database) {
                 return Ok(());
             }
-            state.failed |= saved.is_err();
-            let saved = saved?;
+            let saved = saved.inspect_err(|error| state.fail(error))?;
             if let Some(frozen) = &changes.frozen {
                 // Nobody else sets it.
                 let _ = frozen.set(saved.snapshot.clone());
@@ -167,6 +166,18 @@ mod tests {
             assert_eq!(copy.range(&all).unwrap().count, index as i64);
         }
     }
+
+    #[test]
+    fn a_change_after_a_failed_commit_names_the_cause() {
+        let store = empty_store();
+        // The database refuses an empty key.
+        store.set_value("members", "".into(), Some("a".into()));
+        let put = PutRequest { key: "a".into(), ..Default::default() };
+        let expected = format!("the store has failed: {}", store.commit().unwrap_err());
+        assert_eq!(store.put(&put).unwrap_err().to_string(), expected);
+        assert_eq!(store.commit().unwrap_err().to_string(), expected);
+    }
+
     #[test]
     fn a_commit_has_whole_entries() {
         const ENTRIES: u64 = 2000;

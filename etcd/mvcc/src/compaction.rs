@@ -81,8 +81,8 @@ impl Store {
         if state.settle_some(COUNT_PER_STEP / 5) {
             return true;
         }
-        let State { compaction, index, unsaved, compacted, failed, .. } = &mut *state;
-        if compaction.finished == *compacted || *failed {
+        let State { compaction, index, unsaved, compacted, failure, .. } = &mut *state;
+        if compaction.finished == *compacted || failure.is_some() {
             return false;
         }
         let Some((revision, from)) = compaction.pass.take() else {

@@ -63,9 +63,10 @@ pub enum Error {
     /// The request reads much. Execute it on a thread that may block.
     #[error("the range is too long to be read at once")]
     TooLong,
-    /// An earlier request failed halfway, so the store refuses all later changes.
-    #[error("the store failed earlier; restart the member")]
-    Failed,
+    /// The store cannot go on, and the text says why. After a change or a commit has failed halfway,
+    /// all later ones get this error.
+    #[error("the store has failed: {0}")]
+    Failed(String),
     /// A record of the database is not valid.
     #[error("invalid record in bucket {bucket}: {reason} (key {key:02x?})")]
     Invalid {

@@ -39,7 +39,7 @@ impl State {
             readers: Arc::default(),
             hash: RunningHash::default(),
             replacements: 0,
-            failed: false,
+            failure: None,
         };
         // Keys refer to leases, so the leases come first.
         state.load_leases(lease_ttl_min)?;
@@ -91,7 +91,7 @@ impl State {
                 let old = self.index.update(&key, |_| version);
                 self.replace(&key, old, new);
             }
-            reader.join().unwrap_or(Err(Error::Failed))
+            reader.join().unwrap_or_else(|_| Err(Error::Failed("a thread panicked".into())))
         })
     }
 }
@@ -108,7 +108,7 @@ fn read_versions(records: &Bucket, batches: &SyncSender<Versions>) -> Result<(),
     let send = |mut batch: Versions| {
         // The index adds neighbouring keys faster. The versions of a key stay in order.
         batch.sort_by(|(a, _), (b, _)| a.cmp(b));
-        batches.send(batch).map_err(|_| Error::Failed)
+        batches.send(batch).map_err(|_| Error::Failed("a thread panicked".into()))
     };
     let (mut last, mut batch, mut bytes) = (None, Vec::new(), 0);
     for record in records.range(..) {

@@ -174,7 +174,8 @@ impl RangeReader {
             }
         }
         // Some pairs are left, and their number does not change. So there is another key.
-        let last = last.ok_or(Error::Failed)?.to_vec().into();
+        let last =
+            last.ok_or_else(|| Error::Failed("the index has lost a key".into()))?.to_vec().into();
         Ok((places, state.saved.clone().into_pairs(), last))
     }
 }

@@ -42,8 +42,8 @@ pub(crate) struct State {
     pub(crate) hash: RunningHash,
     /// How often the database was replaced.
     pub(crate) replacements: u64,
-    /// A change failed halfway, so nothing may be committed any more.
-    pub(crate) failed: bool,
+    /// Why a change failed halfway. Nothing may be committed after that.
+    pub(crate) failure: Option<String>,
 }
 
 /// How many keys a store has written since its start.
@@ -69,7 +69,9 @@ impl Saved {
     /// Returns the last commit of a database, which has all records up to `revision`.
     pub(crate) fn new(database: &Database, revision: i64) -> Result<Self, Error> {
         let snapshot = database.snapshot();
-        let records = snapshot.bucket(schema::KEY.as_bytes())?.ok_or(Error::Failed)?;
+        let records = snapshot
+            .bucket(schema::KEY.as_bytes())?
+            .ok_or_else(|| Error::Failed("the bucket of the keys is missing".into()))?;
         Ok(Self { snapshot, records, revision })
     }
 
@@ -104,6 +106,15 @@ pub(crate) fn without_page(pair: Bytes) -> Bytes {
 }
 
 impl State {
+    /// Refuses all later changes and commits. Their errors name the first cause.
+    pub(crate) fn fail(&mut self, cause: impl ToString) {
+        self.failure.get_or_insert_with(|| cause.to_string());
+    }
+
+    pub(crate) fn check_failure(&self) -> Result<(), Error> {
+        self.failure.clone().map_or(Ok(()), |cause| Err(Error::Failed(cause)))
+    }
+
     /// Returns all changes that are not in the file, oldest first.
     pub(crate) fn all_unsaved(&self) -> impl DoubleEndedIterator<Item = &Unsaved> {
         self.saving.iter().map(|saving| &**saving).chain([&self.unsaved])

@@ -58,9 +58,7 @@ impl Source for Changes<'_> {
 impl<'a> Changes<'a> {
     pub(crate) fn begin(shared: &'a Shared) -> Result<Self, Error> {
         let state = shared.write();
-        if state.failed {
-            return Err(Error::Failed);
-        }
+        state.check_failure()?;
         Ok(Self { shared, state, count: 0 })
     }
 
@@ -136,9 +134,9 @@ impl<'a> Changes<'a> {
         if self.count == 0 {
             return result;
         }
-        if result.is_err() {
+        if let Err(error) = &result {
             // Nothing can be undone. This only happens if the database cannot be read.
-            self.state.failed = true;
+            self.state.fail(error);
             return result;
         }
         let mut wakers = Vec::new();

@@ -236,8 +236,9 @@ pub(crate) fn apply(store: &Store, entry: &Operation) -> Result<(), Error> {
         Operation::Compact(revision) => store.compact(*revision),
         _ => panic!("{entry:?} is not in the log"),
     };
-    let stops =
-        |error: &Error| matches!(error, Error::Database(_) | Error::Invalid { .. } | Error::Failed);
+    let stops = |error: &Error| {
+        matches!(error, Error::Database(_) | Error::Invalid { .. } | Error::Failed(_))
+    };
     if result.as_ref().is_err_and(stops) { result } else { Ok(()) }
 }
 

@@ -85,7 +85,7 @@ fn store_status(error: &Error) -> Status {
         Error::LeaseExists => Code::FailedPrecondition,
         Error::NotPrimary | Error::LeaseExpired | Error::Replaced => Code::Unavailable,
         Error::TooLong => return Status::resource_exhausted("etcdserver: too many requests"),
-        Error::Database(_) | Error::Failed | Error::Invalid { .. } => Code::Internal,
+        Error::Database(_) | Error::Failed(_) | Error::Invalid { .. } => Code::Internal,
     };
     let text = error.to_string();
     let prefix = if text.starts_with("etcdserver: ") { "" } else { "etcdserver: " };

@@ -266,9 +266,10 @@ impl StateMachine for Applier {
             }
             let Some((id, operation)) = request.and_then(decode) else { continue };
             let reply = self.execute(operation);
-            if let Err(error @ (Error::Database(_) | Error::Failed | Error::Invalid { .. })) = reply
+            if let Err(error @ (Error::Database(_) | Error::Failed(_) | Error::Invalid { .. })) =
+                reply
             {
-                entry.fail();
+                entry.fail(&error);
                 return Err(io::Error::other(error));
             }
             if answers.is_awaited(index, id) {
