@@ -261,8 +261,11 @@ impl StateMachine for Applier {
             }
             let entry = self.store.begin_entry(index, term);
             *applied = index;
-            if let Some(members) = members {
-                self.set_members(members).map_err(io::Error::other)?;
+            if let Some(members) = members
+                && let Err(error) = self.set_members(members)
+            {
+                entry.fail(&error);
+                return Err(io::Error::other(error));
             }
             let Some((id, operation)) = request.and_then(decode) else { continue };
             let reply = self.execute(operation);
@@ -370,14 +373,30 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_thread_of_the_member_never_commits() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir.path());
+    fn only_member(dir: &Path) -> Member<Applier> {
+        let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
         config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
         let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
-        let mut member = Member::open(config, open, &disk, 1).unwrap();
+        Member::open(config, open, &disk, 1).unwrap()
+    }
+
+    #[test]
+    fn a_change_of_members_that_failed_is_not_committed() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut member = only_member(dir.path());
+        // The first entry adds the member, and must read the file for that.
+        std::fs::write(dir.path().join("member/snap/db"), "").unwrap();
+        member.begin_turn(&mut |_| {});
+        let turn = member.apply_requests().and_then(|()| member.persist(&mut |_| {}));
+        assert!(turn.and_then(|()| member.end_turn()).is_err());
+        assert!(matches!(member.machine().store().commit(), Err(Error::Failed(_))));
+    }
+
+    #[test]
+    fn the_thread_of_the_member_never_commits() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut member = only_member(dir.path());
         turns(&mut member);
         member.campaign();
         turns(&mut member);
