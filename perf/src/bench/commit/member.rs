@@ -197,7 +197,6 @@ fn proposal(sampled: Sampled, led: LeaderTimes) -> Proposal {
     };
     Proposal {
         index: led.index,
-        latency_ns: sampled.latency_ns,
         called: sampled.called_ns,
         proposed: led.proposed_ns,
         taken: led.taken_ns,

@@ -29,8 +29,6 @@ const STAMP_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sampled {
     pub(crate) index: u64,
-    /// Measured like the latency of all other entries.
-    pub(crate) latency_ns: u64,
     /// Nanoseconds of `CLOCK_MONOTONIC`, like the moments that members record.
     pub(crate) called_ns: u64,
     pub(crate) returned_ns: u64,
@@ -140,17 +138,16 @@ impl Proposer {
             let Some(began) = next else { return Ok(()) };
             let (key, value) = self.key_and_value();
             // With a rate, the latency includes the time before this call. The phases do not.
-            let called = (sample_every != 0).then(|| (monotonic_ns(), Instant::now()));
+            let called = (sample_every != 0).then(monotonic_ns);
             let applied = self.server.put(key, value).await.map_err(|error| error.to_string())?;
             ended = Instant::now();
             let returned_ns = called.map_or(0, |_| monotonic_ns());
             let (latencies, sampled) = &mut *load.results();
             latencies.saturating_record(ns(ended - began));
-            if let Some((called_ns, called)) = called
+            if let Some(called_ns) = called
                 && applied.index.is_multiple_of(sample_every)
             {
-                let (index, latency_ns) = (applied.index, ns(ended - called));
-                sampled.push(Sampled { index, latency_ns, called_ns, returned_ns });
+                sampled.push(Sampled { index: applied.index, called_ns, returned_ns });
             }
         }
         Ok(())

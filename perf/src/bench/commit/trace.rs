@@ -36,8 +36,6 @@ pub(crate) struct Trace {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Proposal {
     pub(crate) index: u64,
-    /// The latency that the proposer measured.
-    pub(crate) latency_ns: u64,
     /// The proposer calls the member.
     pub(crate) called: u64,
     pub(crate) proposed: u64,
@@ -92,12 +90,8 @@ enum Invalid {
     Incomplete,
     /// A moment is earlier than the one before it.
     Backwards(&'static str),
-    /// The phases do not add up to the measured latency.
-    Sum,
 }
 
-/// The sum of the phases may differ from the measured latency by this part.
-const SUM_TOLERANCE: f64 = 0.02;
 /// More invalid samples than this part fail the run.
 const INVALID_PART_MAX: f64 = 0.01;
 
@@ -196,13 +190,9 @@ fn path(proposal: &Proposal, appends: &Appends<'_>, members: usize) -> Result<Pa
     between(proposal.proposed, proposal.taken, "queue")?;
     between(proposal.applied, proposal.answered, "apply")?;
     between(proposal.answered, proposal.returned, "apply")?;
-    let sum = (proposal.returned - proposal.called) as f64;
-    let latency = proposal.latency_ns as f64;
-    if (sum - latency).abs() > latency * SUM_TOLERANCE {
-        return Err(Invalid::Sum);
-    }
+    let latency_ns = proposal.returned - proposal.called;
 
-    let mut path = Path { latency_ns: proposal.latency_ns, phases_ns, through, ..Path::default() };
+    let mut path = Path { latency_ns, phases_ns, through, ..Path::default() };
     const OFF: &str = "work off the path";
     if through.is_some() && proposal.fsync_end != 0 {
         path.off_leader_wal_ns = Some(between(proposal.wal_begin, proposal.fsync_end, OFF)?);
@@ -289,7 +279,6 @@ mod tests {
     fn commit() -> (Proposal, [Append; 2]) {
         let proposal = Proposal {
             index: 7,
-            latency_ns: 55,
             called: 1000,
             proposed: 1000,
             taken: 1001,
@@ -405,15 +394,13 @@ mod tests {
         assert_eq!(path.phases_ns.iter().sum::<u64>(), 55);
     }
 
-    /// What three members recorded of `count` commits. The phases of the first `wrong` do not add
-    /// up.
+    /// What three members recorded of `count` commits. The first `wrong` lack a moment.
     fn traces(count: u64, wrong: u64) -> [Trace; 3] {
         let (proposal, appends) = commit();
         let mut traces = [Trace::default(), Trace::default(), Trace::default()];
         for index in 0..count {
-            // 2 % is tolerated.
-            let latency_ns = if index < wrong { 57 } else { 56 };
-            traces[0].proposals.push(Proposal { index, latency_ns, ..proposal.clone() });
+            let taken = if index < wrong { 0 } else { proposal.taken };
+            traces[0].proposals.push(Proposal { index, taken, ..proposal.clone() });
             for (trace, append) in traces[1..].iter_mut().zip(&appends) {
                 trace.appends.push(Append { index, ..*append });
             }
@@ -431,7 +418,7 @@ mod tests {
         // 6 samples are beyond p99, so there is no such row.
         assert_eq!((rows.len(), rows[0].samples), (2, 600));
         assert_eq!(rows[0].value(&PHASES[9]), Some(0.01));
-        assert_eq!(rows[1].value(&LATENCY), Some(0.056));
+        assert_eq!(rows[1].value(&LATENCY), Some(0.055));
         assert_eq!(rows[0].value(&CLOSED_BY_LEADER), Some(0.0));
     }
 
