@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn a_change_after_a_failed_commit_names_the_cause() {
         let store = empty_store();
-        // The database refuses an empty key.
+        // The next commit fails, because the database refuses an empty key.
         store.set_value("members", "".into(), Some("a".into()));
         let put = PutRequest { key: "a".into(), ..Default::default() };
         let expected = format!("the store has failed: {}", store.commit().unwrap_err());

@@ -63,8 +63,9 @@ pub enum Error {
     /// The request reads much. Execute it on a thread that may block.
     #[error("the range is too long to be read at once")]
     TooLong,
-    /// The store cannot go on, and the text says why. After a change or a commit has failed halfway,
-    /// all later ones get this error.
+    /// The store has failed. The string describes the cause.
+    ///
+    /// After an incomplete change or commit, all later changes and commits return this error.
     #[error("the store has failed: {0}")]
     Failed(String),
     /// A record of the database is not valid.

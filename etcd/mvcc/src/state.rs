@@ -42,7 +42,7 @@ pub(crate) struct State {
     pub(crate) hash: RunningHash,
     /// How often the database was replaced.
     pub(crate) replacements: u64,
-    /// Why a change failed halfway. Nothing may be committed after that.
+    /// The cause of the first failure. A failed store refuses changes and commits.
     pub(crate) failure: Option<String>,
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn without_page(pair: Bytes) -> Bytes {
 }
 
 impl State {
-    /// Refuses all later changes and commits. Their errors name the first cause.
+    /// Marks the store as failed. The store keeps only the first cause.
     pub(crate) fn fail(&mut self, cause: impl ToString) {
         self.failure.get_or_insert_with(|| cause.to_string());
     }

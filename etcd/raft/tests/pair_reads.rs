@@ -9,7 +9,7 @@ use group::Group;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, MessageType};
 
-/// Reads through a member, and returns whether the leader sent heartbeats for that.
+/// Returns whether the leader sends heartbeats to confirm a read by `reader`.
 fn reads_with_heartbeats(mut group: Group, reader: usize) -> bool {
     group.members[reader].read_index("read".into()).unwrap();
     let mut has_heartbeats = false;

@@ -23,7 +23,9 @@ impl Group {
         )
     }
 
-    /// Returns such a group of `count` members with any configuration.
+    /// Returns a group of `count` members with the given configuration.
+    ///
+    /// The first member is the leader.
     pub(crate) fn with_conf_state(count: u64, conf_state: &ConfState) -> Self {
         let members = (1..=count).map(|id| {
             let config =

@@ -385,7 +385,7 @@ mod tests {
     fn a_change_of_members_that_failed_is_not_committed() {
         let dir = tempfile::tempdir().unwrap();
         let mut member = only_member(dir.path());
-        // The first entry adds the member, and must read the file for that.
+        // The first log entry adds a member. Applying it fails if the database file is empty.
         std::fs::write(dir.path().join("member/snap/db"), "").unwrap();
         member.begin_turn(&mut |_| {});
         let turn = member.apply_requests().and_then(|()| member.persist(&mut |_| {}));

@@ -7,8 +7,9 @@ use fastrand::Rng;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The faults continue until the clients have this many answers. With some seeds the kills follow
-/// each other so fast that the cluster answers few requests between them.
+/// The minimum number of requests that the cluster must answer during a run.
+///
+/// With some seeds, the cluster is down most of the time. Such a run needs more time.
 const ANSWERS_MIN: u64 = 1000;
 
 /// The kinds of faults.
@@ -27,8 +28,10 @@ pub(crate) struct FaultCounts {
     pub(crate) cuts: u32,
 }
 
-/// Causes faults until `kills` members were killed and the clients have [`ANSWERS_MIN`] answers.
-/// All members run again afterwards.
+/// Causes random faults, and kills at least `kills` members.
+///
+/// The faults continue until the cluster has answered [`ANSWERS_MIN`] requests. All members are
+/// running when this function returns.
 pub(crate) fn cause_faults(
     cluster: &Cluster,
     load: &Running<'_>,

@@ -394,7 +394,9 @@ mod tests {
         assert_eq!(path.phases_ns.iter().sum::<u64>(), 55);
     }
 
-    /// What three members recorded of `count` commits. The first `wrong` lack a moment.
+    /// Returns the traces of three members for `count` commits.
+    ///
+    /// `wrong` is the number of commits with a missing timestamp.
     fn traces(count: u64, wrong: u64) -> [Trace; 3] {
         let (proposal, appends) = commit();
         let mut traces = [Trace::default(), Trace::default(), Trace::default()];
