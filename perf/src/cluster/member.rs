@@ -110,10 +110,14 @@ impl Member {
             line.clear();
         }
         let status = lock(&self.child).wait();
-        if lock(&self.stdin).is_some() {
-            self.report_death(status.ok(), screen);
-        }
-        let _ = progress.send(Progress::Ended);
+        // Print while the state is locked. A script may answer the line with `start` at once, and
+        // `start` must then see that the process has ended.
+        progress.send_modify(|progress| {
+            *progress = Progress::Ended;
+            if lock(&self.stdin).is_some() {
+                self.report_death(status.ok(), screen);
+            }
+        });
     }
 
     /// Prints that the process ended unexpectedly.
