@@ -170,6 +170,8 @@ async fn a_disk_error_ends_the_member() {
         let leader = cluster.leader().await;
         assert_eq!(leader.node.status().id, MemberId(1));
         leader.put("before".into(), "x".into()).await.unwrap();
+        // The database has nothing to write after this commit, so the fault hits the log.
+        leader.node.machine().store().commit().unwrap();
 
         faulty.fail_at(faulty.operations(), kind);
         let asked: Vec<_> = (0..20)
