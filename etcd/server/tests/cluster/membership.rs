@@ -25,7 +25,9 @@ fn a_learner_catches_up_and_is_promoted() {
     }
     cluster.try_put(leader, "key", "in vain").unwrap_err();
     cluster.links().heal();
-    cluster.leader();
+    // A new leader ignores a forwarded change until it has applied its whole log.
+    cluster.put(follower, "key", "after the partition");
+    cluster.assert_equal();
 
     cluster.change(follower, &MemberChange::Promote { id });
     let status = cluster.until_status("it votes", 4, |status| status.learners.is_empty());
