@@ -6,14 +6,11 @@
 
 use bytes::Bytes;
 use raftwire::raftpb::{Entry, Message, MessageType};
-use raftwire::transport::{
-    Driver, Event, MessageHandler, PeerUrl, SendError, Transport, TransportConfig,
-};
+use raftwire::transport::{Driver, Event, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
 use std::error::Error;
 use std::net::TcpListener;
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
 
 /// The handler of the leader, which prints messages and events.
 struct Printer;
@@ -67,10 +64,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     transport.start(handler, driver.handle())?;
     transport.serve(listener)?;
     transport.add_peer(MemberId(2), &[peer_url])?;
-    // `send` fails until the transport's tasks run. A raft need not wait, because it repeats its messages.
-    while transport.send(&message) == Err(SendError::NoStream) {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    transport.send(&message)?;
     // To here
     println!("the follower received {:?}", inbox.recv()?.entries);
     driver.handle().block_on(async {

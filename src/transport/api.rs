@@ -122,6 +122,7 @@ impl<M: TransportMessage> Transport<M> {
         let context = TaskContext::new(self.config.clone(), self.peers.clone(), handler);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
+        self.peers.remotes().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
         // The task must not keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
         let start = move |remote: &Arc<Peer>| {
@@ -244,9 +245,12 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if `remote` is this member or 0, or if the transport was stopped.
     pub fn add_remote(&self, remote: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        let _state = self.state_to_add(remote)?;
+        let mut state = self.state_to_add(remote)?;
         self.peers.add_remote(remote, urls, &self.config);
-        Ok(())
+        match (self.peers.receiver(remote), &state.phase) {
+            (Some(added), Phase::Started { .. }) => state.spawn_pipeline(&added),
+            _ => Ok(()),
+        }
     }
 
     fn state_to_add(&self, id: MemberId) -> Result<MutexGuard<'_, TaskState<M>>, TransportError> {
@@ -510,7 +514,7 @@ impl<M: TransportMessage> TaskState<M> {
         }
         PipelineLane::ALL.into_iter().try_for_each(|lane| {
             let peer = peer.clone();
-            self.spawn(|context| PipelineWriter { context, peer, lane }.run()).map(drop)
+            self.spawn(|context| PipelineWriter { context, peer, lane }.start()).map(drop)
         })
     }
 }

@@ -20,8 +20,8 @@ pub(crate) struct Peers {
     pub(crate) unknown_requests: StreamCounters,
     /// Counts the snapshots from senders that are not peers.
     pub(crate) unknown_snapshots: Arc<SnapshotCounters>,
-    /// Notified when a remote is added.
-    pub(crate) remote_added: Notify,
+    /// Notified when the sender of a request becomes a remote.
+    pub(crate) remote_learned: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -141,8 +141,6 @@ impl Peers {
             }
             None => members.remotes.push(Remote::new(id, urls, config, false)),
         }
-        drop(members);
-        self.remote_added.notify_one();
     }
 
     /// Adds the sender of a request as a remote, unless this member knows it.
@@ -168,7 +166,7 @@ impl Peers {
         };
         members.remotes.push(Remote::new(id, urls, config, true));
         drop(members);
-        self.remote_added.notify_one();
+        self.remote_learned.notify_one();
         if let Some(unused) = unused {
             unused.peer.close(Close::AtOnce);
         }

@@ -35,7 +35,7 @@ pub(crate) async fn keep_remotes(
         if peers.remotes().iter().try_for_each(&start).is_err() {
             return;
         }
-        if timeout_at(next_check, peers.remote_added.notified()).await.is_err() {
+        if timeout_at(next_check, peers.remote_learned.notified()).await.is_err() {
             peers.remove_unused_remotes();
             next_check += UNUSED;
         }

@@ -38,6 +38,29 @@ async fn answers_a_member_that_it_does_not_know() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn accepts_messages_as_soon_as_a_member_is_added() {
+    for add in [Transport::add_peer, Transport::add_remote] {
+        let network = Network::default();
+        let [one, two] = [member(1, "one", &network), member(2, "two", &network)];
+        // No task of the transport runs before `stop`.
+        add(&one.transport, MemberId(2), &[url("two")]).unwrap();
+        one.send_all(&[heartbeat(1, 2)]);
+        one.transport.stop().await;
+        assert_eq!(two.recorder.messages(), [heartbeat(1, 2)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reports_a_message_that_is_lost_before_its_writer_runs() {
+    let one = Member::start(1, &Network::default());
+    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    one.send_all(&[heartbeat(1, 2)]);
+    one.transport.remove_peer(MemberId(2));
+    settle().await;
+    assert_eq!(one.recorder.losses(), [(MessageClass::Heartbeat, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn learns_an_unknown_member_from_its_stream_request() {
     let network = Network::default();
     let [one, two] = [member(1, "one", &network), member(2, "two", &network)];

@@ -68,21 +68,32 @@ pub(crate) struct PipelineWriter<M> {
 }
 
 impl<M: TransportMessage> PipelineWriter<M> {
+    /// Opens the lane at once, and returns the task that sends its messages.
+    pub(crate) fn start(self) -> impl Future<Output = ()> {
+        let first = self.attach();
+        self.run(first)
+    }
+
+    /// Returns `None` if the peer has no address, or if the queue is closed.
+    fn attach(&self) -> Option<Attached<M>> {
+        let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
+        let url = peer.urls().current()?;
+        let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &url))?;
+        Some(Attached { context, peer, lane, number, url, batch: None, client: None })
+    }
+
     /// Sends messages until the lane is closed.
-    pub(crate) async fn run(self) {
+    async fn run(self, mut first: Option<Attached<M>>) {
         let queue = self.peer.pipeline(self.lane);
         let mut failures = Failures::default();
         loop {
             let updated = self.peer.urls_updated();
-            let Some(url) = self.peer.urls().current() else {
+            let Some(mut attached) = first.take().or_else(|| self.attach()) else {
                 if queue.is_closed() {
                     return;
                 }
                 updated.await;
                 continue;
-            };
-            let Some(mut attached) = Attached::new(&self.context, &self.peer, queue, url) else {
-                return;
             };
             let number = attached.number;
             let mut sending = pin!(attached.send_batches(&mut failures));
@@ -97,10 +108,10 @@ impl<M: TransportMessage> PipelineWriter<M> {
 }
 
 /// A queue that accepts messages. Dropping this drops the messages that are not answered, and reports them.
-struct Attached<'a, M: TransportMessage> {
-    context: &'a TaskContext<M>,
-    peer: &'a Peer,
-    queue: &'a SendQueue,
+struct Attached<M: TransportMessage> {
+    context: Arc<TaskContext<M>>,
+    peer: Arc<Peer>,
+    lane: PipelineLane,
     number: u64,
     /// The address in the heads of requests.
     url: PeerUrl,
@@ -110,16 +121,9 @@ struct Attached<'a, M: TransportMessage> {
     client: Option<(HttpClient, Instant)>,
 }
 
-impl<'a, M: TransportMessage> Attached<'a, M> {
-    /// Returns `None` if the queue is closed.
-    fn new(
-        context: &'a TaskContext<M>,
-        peer: &'a Peer,
-        queue: &'a SendQueue,
-        url: PeerUrl,
-    ) -> Option<Self> {
-        let number = queue.attach(FORMAT, encoder(context, &url))?;
-        Some(Self { context, peer, queue, number, url, batch: None, client: None })
+impl<M: TransportMessage> Attached<M> {
+    fn queue(&self) -> &SendQueue {
+        self.peer.pipeline(self.lane)
     }
 
     /// Sends batch after batch, until the peer cannot be reached or the queue is closed.
@@ -132,7 +136,7 @@ impl<'a, M: TransportMessage> Attached<'a, M> {
                 return;
             };
             if url != self.url {
-                self.queue.set_encoder(self.number, encoder(self.context, &url));
+                self.queue().set_encoder(self.number, encoder(&self.context, &url));
                 self.url = url;
             }
             let (error, is_answered) = match self.send_batch().await {
@@ -152,7 +156,7 @@ impl<'a, M: TransportMessage> Attached<'a, M> {
                 return;
             }
             if let Some(batch) = &self.batch {
-                self.queue.count_lost(batch);
+                self.queue().count_lost(batch);
             }
             self.report_lost();
         }
@@ -160,7 +164,8 @@ impl<'a, M: TransportMessage> Attached<'a, M> {
 
     /// Waits for the next batch. Returns `false` if the queue is closed.
     async fn next_batch(&mut self) -> bool {
-        poll_fn(|cx| match self.queue.next(self.number, self.batch.take(), cx.waker()) {
+        let queue = self.peer.pipeline(self.lane);
+        poll_fn(|cx| match queue.next(self.number, self.batch.take(), cx.waker()) {
             Next::Write(batch) => {
                 self.batch = Some(batch);
                 Poll::Ready(true)
@@ -186,7 +191,7 @@ impl<'a, M: TransportMessage> Attached<'a, M> {
         };
         let mut client = match self.client.take() {
             Some((client, used)) if used.elapsed() < REUSE_MAX => client,
-            _ => HttpClient::dial(self.context, self.peer, &self.url).await?,
+            _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,
         };
         let config = &self.context.config;
         let counters = &self.peer.pipeline_counters;
@@ -246,7 +251,7 @@ impl<'a, M: TransportMessage> Attached<'a, M> {
     }
 
     fn report_lost(&self) {
-        self.context.report_lost(self.peer, self.queue, &self.peer.pipeline_counters);
+        self.context.report_lost(&self.peer, self.queue(), &self.peer.pipeline_counters);
     }
 }
 
@@ -267,9 +272,10 @@ fn poll_received(
     })
 }
 
-impl<M: TransportMessage> Drop for Attached<'_, M> {
+impl<M: TransportMessage> Drop for Attached<M> {
     fn drop(&mut self) {
-        self.queue.end(self.number, self.batch.take());
+        let unanswered = self.batch.take();
+        self.queue().end(self.number, unanswered);
         self.report_lost();
     }
 }
