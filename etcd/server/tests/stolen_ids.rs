@@ -98,7 +98,7 @@ async fn cluster_goes_on(tls: Option<Tls>) {
         }
         f64::from(count) / start.elapsed().as_secs_f64()
     };
-    let statuses = Arc::default();
+    let statuses = Arc::<Mutex<Vec<_>>>::default();
     // A busy machine changes its speed, so quiet and disturbed windows take turns. One good sum is enough.
     let (mut quiet, mut disturbed) = (0.0, 0.0);
     for round in 1..=20 {
@@ -107,7 +107,7 @@ async fn cluster_goes_on(tls: Option<Tls>) {
         disturbed += puts().await;
         stealing.abort();
         let _ = stealing.await;
-        if round >= 8 && disturbed > quiet / 2.0 {
+        if round >= 8 && statuses.lock().unwrap().len() > 10 && disturbed > quiet / 2.0 {
             break;
         }
     }
