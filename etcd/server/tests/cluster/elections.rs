@@ -130,9 +130,12 @@ fn a_leader_hands_over() {
     cluster.transfer(first);
     assert_eq!(cluster.leader(), first);
     assert!(cluster.status(first).term > term);
-    // A follower forwards the request to the leader.
-    cluster.server(leader).node.transfer_leader(MemberId(second));
-    until("the leadership went on", || (cluster.leader() == second).then_some(()));
+    // A follower forwards the request to the leader. A leader gives up a transfer after an election
+    // timeout, so the test repeats the request.
+    until("the leadership went on", || {
+        cluster.server(leader).node.transfer_leader(MemberId(second));
+        (cluster.leader() == second).then_some(())
+    });
     cluster.put(leader, "key", "value");
     assert_eq!(cluster.get(first, "key").as_deref(), Some("value"));
 }
