@@ -179,6 +179,8 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Adds a peer: the transport dials it and accepts its streams.
     ///
+    /// If the transport runs and `urls` is not empty, [`send`](Self::send) accepts messages for a new peer at once.
+    ///
     /// A member that was removed can be added again. Adding an existing peer changes nothing. Use
     /// [`update_peer`](Self::update_peer) to change its addresses.
     ///
@@ -248,7 +250,7 @@ impl<M: TransportMessage> Transport<M> {
         let mut state = self.state_to_add(remote)?;
         self.peers.add_remote(remote, urls, &self.config);
         match (self.peers.receiver(remote), &state.phase) {
-            (Some(added), Phase::Started { .. }) => state.spawn_pipeline(&added),
+            (Some(receiver), Phase::Started { .. }) => state.spawn_pipeline(&receiver),
             _ => Ok(()),
         }
     }
@@ -512,9 +514,22 @@ impl<M: TransportMessage> TaskState<M> {
         if peer.has_writers.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        PipelineLane::ALL.into_iter().try_for_each(|lane| {
-            let peer = peer.clone();
-            self.spawn(|context| PipelineWriter { context, peer, lane }.start()).map(drop)
-        })
+        for lane in PipelineLane::ALL {
+            // Open the lane now, so that `send` succeeds before the task runs.
+            let (hand_over, handed_over) = oneshot::channel();
+            let mut opened = None;
+            self.spawn(|context| {
+                let writer = PipelineWriter { context, peer: peer.clone(), lane };
+                opened = writer.attach();
+                writer.run(handed_over)
+            })?;
+            if let Some(opened) = opened
+                && let Err(opened) = hand_over.send(opened)
+            {
+                // The runtime has ended. The handler must not run here, because the caller holds the lock.
+                opened.discard();
+            }
+        }
+        Ok(())
     }
 }

@@ -175,6 +175,9 @@ pub enum SendError {
     /// The receiver is neither a peer nor a [remote](super::Transport::add_remote). etcd drops such messages silently.
     UnknownPeer,
     /// The peer has opened no stream, and has no address to which the message could be posted.
+    ///
+    /// The transport also returns this error before it starts. It may do so for a moment after a request has
+    /// failed, or after it has learned the first address of the receiver.
     NoStream,
     /// The [queue](super::QueueLimits) is full, because the peer or the network is too slow. Or
     /// [as many snapshots as allowed](super::SnapshotLimits::sending_max) are being sent to the peer.

@@ -23,7 +23,7 @@ const UNUSED: Duration = Duration::from_secs(60);
 /// How many addresses a member may have.
 const URLS_MAX: usize = 16;
 
-/// Starts the writers of remotes with `start`, and removes unused remotes.
+/// Starts the writers of learned remotes with `start`, and removes unused ones.
 ///
 /// Returns once `start` fails.
 pub(crate) async fn keep_remotes(

@@ -50,6 +50,22 @@ async fn accepts_messages_as_soon_as_a_member_is_added() {
     }
 }
 
+#[test]
+fn start_opens_the_lanes_unless_the_runtime_has_ended() {
+    for (has_ended, expected) in [(false, Ok(())), (true, Err(SendError::NoStream))] {
+        // This runtime never runs a task.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let handle = runtime.handle().clone();
+        if has_ended {
+            drop(runtime);
+        }
+        let transport = Transport::<Message>::new(default_config(1)).unwrap();
+        transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+        transport.start(Arc::new(|_, _: Message| {}), &handle).unwrap();
+        assert_eq!(transport.send(&heartbeat(1, 2)), expected);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn reports_a_message_that_is_lost_before_its_writer_runs() {
     let one = Member::start(1, &Network::default());

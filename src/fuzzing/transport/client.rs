@@ -25,15 +25,13 @@ use crate::fuzzing::input::Input;
 use crate::http::{BodyError, BodyErrorKind, HeadLimits, ResponseHead};
 use crate::raftpb::{Entry, Message, MessageType, RESPONSES_MAX, RaftMessage};
 use crate::transport::{
-    BoxSocket, ConnectionError, Direction, Event, MessageHandler, SendError, Transport,
-    TransportConfig,
+    BoxSocket, ConnectionError, Direction, Event, MessageHandler, Transport, TransportConfig,
 };
 use crate::{ClusterId, MemberId};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::task::yield_now;
 
 /// Keeps the received messages until the stream ends.
 #[derive(Default)]
@@ -259,10 +257,7 @@ fn post(count: usize, responses: &[u8], sizes: Sizes) -> usize {
         ..Message::default()
     };
     RUNTIME.block_on(within_patience(async {
-        while transport.send(&message) == Err(SendError::NoStream) {
-            yield_now().await;
-        }
-        for _ in 1..count {
+        for _ in 0..count {
             transport.send(&message).expect("the queue has room");
         }
         transport.flush().await;

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true };
@@ -68,14 +69,10 @@ pub(crate) struct PipelineWriter<M> {
 }
 
 impl<M: TransportMessage> PipelineWriter<M> {
-    /// Opens the lane at once, and returns the task that sends its messages.
-    pub(crate) fn start(self) -> impl Future<Output = ()> {
-        let first = self.attach();
-        self.run(first)
-    }
-
+    /// Opens the lane, so that its queue accepts messages.
+    ///
     /// Returns `None` if the peer has no address, or if the queue is closed.
-    fn attach(&self) -> Option<Attached<M>> {
+    pub(crate) fn attach(&self) -> Option<Attached<M>> {
         let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
         let url = peer.urls().current()?;
         let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &url))?;
@@ -83,12 +80,15 @@ impl<M: TransportMessage> PipelineWriter<M> {
     }
 
     /// Sends messages until the lane is closed.
-    async fn run(self, mut first: Option<Attached<M>>) {
+    ///
+    /// `opened` delivers the lane if the caller has already opened it.
+    pub(crate) async fn run(self, opened: oneshot::Receiver<Attached<M>>) {
+        let mut opened = opened.await.ok();
         let queue = self.peer.pipeline(self.lane);
         let mut failures = Failures::default();
         loop {
             let updated = self.peer.urls_updated();
-            let Some(mut attached) = first.take().or_else(|| self.attach()) else {
+            let Some(mut attached) = opened.take().or_else(|| self.attach()) else {
                 if queue.is_closed() {
                     return;
                 }
@@ -108,7 +108,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
 }
 
 /// A queue that accepts messages. Dropping this drops the messages that are not answered, and reports them.
-struct Attached<M: TransportMessage> {
+pub(crate) struct Attached<M: TransportMessage> {
     context: Arc<TaskContext<M>>,
     peer: Arc<Peer>,
     lane: PipelineLane,
@@ -124,6 +124,12 @@ struct Attached<M: TransportMessage> {
 impl<M: TransportMessage> Attached<M> {
     fn queue(&self) -> &SendQueue {
         self.peer.pipeline(self.lane)
+    }
+
+    /// Drops the queued messages without calling the handler.
+    pub(crate) fn discard(self) {
+        self.queue().end(self.number, None);
+        self.queue().take_lost();
     }
 
     /// Sends batch after batch, until the peer cannot be reached or the queue is closed.
