@@ -110,8 +110,8 @@ impl Member {
             line.clear();
         }
         let status = lock(&self.child).wait();
-        // Print while the state is locked. A script may answer the line with `start` at once, and
-        // `start` must then see that the process has ended.
+        // Print the report while `progress` is locked. A script may type `start` as soon as it reads
+        // the report, and the member must count as ended by then.
         progress.send_modify(|progress| {
             *progress = Progress::Ended;
             if lock(&self.stdin).is_some() {
