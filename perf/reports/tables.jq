@@ -37,6 +37,14 @@ def summary($name; $operation; $input; $metric; $unit):
     | select(.contender == "raftwire" and .operation == $operation and .input == $input and .medium != "tmpfs")
     | [$name, (.metrics[$metric].value, best($rows; $metric; "etcd") | figure(3) + $unit)] | line;
 
+def outcomes($outcome): [.verdicts[] | select(.outcome == $outcome)] | length;
+
+def missed:
+    (["promise", "bound", "measured"] | line, (map("---") | line)),
+    (.verdicts[] | select(.outcome != "met")
+        | [.promise, (.bound | to_entries[0] | "\(.key | sub("_"; " ")) \(.value | figure(2))"),
+            (.value | if . == null then "no figure" else figure(3) end)] | line);
+
 if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")
 elif $file == "README.md" then
@@ -45,7 +53,9 @@ elif $file == "README.md" then
     summary("CPU time of three members for a put of 256 clients"; "put"; "256 clients"; "cpu"; " µs"),
     summary("Median latency of a put, 1 client"; "put"; "1 client"; "p50"; " µs"),
     summary("CPU time to send and answer one entry of 256 B"; "send"; "1x256"; "cpu"; " µs"),
-    summary("Time to decode a message of 64 entries of 1 KiB"; "decode"; "64x1KiB"; "time"; " ns")
+    summary("Time to decode a message of 64 entries of 1 KiB"; "decode"; "64x1KiB"; "time"; " ns"),
+    "", "Machine: \(.machine.cpu), \(.machine.cores) cores. The run [misses \(outcomes("not_met")) of its"
+        + " \(.verdicts | length) promises of speed and memory](BENCHMARKING.md#missed-promises)."
 else
     "Source: [\($report)](\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
     "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
@@ -68,5 +78,9 @@ else
         ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]], ["allocations", "allocations", ["etcd"]]]),
     "", "### Database", "",
     table("database"; ["bolt put", "bolt open", "bolt compaction", "mvcc put", "mvcc range", "mvcc scan", "mvcc watch"];
-        [["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]])
+        [["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+    "", "### Missed promises", "",
+    "The run checks \(.verdicts | length) promises. It meets \(outcomes("met")), misses \(outcomes("not_met")),"
+        + " and has no figure for \(outcomes("no_figure")).",
+    "", missed
 end
