@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 #[path = "../../../tests/support/counting.rs"]
 mod counting;
-#[path = "support/servers.rs"]
+#[path = "integration/support/servers.rs"]
 mod servers;
 
 /// The number of counted commits.

@@ -1,0 +1,685 @@
+//! etcd's API on three members in one process, over real sockets.
+
+use crate::support::client::Client;
+use bytes::Bytes;
+use prost::Message;
+use raftwire_consensus::{NodeConfig, Role};
+use raftwire_etcd::api::{Api, PeerHandler, serve};
+use raftwire_etcd::messages::{
+    CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, HashKvRequest,
+    HashKvResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse, LeaderRequest,
+    LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, LockRequest, LockResponse, MemberAddRequest, MemberAddResponse,
+    MemberIdRequest, MemberListRequest, MembersResponse, ProclaimRequest, RangeStreamResponse,
+    ResignRequest, ServingStatus, StatusRequest, StatusResponse, UnlockRequest, WatchOperation,
+    WatchRequest,
+};
+use raftwire_etcd::{Server, lead};
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{
+    Compare, DeleteRangeRequest, DeleteRangeResponse, Event, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
+};
+use raftwire_storage::disk::{Disk, OsDisk};
+use raftwire_testkit::FaultDisk;
+use std::cell::RefCell;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tonic::{Code, Status, Streaming};
+
+struct Cluster {
+    servers: Vec<Server>,
+    apis: Vec<Arc<Api>>,
+    clients: Vec<Client>,
+    _dirs: Vec<TempDir>,
+}
+
+impl Cluster {
+    async fn start() -> Self {
+        Self::start_with(|_| {}).await
+    }
+
+    async fn start_with(configure: fn(&mut NodeConfig)) -> Self {
+        Self::start_on(|_| Arc::new(OsDisk::default()), configure).await
+    }
+
+    /// `disk` returns the disk for a directory.
+    async fn start_on(
+        disk: impl Fn(&Path) -> Arc<dyn Disk>,
+        configure: fn(&mut NodeConfig),
+    ) -> Self {
+        let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+        let handlers = [(); 3].map(|()| PeerHandler::default());
+        let paths: Vec<_> = dirs.iter().map(TempDir::path).collect();
+        let members = servers::start_all(
+            &paths,
+            |config| {
+                let at = usize::try_from(config.id.0).unwrap() - 1;
+                config.http_handler = Some(Arc::new(handlers[at].clone()));
+                config.request_timeout = Duration::from_secs(20);
+                configure(config);
+            },
+            |id| disk(paths[usize::try_from(id).unwrap() - 1]),
+        );
+        let (servers, mut apis, mut clients) = (members.clone(), Vec::new(), Vec::new());
+        for (server, handler) in members.into_iter().zip(handlers) {
+            let api = Arc::new(Api::new(server));
+            handler.set(&api);
+            apis.push(api.clone());
+            tokio::spawn(lead(api.clone()));
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            clients.push(Client::new(&listener.local_addr().unwrap().to_string()));
+            tokio::spawn(serve(api, listener, None));
+        }
+        Self { servers, apis, clients, _dirs: dirs }
+    }
+}
+
+impl Client {
+    async fn put(&self, put: PutRequest) -> Result<PutResponse, Status> {
+        self.call("/etcdserverpb.KV/Put", put).await
+    }
+
+    fn requiring_leader(&self) -> Self {
+        let mut client = self.clone();
+        client.metadata.insert("hasleader", "true".parse().unwrap());
+        client
+    }
+
+    /// Creates a watch, and closes the client's half of the stream.
+    async fn watch(&self, key: &'static str) -> Streaming<WatchResponse> {
+        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+        let mut watch: Streaming<WatchResponse> =
+            self.open_with_one("/etcdserverpb.Watch/Watch", create).await;
+        assert!(watch.message().await.unwrap().unwrap().created);
+        watch
+    }
+
+    /// Returns the new time to live of a lease.
+    async fn renew(&self, id: i64) -> Result<i64, Status> {
+        let request = LeaseKeepAliveRequest { id };
+        let renewed: LeaseKeepAliveResponse =
+            self.call("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
+        Ok(renewed.ttl)
+    }
+
+    async fn range(&self, key: &'static str, serializable: bool) -> Result<RangeResponse, Status> {
+        let request = RangeRequest { key: key.into(), serializable, ..Default::default() };
+        self.call("/etcdserverpb.KV/Range", request).await
+    }
+
+    async fn get(&self, key: &'static str) -> Option<KeyValue> {
+        let found = self.range(key, false).await.unwrap();
+        Some(KeyValue::decode(found.kvs.into_iter().next()?).unwrap())
+    }
+}
+
+fn put(key: &'static str, value: &'static str) -> PutRequest {
+    PutRequest { key: key.into(), value: value.into(), ..Default::default() }
+}
+
+#[tokio::test]
+async fn all_members_answer_alike() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    for (client, value) in clients.iter().zip(["1", "2", "3"]) {
+        let header = client.put(put("a", value)).await.unwrap().header.unwrap();
+        assert_eq!(header.cluster_id, servers::CLUSTER.0);
+        for other in &clients {
+            let pair = other.get("a").await.unwrap();
+            assert_eq!((&*pair.value, pair.mod_revision), (value.as_bytes(), header.revision));
+        }
+    }
+    let swap = TxnRequest {
+        // The version of a missing key is 0.
+        compare: vec![Compare { key: "b".into(), ..Default::default() }],
+        success: vec![RequestOp { request: Some(Request::Put(put("b", "new"))) }],
+        failure: Vec::new(),
+    };
+    for (client, is_first) in clients.iter().zip([true, false, false]) {
+        let response: TxnResponse =
+            client.call("/etcdserverpb.KV/Txn", swap.clone()).await.unwrap();
+        assert_eq!(response.succeeded, is_first);
+    }
+    let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: true };
+    let deleted: DeleteRangeResponse =
+        clients[1].call("/etcdserverpb.KV/DeleteRange", delete).await.unwrap();
+    assert_eq!((deleted.deleted, deleted.prev_kvs.len()), (1, 1));
+
+    let members: MembersResponse = clients[2]
+        .call("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true })
+        .await
+        .unwrap();
+    assert_eq!(members.members.iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 3]);
+    let mut hashes = Vec::new();
+    for client in &clients {
+        client.get("b").await.unwrap();
+        let request = HashKvRequest::default();
+        let hash: HashKvResponse =
+            client.call("/etcdserverpb.Maintenance/HashKV", request).await.unwrap();
+        hashes.push((hash.hash, hash.hash_revision));
+    }
+    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+}
+
+/// Sends a GET request with a body, and returns the response.
+async fn get(url: &str, path: &str, body: &str) -> String {
+    let mut socket = TcpStream::connect(url.strip_prefix("http://").unwrap()).await.unwrap();
+    let length = body.len();
+    let head = format!("GET {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n");
+    let request = format!("{head}Connection: close\r\n\r\n{body}");
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+#[tokio::test]
+async fn a_compaction_keeps_the_hash_of_its_revision() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    for value in ["1", "2", "3"] {
+        clients[0].put(put("a", value)).await.unwrap();
+    }
+    let hash = async |client: &Client, revision| {
+        let request = HashKvRequest { revision };
+        client.call::<_, HashKvResponse>("/etcdserverpb.Maintenance/HashKV", request).await
+    };
+    let before = hash(&clients[0], 3).await.unwrap();
+    let compaction = CompactionRequest { revision: 3, physical: true };
+    let _: CompactionResponse =
+        clients[0].call("/etcdserverpb.KV/Compact", compaction).await.unwrap();
+    for client in &clients {
+        // After a read, the member has applied the compaction.
+        client.get("a").await.unwrap();
+        let after = hash(client, 3).await.unwrap();
+        assert_eq!((after.hash, after.compact_revision), (before.hash, -1));
+        let error = hash(client, 2).await.unwrap_err();
+        assert_eq!(error.message(), "etcdserver: mvcc: required revision has been compacted");
+    }
+    let members: MembersResponse = clients[0]
+        .call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default())
+        .await
+        .unwrap();
+    let url = &members.members[1].peer_urls[0];
+    let expected = format!("\"hash\":{}", before.hash);
+    for (revision, status, text) in [
+        (3, "200", &expected[..]),
+        (2, "400", "mvcc: required revision has been compacted"),
+        (9, "400", "mvcc: required revision is a future revision"),
+    ] {
+        let body = format!("{{\"revision\":{revision}}}");
+        let response = get(url, "/members/hashkv", &body).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+        assert!(response.contains(text), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn reports_a_member_with_other_data() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));
+    let _guard = tracing::subscriber::set_default(subscriber.finish());
+    let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
+    clients[0].put(put("a", "1")).await.unwrap();
+    let follows = |server: &&Server| server.node.status().role != Role::Leader;
+    let follower = servers.iter().find(follows).unwrap();
+    // The pair is not in the log, so only this member has it.
+    follower.node.machine().store().put(&put("b", "1")).unwrap();
+    clients[0].put(put("a", "2")).await.unwrap();
+    let text = format!("the data of member {} differs", follower.node.status().id);
+    let logged = |text| std::fs::read_to_string(log.path()).unwrap().matches(text).count();
+    servers::until(|| (logged(&*text) == 1).then_some(())).await;
+    // The other follower never reaches the revision of this pair.
+    let leader = servers.iter().find(|server| !follows(server)).unwrap();
+    leader.node.machine().store().put(&put("c", "1")).unwrap();
+    servers::until(|| (logged("differs") == 2).then_some(())).await;
+}
+
+/// Returns a cluster, the position of its leader, and the disk of the leader.
+async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
+    let disks = RefCell::new(Vec::new());
+    let disk = |dir: &Path| -> Arc<dyn Disk> {
+        let disk = FaultDisk::new(1);
+        disk.put(&dir.join("put"), b"");
+        disks.borrow_mut().push(disk.clone());
+        Arc::new(disk)
+    };
+    let cluster =
+        Cluster::start_on(disk, |config| config.request_timeout = Duration::from_secs(7)).await;
+    cluster.servers[0].node.wait_for(|status| status.leader.is_some()).await;
+    let clients = &cluster.clients;
+    clients[0].put(put("a", "1")).await.unwrap();
+    let path = "/etcdserverpb.Maintenance/Status";
+    let status: StatusResponse = clients[0].call(path, StatusRequest {}).await.unwrap();
+    let leader = usize::try_from(status.leader).unwrap() - 1;
+    (cluster, leader, disks.into_inner().remove(leader))
+}
+
+#[tokio::test]
+async fn a_lease_survives_a_leader_whose_disk_hangs() {
+    let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let (old, other) = (&clients[leader], &clients[(leader + 1) % 3]);
+    let grant = LeaseGrantRequest { ttl: 3, id: 7 };
+    let _: LeaseGrantResponse = old.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    old.put(PutRequest { lease: 7, ..put("leased", "1") }).await.unwrap();
+    assert_eq!(old.renew(7).await.unwrap(), 3);
+    let renewing = async {
+        loop {
+            assert_ne!(other.renew(7).await.ok(), Some(0));
+        }
+    };
+    let hanging = async {
+        let mut watch = old.requiring_leader().watch("leased").await;
+        let hanging = disk.hang();
+        let writer = old.clone();
+        tokio::spawn(async move { writer.put(put("a", "2")).await });
+        // This takes more than 3 s. By the clock of the old leader, the lease has expired then.
+        assert_eq!(watch.message().await.unwrap_err().message(), "etcdserver: no leader");
+        tokio::time::timeout(Duration::from_millis(200), old.renew(7)).await.unwrap_err();
+        drop(hanging);
+        assert_eq!(old.renew(7).await.unwrap(), 3);
+        while old.put(put("a", "3")).await.is_err() {}
+    };
+    tokio::select! {
+        () = renewing => {}
+        () = hanging => {}
+    }
+    assert!(other.get("leased").await.is_some());
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_hangs_is_replaced() {
+    let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let hanging = disk.hang();
+    let through_others =
+        async { while clients[(leader + 1) % 3].put(put("a", "3")).await.is_err() {} };
+    let (refused, ()) = tokio::join!(clients[leader].put(put("a", "2")), through_others);
+    assert_eq!(refused.unwrap_err().message(), "etcdserver: request timed out");
+    drop(hanging);
+    // The old leader follows again.
+    assert!(clients[leader].get("a").await.is_some());
+}
+
+#[tokio::test]
+async fn errors_are_those_of_etcd() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let error = clients[0].put(PutRequest::default()).await.unwrap_err();
+    assert_eq!(
+        (error.code(), error.message()),
+        (Code::InvalidArgument, "etcdserver: key is not provided")
+    );
+    let lease = PutRequest { lease: 5, ..put("a", "") };
+    let error = clients[0].put(lease).await.unwrap_err();
+    assert_eq!(
+        (error.code(), error.message()),
+        (Code::NotFound, "etcdserver: requested lease not found")
+    );
+    let value = Bytes::from(vec![0; 3 << 19]);
+    let error = clients[0].put(PutRequest { value, ..put("a", "") }).await.unwrap_err();
+    assert_eq!(
+        (error.code(), error.message()),
+        (Code::InvalidArgument, "etcdserver: request is too large")
+    );
+    for (sort_order, min_mod_revision) in [(2, 0), (0, 1)] {
+        let range =
+            RangeRequest { key: "a".into(), sort_order, min_mod_revision, ..Default::default() };
+        let parts =
+            clients[0].call::<_, RangeStreamResponse>("/etcdserverpb.KV/RangeStream", range);
+        assert_eq!(parts.await.unwrap_err().code(), Code::Unimplemented);
+    }
+    let path = "/etcdserverpb.Cluster/MemberRemove";
+    let removed = clients[0].call::<_, MembersResponse>(path, MemberIdRequest { id: 0 }).await;
+    assert_eq!(removed.unwrap_err().code(), Code::NotFound);
+    // These members have not told their names, so they count as not started.
+    let add = MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: false };
+    let added = clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add);
+    let error = added.await.unwrap_err();
+    let text = "etcdserver: re-configuration failed due to not enough started members";
+    assert_eq!((error.code(), error.message()), (Code::Unknown, text));
+    let error = clients[0].call::<_, PutResponse>("/etcdserverpb.KV/Fly", put("a", "")).await;
+    assert_eq!(error.unwrap_err().code(), Code::Unimplemented);
+}
+
+#[tokio::test]
+async fn a_lease_lives_while_any_member_renews_it() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let grant = LeaseGrantRequest { ttl: 2, id: 0 };
+    let LeaseGrantResponse { id, ttl, .. } =
+        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    assert_eq!(ttl, 2);
+    clients[1].put(PutRequest { lease: id, ..put("a", "1") }).await.unwrap();
+    for client in &clients {
+        let request = vec![LeaseKeepAliveRequest { id }];
+        let mut renewed: Streaming<LeaseKeepAliveResponse> =
+            client.open("/etcdserverpb.Lease/LeaseKeepAlive", request).await;
+        let renewed = renewed.message().await.unwrap().unwrap();
+        assert_eq!((renewed.id, renewed.ttl), (id, 2));
+        let request = LeaseTimeToLiveRequest { id, keys: true };
+        let lease: LeaseTimeToLiveResponse =
+            client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
+        assert_eq!((lease.granted_ttl, &*lease.keys), (2, &["a".into()][..]));
+    }
+    // Nobody renews it any more.
+    let mut watch = clients[2].watch("a").await;
+    let Event { r#type, .. } = watch.message().await.unwrap().unwrap().events[0];
+    assert_eq!(r#type, 1, "deleted");
+    assert_eq!(clients[0].get("a").await, None);
+}
+
+#[tokio::test]
+async fn streams_a_range_in_parts() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let keys: Vec<String> = (0..50).map(|number| format!("key-{number:02}")).collect();
+    for key in &keys {
+        let (key, value) = (key.clone().into(), vec![0; 100_000].into());
+        clients[0].put(PutRequest { key, value, ..Default::default() }).await.unwrap();
+    }
+    let parts = async |limit, key: &'static str| {
+        let range =
+            RangeRequest { key: key.into(), range_end: "l".into(), limit, ..Default::default() };
+        let mut parts: Streaming<RangeStreamResponse> =
+            clients[1].open_with_one("/etcdserverpb.KV/RangeStream", range).await;
+        let mut received = Vec::new();
+        while let Some(part) = parts.message().await.unwrap() {
+            received.push(part.response.unwrap());
+        }
+        received
+    };
+    let received = parts(0, "k").await;
+    assert!(received.len() > 3, "{} parts", received.len());
+    let (last, first) = received.split_last().unwrap();
+    assert!(first.iter().all(|part| part.header.is_none() && part.count == 0));
+    assert_eq!((last.count, last.more, last.header.is_some()), (50, false, true));
+    let pairs = received.iter().flat_map(|part| &part.kvs);
+    let found = pairs.map(|pair| KeyValue::decode(pair.clone()).unwrap().key);
+    assert!(found.eq(keys.iter().cloned()));
+
+    let received = parts(12, "k").await;
+    assert_eq!(received.iter().map(|part| part.kvs.len()).sum::<usize>(), 12);
+    let last = received.last().unwrap();
+    assert!(last.more && last.count == 50);
+    let empty = parts(0, "kk").await;
+    assert_eq!((empty.len(), empty[0].count), (1, 0));
+
+    // A call returns the same pairs, also if they are read in parts.
+    for limit in [0, 12, 30] {
+        let range =
+            RangeRequest { key: "k".into(), range_end: "l".into(), limit, ..Default::default() };
+        let found: RangeResponse = clients[2].call("/etcdserverpb.KV/Range", range).await.unwrap();
+        let mut streamed = parts(limit, "k").await;
+        let pairs = streamed.iter_mut().flat_map(|part| std::mem::take(&mut part.kvs)).collect();
+        let mut streamed = RangeResponse { kvs: pairs, ..streamed.pop().unwrap() };
+        streamed.header.as_mut().unwrap().member_id = 3;
+        assert_eq!(found, streamed);
+    }
+}
+
+#[tokio::test]
+async fn a_lock_passes_to_the_next_client() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let clients: [Client; 3] = clients.try_into().ok().unwrap();
+    let lock = |client: &Client, lease| {
+        let client = client.clone();
+        tokio::spawn(async move {
+            let request = LockRequest { name: "lock".into(), lease };
+            client.call::<_, LockResponse>("/v3lockpb.Lock/Lock", request).await
+        })
+    };
+    let unlock = async |key| {
+        let request = UnlockRequest { key };
+        let _: HeaderResponse = clients[0].call("/v3lockpb.Lock/Unlock", request).await.unwrap();
+    };
+    let queue_has = async |count| {
+        let (key, range_end) = ("lock/".into(), "lock0".into());
+        let queue = RangeRequest { key, range_end, count_only: true, ..Default::default() };
+        loop {
+            let found: RangeResponse =
+                clients[0].call("/etcdserverpb.KV/Range", queue.clone()).await.unwrap();
+            if found.count == count {
+                break;
+            }
+        }
+    };
+    let first = lock(&clients[0], 0).await.unwrap().unwrap();
+    let leaves = lock(&clients[1], 0);
+    queue_has(2).await;
+    let second = lock(&clients[2], 0);
+    queue_has(3).await;
+    leaves.abort();
+    queue_has(2).await;
+    assert!(!second.is_finished());
+    unlock(first.key).await;
+    let second = second.await.unwrap().unwrap();
+
+    let grant = LeaseGrantRequest { ttl: 60, id: 7 };
+    let _: LeaseGrantResponse =
+        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    let expires = lock(&clients[1], 7);
+    queue_has(2).await;
+    let revoke = LeaseRevokeRequest { id: 7 };
+    let _: LeaseRevokeResponse =
+        clients[0].call("/etcdserverpb.Lease/LeaseRevoke", revoke).await.unwrap();
+    unlock(second.key).await;
+    let error = expires.await.unwrap().unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unknown, "mutex: session is expired"));
+}
+
+#[tokio::test]
+async fn an_election_has_one_leader_after_the_other() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let name = Bytes::from("election");
+    let election = LeaderRequest { name: name.clone() };
+    let leader = clients[0].call::<_, LeaderResponse>(LEADER, election.clone());
+    assert_eq!(leader.await.unwrap_err().message(), "election: no leader");
+    let mut leaders: Streaming<LeaderResponse> =
+        clients[2].open_with_one("/v3electionpb.Election/Observe", election.clone()).await;
+    let mut next_leader = async || value(&leaders.message().await.unwrap().unwrap());
+    let campaign = |client: &Client, value: &'static str| {
+        let (client, name) = (client.clone(), name.clone());
+        tokio::spawn(async move {
+            let request = CampaignRequest { name, lease: 0, value: value.into() };
+            let won: CampaignResponse =
+                client.call("/v3electionpb.Election/Campaign", request).await.unwrap();
+            won.leader
+        })
+    };
+    let first = campaign(&clients[0], "a").await.unwrap();
+    assert_eq!(next_leader().await, "a");
+    let second = campaign(&clients[1], "b");
+    let proclaim = async |leader, value: &'static str| {
+        let request = ProclaimRequest { leader, value: value.into() };
+        clients[1].call::<_, HeaderResponse>("/v3electionpb.Election/Proclaim", request).await
+    };
+    for value in ["a2", "a3"] {
+        proclaim(first.clone(), value).await.unwrap();
+        assert_eq!(next_leader().await, value);
+    }
+    let found = clients[1].call::<_, LeaderResponse>(LEADER, election).await.unwrap();
+    assert_eq!(value(&found), "a3");
+    assert!(!second.is_finished());
+
+    let resign = ResignRequest { leader: first.clone() };
+    let _: HeaderResponse = clients[2].call("/v3electionpb.Election/Resign", resign).await.unwrap();
+    assert!(second.await.unwrap().is_some());
+    assert_eq!(next_leader().await, "b");
+    let error = proclaim(first, "a4").await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unknown, "election: not leader"));
+    let error = proclaim(None, "").await.unwrap_err();
+    assert_eq!(error.message(), "\"leader\" field must be provided");
+}
+
+const LEADER: &str = "/v3electionpb.Election/Leader";
+
+/// Returns what a leader proclaimed.
+fn value(leader: &LeaderResponse) -> Bytes {
+    KeyValue::decode(leader.kv.clone()).unwrap().value
+}
+
+#[tokio::test]
+async fn health_is_that_of_the_whole_server() {
+    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    for (service, status) in [("", ServingStatus::Serving), ("a", ServingStatus::ServiceUnknown)] {
+        let request = HealthCheckRequest { service: service.into() };
+        let mut watch: Streaming<HealthCheckResponse> =
+            clients[0].open_with_one("/grpc.health.v1.Health/Watch", request.clone()).await;
+        assert_eq!(watch.message().await.unwrap().unwrap().status(), status);
+        let check =
+            clients[0].call::<_, HealthCheckResponse>("/grpc.health.v1.Health/Check", request);
+        assert_eq!(check.await.is_ok(), service.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn limits_follow_the_settings() {
+    let configure = |config: &mut NodeConfig| {
+        config.request_bytes_max = 10 << 20;
+        config.election_ticks = 15;
+    };
+    let Cluster { clients, _dirs, .. } = Cluster::start_with(configure).await;
+    let put = |bytes| clients[0].put(PutRequest { value: vec![7; bytes].into(), ..put("a", "") });
+    put(9 << 20).await.unwrap();
+    assert_eq!(clients[1].get("a").await.unwrap().value.len(), 9 << 20);
+    assert_eq!(put(10 << 20).await.unwrap_err().message(), "etcdserver: request is too large");
+    assert_eq!(put(11 << 20).await.unwrap_err().code(), Code::ResourceExhausted);
+    let create = WatchCreateRequest { key: vec![7; 11 << 20].into(), ..Default::default() };
+    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    let watch = clients[0].call::<_, WatchResponse>("/etcdserverpb.Watch/Watch", create).await;
+    assert_eq!(watch.unwrap_err().code(), Code::ResourceExhausted);
+    let grant = LeaseGrantRequest { ttl: 1, id: 0 };
+    let lease: LeaseGrantResponse =
+        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    assert_eq!(lease.ttl, 3);
+}
+
+#[tokio::test]
+async fn only_a_learner_that_has_caught_up_is_promoted() {
+    let Cluster { clients, _dirs, .. } =
+        Cluster::start_with(|config| config.members[2].is_learner = true).await;
+    let promote = |client: usize, id| {
+        let path = "/etcdserverpb.Cluster/MemberPromote";
+        clients[client].call::<_, MembersResponse>(path, MemberIdRequest { id })
+    };
+    // Members are only added after the others have been connected for some seconds.
+    let add = async || loop {
+        let add =
+            MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: true };
+        match clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add).await
+        {
+            Err(error) if error.code() == Code::Unavailable => {
+                tokio::time::sleep(Duration::from_millis(50)).await
+            }
+            added => return added,
+        }
+    };
+    assert_eq!(
+        add().await.unwrap_err().message(),
+        "etcdserver: too many learner members in cluster"
+    );
+    let promoted = promote(1, 3).await.unwrap();
+    assert!(promoted.members.iter().all(|member| !member.is_learner));
+    let absent = add().await.unwrap().member.unwrap().id;
+    for client in 0..2 {
+        for (id, text) in [
+            (absent, "etcdserver: can only promote a learner member which is in sync with leader"),
+            (3, "etcdserver: can only promote a learner member"),
+            (9, "etcdserver: member not found"),
+        ] {
+            assert_eq!(promote(client, id).await.unwrap_err().message(), text);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_requires_a_leader_learns_that_there_is_none() {
+    let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
+    let strict = clients[0].requiring_leader();
+    clients[0].put(put("a", "1")).await.unwrap();
+    let mut watch = strict.watch("a").await;
+    strict.put(put("a", "2")).await.unwrap();
+    assert_eq!(watch.message().await.unwrap().unwrap().events.len(), 1);
+
+    tokio::join!(servers[1].node.stop(), servers[2].node.stop());
+    let errors = [
+        watch.message().await.unwrap_err(),
+        strict.range("a", true).await.unwrap_err(),
+        strict.renew(1).await.unwrap_err(),
+    ];
+    for error in errors {
+        assert_eq!((error.code(), error.message()), (Code::Unavailable, "etcdserver: no leader"));
+    }
+    assert_eq!(clients[0].range("a", true).await.unwrap().count, 1);
+}
+
+#[tokio::test]
+async fn a_learner_serves_only_its_own_state() {
+    let Cluster { servers, clients, _dirs, .. } =
+        Cluster::start_with(|config| config.members[2].is_learner = true).await;
+    servers[2].node.wait_for(|status| status.is_learner()).await;
+    let learner = &clients[2];
+    let errors = [
+        learner.put(put("a", "1")).await.unwrap_err(),
+        learner.range("a", false).await.unwrap_err(),
+        learner.renew(1).await.unwrap_err(),
+    ];
+    for error in errors {
+        let text = "etcdserver: rpc not supported for learner";
+        assert_eq!((error.code(), error.message()), (Code::FailedPrecondition, text));
+    }
+    assert_eq!(learner.range("a", true).await.unwrap().count, 0);
+    let path = "/etcdserverpb.Maintenance/Status";
+    assert!(learner.call::<_, StatusResponse>(path, StatusRequest {}).await.unwrap().is_learner);
+
+    for (path, status, end) in [
+        ("/livez", 200, "\r\nok\n"),
+        ("/livez?verbose", 200, "\r\n[+]serializable_read ok\nok\n"),
+        (
+            "/readyz",
+            503,
+            "[+]linearizable_read ok\n[-]non_learner failed: not supported for learner\n\n",
+        ),
+        ("/readyz?exclude=wings&exclude=non_learner", 200, "\r\nok\n"),
+        ("/readyz/linearizable_read?verbose=1", 200, "\r\n[+]linearizable_read ok\nok\n"),
+        ("/livez/linearizable_read", 404, "404 page not found\n"),
+    ] {
+        let response = get(&learner.url, path, "").await;
+        let has_status = response.starts_with(&format!("HTTP/1.1 {status}"));
+        assert!(has_status && response.ends_with(end), "{path}: {response}");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_stops_has_a_successor() {
+    let (Cluster { apis, _dirs, .. }, leader, _) = with_simulated_disks().await;
+    let old = &apis[leader];
+    old.stop().await.unwrap();
+    assert!(old.server.node.status().leader.is_some_and(|leader| leader != old.id));
+}
+
+#[tokio::test]
+async fn a_stop_does_not_wait_for_a_disk_that_hangs() {
+    let (Cluster { apis, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let _hanging = disk.hang();
+    apis[leader].stop().await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_burst_of_large_puts_waits_for_its_turn() {
+    let Cluster { servers, clients, _dirs, .. } = Cluster::start_with(|config| {
+        // The leader has room for 20 MiB beside the applied entries.
+        config.catch_up_bytes = 20 << 20;
+        config.election_ticks = 30;
+        config.request_timeout = Duration::from_secs(60);
+    })
+    .await;
+    clients[0].put(put("a", "")).await.unwrap();
+    let follower =
+        servers.iter().position(|server| server.node.status().role != Role::Leader).unwrap();
+    let large = PutRequest { value: vec![7; 1 << 20].into(), ..put("a", "") };
+    let puts = (0..80).map(|_| clients[follower].put(large.clone()));
+    futures_util::future::try_join_all(puts).await.unwrap();
+}

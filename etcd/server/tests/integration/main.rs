@@ -1,0 +1,16 @@
+//! The tests of the member. They are one binary, so that they link once and wait side by side.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
+
+mod api;
+mod cluster;
+mod hostile;
+mod interop;
+mod kills;
+mod large_values;
+mod node;
+mod program;
+mod scale;
+mod sim;
+mod stolen_ids;
+mod support;

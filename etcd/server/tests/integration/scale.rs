@@ -1,0 +1,128 @@
+//! A member with many watchers, with many keys, and with clients that read much. Its memory must stay in proportion.
+//!
+//! In a release build, there are 100 000 watchers and a million keys. `RAFTWIRE_KEYS=5000000` sets another
+//! number of keys.
+
+#![cfg(target_os = "linux")]
+
+use crate::support::client::Client;
+use crate::support::cluster::{Cluster, Options};
+use crate::support::until;
+use futures_util::future::join_all;
+use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_mvcc::messages::{
+    PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
+    TxnResponse, WatchCreateRequest, WatchResponse,
+};
+use tonic::Streaming;
+
+const WATCHERS: usize = if cfg!(debug_assertions) { 5_000 } else { 100_000 };
+const KEYS: usize = if cfg!(debug_assertions) { 20_000 } else { 1_000_000 };
+/// How many clients list all keys, and how many values of 1 MiB there are.
+const CLIENTS: usize = 100;
+const VALUES: usize = if cfg!(debug_assertions) { 20 } else { 100 };
+/// The watchers of each client share a stream.
+const STREAMS: usize = 10;
+/// The most that etcd allows in a transaction.
+const PUTS_PER_TXN: usize = 128;
+/// How many transactions are on their way.
+const TXNS: usize = 32;
+
+/// Starts a single member. Returns its memory without data, too.
+fn member() -> (Cluster, Client, usize) {
+    let cluster = Cluster::start(Options::new().members(1));
+    let client = until("the member serves clients", || cluster.process(1).unwrap().client());
+    let memory = cluster.process(1).unwrap().anonymous_bytes();
+    (cluster, client, memory)
+}
+
+#[test]
+fn watchers_take_little_memory_and_get_every_event() {
+    let (cluster, client, before) = member();
+    let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
+    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    crate::support::process::wait(async {
+        let open = (0..STREAMS).map(async |_| {
+            let requests = vec![create.clone(); WATCHERS / STREAMS];
+            let mut stream: Streaming<WatchResponse> =
+                client.open("/etcdserverpb.Watch/Watch", requests).await;
+            for _ in 0..WATCHERS / STREAMS {
+                assert!(stream.message().await.unwrap().unwrap().created);
+            }
+            stream
+        });
+        let mut streams = join_all(open).await;
+        let used = cluster.process(1).unwrap().anonymous_bytes().saturating_sub(before);
+        eprintln!("{} bytes for each of {WATCHERS} watchers", used / WATCHERS);
+        let put = PutRequest { key: "key".into(), ..Default::default() };
+        client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
+        join_all(streams.iter_mut().map(async |stream| {
+            for _ in 0..WATCHERS / STREAMS {
+                assert_eq!(stream.message().await.unwrap().unwrap().events.len(), 1);
+            }
+        }))
+        .await;
+        assert!(used / WATCHERS < 2000, "{used} bytes for {WATCHERS} watchers");
+    });
+}
+
+#[test]
+fn clients_that_list_all_keys_take_little_memory() {
+    let (cluster, client, _) = member();
+    crate::support::process::wait(async {
+        for key in 0..VALUES {
+            let (key, value) = (format!("key{key}").into(), vec![7; 1 << 20].into());
+            let put = PutRequest { key, value, ..Default::default() };
+            client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
+        }
+    });
+    let process = cluster.process(1).unwrap();
+    let before = process.anonymous_bytes();
+    crate::support::process::wait(async {
+        let (range, range_end) = ("key".into(), "kez".into());
+        let range = RangeRequest { key: range, range_end, ..Default::default() };
+        // These clients do not read the response.
+        let mut streams: Vec<Streaming<RangeResponse>> = Vec::new();
+        for _ in 0..CLIENTS {
+            let client = process.new_client().unwrap();
+            streams.push(client.open_with_one("/etcdserverpb.KV/Range", range.clone()).await);
+        }
+        let used = process.anonymous_bytes().saturating_sub(before);
+        eprintln!("{used} bytes for {CLIENTS} clients, each of which lists {VALUES} MiB");
+        // Some responses are in memory, and a part of each other one.
+        assert!(used < (512 << 20) + CLIENTS * (4 << 20), "{used} bytes for {CLIENTS} clients");
+        let found = streams.pop().unwrap().message().await.unwrap().unwrap();
+        assert_eq!(found.kvs.len(), VALUES);
+    });
+}
+
+#[test]
+fn keys_take_little_memory_and_survive_a_kill() {
+    let keys = std::env::var("RAFTWIRE_KEYS").map_or(KEYS, |keys| keys.parse().unwrap());
+    let (cluster, client, before) = member();
+    let put = |number: usize| {
+        let (key, value) = (format!("/registry/pods/{number:012}").into(), vec![7; 100].into());
+        let put = PutRequest { key, value, ..Default::default() };
+        RequestOp { request: Some(Request::Put(put)) }
+    };
+    crate::support::process::wait(join_all((0..TXNS).map(async |writer| {
+        for first in (0..keys).step_by(PUTS_PER_TXN).skip(writer).step_by(TXNS) {
+            let success = (first..keys.min(first + PUTS_PER_TXN)).map(put).collect();
+            let txn = TxnRequest { success, ..Default::default() };
+            client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", txn).await.unwrap();
+        }
+    })));
+    let used = cluster.process(1).unwrap().anonymous_bytes().saturating_sub(before);
+    eprintln!("{} bytes for each of {keys} keys", used / keys);
+    // The log in memory and changes that are not committed yet take up to 200 MB more.
+    assert!(used < 200 * keys + (200 << 20), "{used} bytes for {keys} keys");
+
+    cluster.kill(1);
+    cluster.start_member(1);
+    let client = until("the member serves clients", || cluster.process(1).unwrap().client());
+    let (key, range_end) = ("\0".into(), "\0".into());
+    let count = RangeRequest { key, range_end, count_only: true, ..Default::default() };
+    let found = crate::support::process::wait(client.call("/etcdserverpb.KV/Range", count));
+    let found: RangeResponse = found.unwrap();
+    assert_eq!(found.count, i64::try_from(keys).unwrap());
+}

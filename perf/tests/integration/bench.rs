@@ -1,0 +1,319 @@
+//! `raftwire bench` from end to end. A test cannot judge how good the figures are.
+
+use crate::support::{command, run, stderr};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Runs a part of the benchmark with two repetitions, and returns its report.
+fn measure(part: &str, options: &[&str]) -> Value {
+    let arguments = [&["bench", part, "--repetitions", "2", "--json"], options].concat();
+    let output = run(arguments, b"");
+    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["schema"], "raftwire-bench/4");
+    assert_eq!((&report["parts"][0]["part"], report["parts"][1].is_null()), (&part.into(), true));
+    report
+}
+
+fn list<'a>(of: &'a Value, key: &str) -> &'a [Value] {
+    of[key].as_array().unwrap_or_else(|| panic!("{key}: {of}"))
+}
+
+fn text<'a>(of: &'a Value, key: &str) -> &'a str {
+    of[key].as_str().unwrap_or_else(|| panic!("{key}: {of}"))
+}
+
+/// Returns the value of a metric, if the row has it.
+fn metric(row: &Value, name: &str) -> Option<f64> {
+    row["metrics"][name]["value"].as_f64()
+}
+
+fn expect(row: &Value, name: &str) -> f64 {
+    metric(row, name).unwrap_or_else(|| panic!("{name}: {row}"))
+}
+
+#[test]
+fn measures_every_transport_between_two_processes() {
+    let report = measure("stream", &["--shape", "1x64", "--duration", "5ms"]);
+    let all = ["raftwire", "plain prost", "tonic", "raftwire, polling", "raftwire, sleeping"];
+    let about = list(&report["parts"][0], "contenders").iter();
+    assert_eq!(about.map(|about| text(about, "contender")).collect::<Vec<_>>(), all);
+
+    let rows = list(&report, "rows");
+    let measured: BTreeSet<(&str, &str)> =
+        rows.iter().map(|row| (text(row, "operation"), text(row, "contender"))).collect();
+    let mut expected: BTreeSet<(&str, &str)> =
+        all.map(|contender| ("round trip", contender)).into();
+    expected.insert(("send by requests", "raftwire"));
+    for operation in ["send", "send, few answers"] {
+        expected
+            .extend(["raftwire", "plain prost", "tonic"].map(|contender| (operation, contender)));
+    }
+    assert_eq!(measured, expected);
+    let has_syscalls = report["parts"][0]["conditions"]["syscalls_by"] != "not measured";
+    for row in rows {
+        assert!(row["samples"].as_u64() > Some(0), "{row}");
+        for name in ["rate", "cpu", "leader_memory", "follower_memory"] {
+            assert!(expect(row, name) > 0.0, "{name}: {row}");
+        }
+        assert_eq!(list(&row["metrics"]["rate"], "repetitions").len(), 2);
+        assert_eq!(metric(row, "syscalls").is_some(), has_syscalls);
+    }
+}
+
+#[test]
+fn measures_connections_with_tls() {
+    let report = measure("stream", &["--tls", "--shape", "1x64", "--duration", "5ms"]);
+    assert!(text(&report["parts"][0]["conditions"], "tls").starts_with("TLSv1_3 with "));
+    let rows = list(&report, "rows").iter();
+    let measured = rows.map(|row| ["operation", "medium", "contender"].map(|key| text(row, key)));
+    let operations = ["send", "send, few answers", "round trip", "send by requests"];
+    assert!(measured.eq(operations.map(|operation| [operation, "TLS", "raftwire"])));
+}
+
+/// Returns a folder on the disk that the sources are built on.
+fn folder_on_disk() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+}
+
+/// Measures a part that needs a disk, and checks that no data is left.
+fn measure_on_disk(part: &str, options: &[&str]) -> Value {
+    let folder = folder_on_disk();
+    let disk = ["--disk", folder.path().to_str().unwrap()];
+    let report = measure(part, &[&disk[..], options].concat());
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "data is removed");
+    report
+}
+
+#[test]
+fn measures_commits_and_their_phases() {
+    let options = ["--proposers", "1,16", "--duration", "120ms"];
+    let report = measure_on_disk("commit", &options);
+    let rows = list(&report, "rows");
+    let commits = rows.iter().filter(|row| row["operation"] == "commit");
+    for row in commits.clone() {
+        check_commit(row);
+    }
+    let phases = rows.iter().filter(|row| row["operation"] == "phases of a commit, mean");
+    for row in phases.clone() {
+        check_phases(row);
+    }
+    let ours = commits.filter(|row| row["contender"] == "raftwire");
+    assert_eq!((ours.clone().count(), phases.count()), (ours.count(), rows.len().min(4)));
+
+    // Nothing is decided without etcd.
+    let verdicts = list(&report, "verdicts");
+    assert!(verdicts.len() > 8);
+    assert!(verdicts.iter().all(|verdict| verdict["outcome"] == "no_figure"));
+}
+
+fn check_commit(row: &Value) {
+    let of = |name: &str| expect(row, name);
+    let samples = row["samples"].as_f64().unwrap();
+    let proposers: f64 = text(row, "input").split(' ').next().unwrap().parse().unwrap();
+    // In a closed loop all proposers wait all the time: their number is the rate times the latency.
+    if samples >= 200.0 {
+        assert!(of("p50") > 0.0 && of("p50") <= of("max"), "{row}");
+        // The median is at most twice the mean, in each repetition.
+        let repetitions = |name| list(&row["metrics"][name], "repetitions").iter();
+        for (rate, p50) in repetitions("rate").zip(repetitions("p50")) {
+            let waiting = rate.as_f64().unwrap() * p50.as_f64().unwrap() / 1e6;
+            assert!(waiting < 2.1 * proposers, "{waiting}: {row}");
+        }
+    }
+    assert_eq!(metric(row, "p99").is_some(), samples >= 10_000.0);
+    assert_eq!(metric(row, "p999").is_some(), samples >= 100_000.0);
+    // A single put needs an fsync of the leader and of at least one follower.
+    if proposers == 1.0 {
+        assert!(of("leader_fsyncs") >= 0.95 && of("follower_fsyncs") >= 0.45, "{row}");
+    } else {
+        assert!(of("leader_fsyncs") > 0.0 && of("leader_fsyncs") < 1.0, "{row}");
+    }
+    for name in ["leader_memory", "follower_memory"] {
+        assert!(of(name) > 0.0 && of("memory") > of(name), "{row}");
+    }
+    assert!(of("cpu") > of("leader_cpu") && of("leader_cpu") > 0.0);
+}
+
+fn check_phases(row: &Value) {
+    let phases = [
+        "queue",
+        "encode",
+        "write",
+        "wire",
+        "decode",
+        "wal_wait",
+        "wal_write",
+        "fsync",
+        "ack",
+        "apply",
+    ];
+    let sum: f64 = phases.map(|phase| expect(row, phase)).iter().sum();
+    assert!((sum / expect(row, "latency") - 1.0).abs() < 0.02, "{sum}: {row}");
+    let samples = row["samples"].as_f64().unwrap();
+    let invalid = expect(row, "invalid_samples") * samples;
+    assert!(expect(row, "fsync") > 0.0 && invalid <= (samples / 100.0).max(1.001), "{row}");
+}
+
+#[test]
+fn an_open_loop_keeps_its_rate_on_five_members() {
+    let load = ["--members", "5", "--rate", "200", "--proposers", "32", "--value-bytes", "1000"];
+    let report = measure_on_disk("commit", &[&load[..], &["--duration", "300ms"]].concat());
+    for row in list(&report, "rows").iter().filter(|row| row["operation"] == "commit") {
+        assert_eq!(row["input"], "32 proposers of 1000, 5 members, 200/s");
+        // Two repetitions of 300 ms. No operation that was due may be left out.
+        assert_eq!(row["samples"], 120, "{row}");
+    }
+}
+
+#[test]
+fn measures_a_cluster_through_its_api() {
+    let report = measure_on_disk("client", &["--clients", "16", "--duration", "100ms"]);
+    let rows = list(&report, "rows");
+    let operations: Vec<&str> = rows.iter().map(|row| text(row, "operation")).collect();
+    assert_eq!(operations, ["put", "range", "mixed", "watch", "lease keep-alive"]);
+    for row in rows {
+        assert_eq!((text(row, "input"), text(row, "medium")), ("16 clients", "disk"));
+        for name in ["rate", "max", "leader_cpu", "follower_cpu", "leader_memory"] {
+            assert!(expect(row, name) > 0.0, "{name}: {row}");
+        }
+        // The members do not report them.
+        assert_eq!(metric(row, "allocations"), None, "{row}");
+    }
+    // Each put is in the logs of three members.
+    assert!(expect(&rows[0], "written") >= 3.0 * 256.0, "{}", rows[0]);
+
+    let options = ["--operation", "put", "--rate", "200", "--duration", "300ms"];
+    let report = measure_on_disk("client", &options);
+    let row = &list(&report, "rows")[0];
+    // Two repetitions of 300 ms. No operation that was due may be left out.
+    assert_eq!((text(row, "input"), &row["samples"]), ("256 clients, 200/s", &120.into()));
+}
+
+#[test]
+fn measures_the_database_and_the_store() {
+    let report = measure_on_disk("database", &["--records", "10000"]);
+    let rows = list(&report, "rows");
+    let of = |row: &&Value, part| text(row, "operation").starts_with(part);
+    let count = |part| rows.iter().filter(|row| of(row, part)).count();
+    // Three steps with four databases and three stores, and two numbers of watchers.
+    assert_eq!((count("bolt "), count("mvcc ")), (12, 11));
+    for row in rows {
+        assert!(expect(row, "cpu") > 0.0 && expect(row, "memory") > 0.0, "{row}");
+    }
+}
+
+#[test]
+fn refuses_a_folder_on_the_wrong_medium() {
+    for (options, said) in [
+        (["--disk", "/dev/shm"], "/dev/shm: it is a tmpfs"),
+        (["--tmpfs", "/proc"], "/proc: it is no tmpfs"),
+        (["--disk", "/nowhere"], "/nowhere: No such file"),
+    ] {
+        let output = run(["bench", "commit"].into_iter().chain(options), b"");
+        assert_eq!(output.status.code(), Some(2), "{options:?}");
+        assert!(stderr(&output).contains(said), "{options:?}: {}", stderr(&output));
+    }
+}
+
+/// Options, and the parts that have them.
+const OPTIONS: [(&str, &[&str]); 9] = [
+    ("--tls", &["stream"]),
+    ("--shape", &["codec", "stream"]),
+    ("--captures", &["codec"]),
+    ("--proposers", &["commit"]),
+    ("--members", &["commit"]),
+    ("--operation", &["client"]),
+    ("--clients", &["client"]),
+    ("--disk", &["commit", "client", "database"]),
+    ("--records", &["database"]),
+];
+
+#[test]
+fn lists_the_options_of_a_part_and_refuses_others() {
+    for part in ["codec", "stream", "commit", "client", "database"] {
+        let help = run(["bench", part, "--help"], b"");
+        let help = String::from_utf8(help.stdout).unwrap();
+        assert!(help.contains("--duration") && help.contains("--against"), "{help}");
+        for (option, parts) in OPTIONS {
+            assert_eq!(help.contains(option), parts.contains(&part), "{part}: {help}");
+            if !parts.contains(&part) {
+                let output = run(["bench", part, option, "3"], b"");
+                assert_eq!(output.status.code(), Some(2));
+                let said = stderr(&output);
+                assert!(said.contains(&format!("unexpected argument '{option}'")), "{said}");
+            }
+        }
+    }
+    let output = run(["bench", "commit", "--members", "4"], b"");
+    assert_eq!(output.status.code(), Some(2));
+    assert!(stderr(&output).contains("expected 3, 5 or 7"), "{}", stderr(&output));
+}
+
+#[test]
+fn an_interrupt_removes_the_data_and_ends_the_members() {
+    let folder = folder_on_disk();
+    let disk = folder.path().to_str().unwrap();
+    let mut child = command()
+        .args(["bench", "commit", "--proposers", "1", "--duration", "60s", "--disk", disk])
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    wait_until(|| has_log(folder.path()));
+    // Two clusters of three. The second one records its commits.
+    let members = children_of(child.id());
+    assert!(members.len() >= 3);
+    let interrupted = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
+    assert!(interrupted.unwrap().success());
+    let mut said = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+    assert!(said.any(|line| line.contains("interrupted")));
+    assert_eq!(child.wait().unwrap().code(), Some(130));
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "data is removed");
+    wait_until(|| members.iter().all(|id| !Path::new(&format!("/proc/{id}/exe")).exists()));
+}
+
+/// Returns true once the third member of a cluster has a log.
+fn has_log(folder: &Path) -> bool {
+    let mut scratch = std::fs::read_dir(folder).unwrap();
+    let Some(Ok(scratch)) = scratch.next() else { return false };
+    std::fs::read_dir(scratch.path().join("member-3/member/wal"))
+        .is_ok_and(|mut segments| segments.next().is_some())
+}
+
+fn children_of(id: u32) -> Vec<String> {
+    let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+    children.split_whitespace().map(str::to_owned).collect()
+}
+
+fn wait_until(is_so: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_so() {
+        assert!(began.elapsed() < Duration::from_secs(60));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_member_says_why_it_cannot_answer() {
+    let mut child =
+        command().arg("bench-member").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut requests = child.stdin.take().unwrap();
+    let mut answers = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut ask = |line: &str| {
+        writeln!(requests, "{line}").unwrap();
+        serde_json::from_str::<Value>(&answers.next().unwrap().unwrap()).unwrap()
+    };
+    assert!(ask(r#"{"op":"usage"}"#)["error"].is_string());
+    assert!(ask("nothing")["error"].is_string());
+    let start = r#"{"op":"start","id":1,"cluster":"x","dir":"/nowhere","snapshot_entries":1,"catch_up_entries":1}"#;
+    let url = ask(start)["url"].as_str().unwrap().to_owned();
+    let connect = format!(r#"{{"op":"connect","members":[{{"id":1,"url":"{url}"}}]}}"#);
+    assert!(ask(&connect)["error"].as_str().unwrap().contains("cluster x"));
+    assert_eq!(ask(r#"{"op":"stop"}"#), serde_json::json!({}));
+    assert!(child.wait().unwrap().success());
+}
