@@ -5,16 +5,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "support/counting.rs"]
-mod counting;
-
 use bytes::{Buf, BufMut, Bytes};
-use counting::allocations;
 use futures_util::{Sink, Stream};
 use raftwire::buf::{Pool, PoolConfig, ReceiveBuffer, WriteQueue};
 use raftwire::codec::framed::MsgAppV2;
 use raftwire::codec::{CodecConfig, FrameKind, msgappv2};
 use raftwire::raftpb::{Entry, Message, MessageType, RaftMessage};
+use raftwire_testkit::CountingAllocator;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::pin::{Pin, pin};
@@ -23,6 +20,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::codec::Framed;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 /// The size of the messages, and their number.
 struct Shape {
@@ -214,7 +214,7 @@ fn run(shape: &Shape) -> u64 {
     let now = now();
     for number in 0..warm_up + shape.messages {
         if number == warm_up {
-            before = allocations();
+            before = ALLOCATOR.allocations();
         }
         encoder.encode(leader.next(), &mut queue).unwrap();
         // Copy the queued bytes into the block of the receiver, as a socket does.
@@ -233,7 +233,7 @@ fn run(shape: &Shape) -> u64 {
             }
         }
     }
-    let allocations = allocations() - before;
+    let allocations = ALLOCATOR.allocations() - before;
     let stats = pool.stats();
     channel.close();
     let bytes = consumer.join().unwrap();
@@ -308,7 +308,7 @@ fn run_framed(shape: &Shape, held: usize) -> u64 {
     for number in 0..warm_up + shape.messages / 100 {
         if number == warm_up {
             last.drain(..last.len() - held);
-            before = allocations();
+            before = ALLOCATOR.allocations();
         }
         assert!(framed.as_mut().poll_ready(&mut context).is_ready());
         framed.as_mut().start_send(leader.next()).unwrap();
@@ -322,7 +322,7 @@ fn run_framed(shape: &Shape, held: usize) -> u64 {
             last.pop_front();
         }
     }
-    allocations() - before
+    ALLOCATOR.allocations() - before
 }
 
 // This does not use libtest, whose main thread allocates when a test takes long.

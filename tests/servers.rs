@@ -6,10 +6,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
-#[path = "support/authority.rs"]
-mod authority;
-
-use authority::Authority;
 use raftwire::raftpb::{Dialect, Message, MessageType};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::{
@@ -17,6 +13,7 @@ use raftwire::transport::{
     ResponseFuture, Transport, TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::authority::Authority;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io;

@@ -7,15 +7,12 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
-#[path = "support/counting.rs"]
-mod counting;
-
 use bytes::Bytes;
-use counting::allocations;
 use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::{Driver, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::CountingAllocator;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -26,6 +23,9 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 /// The size of the messages in a round.
 struct Shape {
@@ -279,9 +279,9 @@ fn exchange_messages(number: usize, follower: &mut FollowerProcess) {
     let mut rounds = Vec::new();
     loop {
         follower.call("begin", 0);
-        let before = allocations();
+        let before = ALLOCATOR.allocations();
         leader.raft.run(shape.messages, window);
-        let ours = allocations() - before;
+        let ours = ALLOCATOR.allocations() - before;
         let theirs = follower.call("end", 0);
         rounds.push((ours, theirs));
         if (ours, theirs) == (expected, expected) {
@@ -318,7 +318,7 @@ fn exchange_heartbeats(follower: &mut FollowerProcess) {
     let mut rounds = Vec::new();
     loop {
         follower.call("begin", 0);
-        let (before, start) = (allocations(), bytes());
+        let (before, start) = (ALLOCATOR.allocations(), bytes());
         // On `msgapp` a heartbeat has 6 bytes, including the framing of its chunk.
         wait_until("50 heartbeats both ways", || {
             let passed = |(now, then): (&(u64, u64), &(u64, u64))| {
@@ -326,7 +326,7 @@ fn exchange_heartbeats(follower: &mut FollowerProcess) {
             };
             bytes().iter().zip(&start).all(passed)
         });
-        let ours = allocations() - before;
+        let ours = ALLOCATOR.allocations() - before;
         let theirs = follower.call("end", 0);
         rounds.push((ours, theirs));
         if (ours, theirs) == (0, 0) {
@@ -446,7 +446,7 @@ fn follow() {
     let mut following: Option<Following> = None;
     let mut before = 0;
     while commands.read_line(&mut line).unwrap() > 0 {
-        let now = allocations();
+        let now = ALLOCATOR.allocations();
         let (command, number) = line.trim_end().split_once(' ').unwrap();
         let number: usize = number.parse().unwrap();
         let answer = match command {
@@ -480,7 +480,7 @@ fn follow() {
         line.clear();
         // The test harness may have written an incomplete line before this.
         println!("{MARK}{answer}");
-        before = allocations();
+        before = ALLOCATOR.allocations();
     }
 }
 

@@ -2,11 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "support/authority.rs"]
-mod authority;
-
-use authority::Authority;
 use raftwire::tls::{AllowedNames, Tls, TlsConfig, TlsError, TlsStream, TlsVersion};
+use raftwire_testkit::authority::Authority;
 use rcgen::BasicConstraints::Unconstrained;
 use rcgen::{CertificateParams, IsCa, SerialNumber, date_time_ymd};
 use std::fs;

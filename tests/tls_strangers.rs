@@ -8,17 +8,12 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
-#[path = "support/authority.rs"]
-mod authority;
-#[path = "support/counting.rs"]
-mod counting;
-
-use authority::Authority;
-use counting::live_bytes;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::tls::Tls;
 use raftwire::transport::{Driver, Event, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::CountingAllocator;
+use raftwire_testkit::authority::Authority;
 use socket2::{Domain, Socket, Type};
 use std::collections::VecDeque;
 use std::io::{Read, Write};
@@ -27,6 +22,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 /// How many connections the strangers keep open. The member must end most of them.
 const HELD: usize = 500;
@@ -135,7 +133,7 @@ fn strangers_cost_little_and_get_nothing() {
     }
     let hello = client_hello(&tls, &two.driver);
     one.inbox.events.lock().unwrap().clear();
-    let (live, cpu, start) = (live_bytes(), one.cpu_time(), Instant::now());
+    let (live, cpu, start) = (ALLOCATOR.live_bytes(), one.cpu_time(), Instant::now());
 
     let request = b"GET /raft/stream/msgapp/2 HTTP/1.1\r\nX-Raft-To: 1\r\n\r\n";
     let huge = [&[0x16, 3, 1, 0x3f, 0xff, 1, 0, 0xff, 0xf0][..], &[7; 8 << 10]].concat();
@@ -150,7 +148,7 @@ fn strangers_cost_little_and_get_nothing() {
             held.pop_front();
         }
         if number % 10 == 0 {
-            live_max = live_max.max(live_bytes());
+            live_max = live_max.max(ALLOCATOR.live_bytes());
             let heartbeat = Message {
                 message_type: MessageType::HEARTBEAT,
                 from: MemberId(2),

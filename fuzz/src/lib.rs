@@ -4,13 +4,14 @@
 //! the log.
 
 mod craft;
-#[path = "../../tests/support/peak.rs"]
-mod peak;
 
-use peak::peak_of;
 use raftwire::fuzzing::{self, Env};
+use raftwire_testkit::CountingAllocator;
 use std::sync::LazyLock;
 use std::time::Instant;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 /// Defines the fuzz target `name`.
 #[macro_export]
@@ -24,7 +25,7 @@ macro_rules! target {
 pub fn run(name: &str, input: &[u8]) {
     // Use one instant for all inputs, so that runs are reproducible.
     static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let env = Env { now: *NOW, peak_of };
+    let env = Env { now: *NOW, peak_of: |run| ALLOCATOR.peak_of(run) };
     // This target tests a command, not the library.
     if name == "craft" {
         return craft::lines(input, &env);

@@ -1,9 +1,9 @@
 //! Two members over TCP, through proxies that split and join all bytes, in real time.
 
-use crate::support::authority::Authority;
-use crate::support::proxy::Proxy;
 use crate::support::*;
 use raftwire::tls::Tls;
+use raftwire_testkit::authority::Authority;
+use raftwire_testkit::proxy::Proxy;
 use std::cell::Cell;
 use std::net::TcpListener;
 use tokio::net::TcpStream;

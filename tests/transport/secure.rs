@@ -1,10 +1,10 @@
 //! Two members over TLS, in real time.
 
-use crate::support::authority::Authority;
 use crate::support::*;
 use crate::tcp::pair_over_tcp;
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::SnapshotBody;
+use raftwire_testkit::authority::Authority;
 use std::io::{Seek, Write};
 
 /// Appends of these sizes fit a record, need several, and need several calls.

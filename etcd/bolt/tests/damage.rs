@@ -5,15 +5,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "../../../tests/support/peak.rs"]
-mod peak;
-
 use fastrand::Rng;
 use raftwire::fuzzing::Env;
 use raftwire_bolt::{Batch, Database, Options};
+use raftwire_testkit::CountingAllocator;
 use raftwire_testkit::{Disk, FaultDisk, fuzzing};
 use std::path::Path;
 use std::time::{Duration, Instant};
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 /// Returns a file of about 20 pages with a branch, a large value, and free pages.
 fn file(random: &mut Rng) -> Vec<u8> {
@@ -36,7 +37,7 @@ fn file(random: &mut Rng) -> Vec<u8> {
 #[test]
 #[allow(clippy::disallowed_methods, reason = "the test limits the time")]
 fn damaged_files_take_little_memory_and_time() {
-    let env = Env { now: Instant::now(), peak_of: peak::peak_of };
+    let env = Env { now: Instant::now(), peak_of: |run| ALLOCATOR.peak_of(run) };
     let (_, run) = fuzzing::TARGETS.iter().find(|(name, _)| *name == "bolt_open").unwrap();
     let seeds = std::env::var("RAFTWIRE_SEEDS").map_or(300, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {

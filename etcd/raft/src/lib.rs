@@ -77,9 +77,6 @@ mod quorum;
 mod raft;
 mod reads;
 mod replication;
-#[cfg(test)]
-#[path = "../tests/simulation/script.rs"]
-mod script;
 mod snapshot;
 mod write;
 

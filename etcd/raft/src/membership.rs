@@ -311,7 +311,7 @@ impl Raft {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script::{commands, scripts};
+    use raftwire_testkit::raft_script::{commands, scripts};
 
     fn change(text: &str) -> ConfChangeSingle {
         let (letter, id) = text.split_at(1);

@@ -71,7 +71,7 @@ pub(crate) fn joint_result(one: VoteResult, other: VoteResult) -> VoteResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script::{Command, commands, scripts};
+    use raftwire_testkit::raft_script::{Command, commands, scripts};
 
     fn ids(count: u64) -> Vec<MemberId> {
         (1..=count).map(MemberId).collect()

@@ -2,12 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
-#[path = "support/group.rs"]
-mod group;
-
-use group::Group;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, MessageType};
+use raftwire_testkit::group::Group;
 
 /// Returns whether the leader sends heartbeats to confirm a read by `reader`.
 fn reads_with_heartbeats(mut group: Group, reader: usize) -> bool {

@@ -9,15 +9,14 @@ use bytes::Bytes;
 use raftwire_consensus::{NodeConfig, Role, Status};
 use raftwire_etcd::Server;
 use raftwire_storage::disk::OsDisk;
-use servers::{start_all, until};
+use raftwire_testkit::CountingAllocator;
+use raftwire_testkit::servers::{start_all, until};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-#[path = "../../../tests/support/counting.rs"]
-mod counting;
-#[path = "integration/support/servers.rs"]
-mod servers;
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 /// The number of counted commits.
 const COMMITS: u64 = 2000;
@@ -74,9 +73,9 @@ async fn run() {
 /// `proposers` clients.
 async fn cost(leader: &Server, keys: &Arc<[Bytes]>, proposers: u64) -> (f64, f64) {
     put_all(leader, keys, proposers, WARM_UP).await;
-    let before = (counting::allocations(), leader.node.syncs());
+    let before = (ALLOCATOR.allocations(), leader.node.syncs());
     put_all(leader, keys, proposers, COMMITS).await;
-    let (allocations, syncs) = (counting::allocations() - before.0, leader.node.syncs() - before.1);
+    let (allocations, syncs) = (ALLOCATOR.allocations() - before.0, leader.node.syncs() - before.1);
     (allocations as f64 / COMMITS as f64, syncs as f64 / COMMITS as f64)
 }
 

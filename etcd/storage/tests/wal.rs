@@ -3,21 +3,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
-mod support {
-    pub(crate) mod disk;
-}
-
 use raftwire::raftpb::{Entry, HardState};
 use raftwire_storage::disk::{AlignedBuffer, BLOCK_BYTES, Disk, OsDisk};
 use raftwire_storage::wal::{self, PrepareSpares, Wal, WalError, WalOptions, usable_snapshots};
 use raftwire_testkit::FaultDisk;
+use raftwire_testkit::wal::{
+    DIR, METADATA, append, create, entry, fault_disk, hard_state, options, origin, shared, snapshot,
+};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
-use support::disk::{
-    DIR, METADATA, append, create, entry, fault_disk, hard_state, options, origin, shared, snapshot,
-};
 
 const DISKS: [OsDisk; 2] = [OsDisk::new(), OsDisk::buffered()];
 

@@ -5,17 +5,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "../../../tests/support/counting.rs"]
-mod counting;
-mod support {
-    pub(crate) mod disk;
-}
-
-use counting::allocations;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{Wal, WalOptions};
+use raftwire_testkit::CountingAllocator;
+use raftwire_testkit::wal::{METADATA, append, entry, hard_state};
 use std::sync::Arc;
-use support::disk::{METADATA, append, entry, hard_state};
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 fn main() {
     let temp = tempfile::tempdir().unwrap();
@@ -37,9 +34,9 @@ fn main() {
             }
         };
         round(1);
-        let before = allocations();
+        let before = ALLOCATOR.allocations();
         round(20);
-        let allocated = allocations() - before;
+        let allocated = ALLOCATOR.allocations() - before;
         // The thread that prepares the spare may allocate a buffer and a path.
         assert!(allocated <= 16, "{allocated} allocations in 20 batches of 33 entries");
         assert_eq!(wal.stats().cuts, 0);

@@ -7,16 +7,15 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod support {
-    pub(crate) mod disk;
     pub(crate) mod disk_model;
 }
 
 use fastrand::Rng;
 use raftwire_storage::wal::{Replay, Wal, WalError, WalReader};
 use raftwire_testkit::FaultDisk;
+use raftwire_testkit::wal::{DIR, append, create, entry, fault_disk, options, origin, shared};
 use std::io::ErrorKind;
 use std::path::Path;
-use support::disk::{DIR, append, create, entry, fault_disk, options, origin, shared};
 use support::disk_model::Model;
 
 const FIRST_SEGMENT: &str = "/data/wal/0000000000000000-0000000000000000.wal";

@@ -7,16 +7,15 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod support {
-    pub(crate) mod disk;
     pub(crate) mod disk_oracle;
 }
 
 use raftwire_storage::wal::{Corruption, Wal, WalError};
 use raftwire_testkit::FaultDisk;
-use std::path::{Path, PathBuf};
-use support::disk::{
+use raftwire_testkit::wal::{
     DIR, append, create, entry, fault_disk, hard_state, options, origin, shared, snapshot,
 };
+use std::path::{Path, PathBuf};
 use support::disk_oracle::{Verdict, verdict};
 
 const SEGMENT_BYTES: u64 = 8192;

@@ -6,19 +6,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
-mod support {
-    pub(crate) mod disk;
-}
-
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, Entry, EntryType, Snapshot, SnapshotMetadata};
 use raftwire_storage::snap;
 use raftwire_storage::wal::{SnapshotRecord, Wal, usable_snapshots};
 use raftwire_testkit::FaultDisk;
-use std::path::Path;
-use support::disk::{
+use raftwire_testkit::wal::{
     DIR, METADATA, append, create, entry, fault_disk, hard_state, options, origin, shared,
 };
+use std::path::Path;
 
 const FIRST: &str = "0000000000000000-0000000000000000.wal";
 const SECOND: &str = "0000000000000001-0000000000000006.wal";

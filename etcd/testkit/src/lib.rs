@@ -1,17 +1,48 @@
 //! Tools for the tests of the other crates.
 //!
-//! | item | for |
-//! |---|---|
-//! | [`FaultDisk`] | a disk in memory that simulates crashes and errors |
-//! | [`linearize`] | checks whether a history of reads and writes is linearizable |
-//! | [`fuzzing`] | the fuzz targets of the storage, which tests also run over the committed corpus |
+//! | item | for | feature |
+//! |---|---|---|
+//! | [`FaultDisk`] | a disk in memory that simulates crashes and errors | |
+//! | [`CountingAllocator`] | counts the allocations of a process | |
+//! | [`linearize`] | checks whether a history of reads and writes is linearizable | |
+//! | [`wal`] | records and options for tests of the log | |
+//! | `fuzzing` | the fuzz targets of the storage, which tests also run over the committed corpus | `fuzzing` |
+//! | `authority` | certificates | `net` |
+//! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
+//! | `group` | a raft group in one thread | `raft` |
+//! | `raft_script` | reads the test scripts of Go's raft | `raft` |
+//! | `servers` | members in the process of the test | `member` |
+//! | `client` | a client of etcd's API | `member` |
+//!
+//! With the features, a crate's tests compile only the crates that they use.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "a test fails by panicking, its helpers too"
+)]
 
+mod allocator;
+#[cfg(feature = "net")]
+pub mod authority;
+#[cfg(feature = "member")]
+pub mod client;
 mod disk;
+#[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+#[cfg(feature = "raft")]
+pub mod group;
 pub mod history;
 pub mod linearize;
+#[cfg(feature = "net")]
+pub mod proxy;
+#[cfg(feature = "raft")]
+pub mod raft_script;
+#[cfg(feature = "member")]
+pub mod servers;
+pub mod wal;
 
+pub use allocator::CountingAllocator;
 pub use disk::{FaultDisk, SECTOR_BYTES};
 pub use raftwire_storage::disk::Disk;

@@ -2,11 +2,11 @@
 
 #![cfg(unix)]
 
-use crate::support::client::Client;
 use crate::support::command;
 use raftwire::transport::Driver;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use raftwire_testkit::client::Client;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;

@@ -1,11 +1,7 @@
 //! What most tests need: members, clients, messages, and a decoder for what a member wrote.
 
-#[path = "../../support/authority.rs"]
-pub(crate) mod authority;
 pub(crate) mod line;
 mod network;
-#[path = "../../support/proxy.rs"]
-pub(crate) mod proxy;
 mod recorder;
 mod script;
 

@@ -4,7 +4,6 @@
 
 use super::node::{Input, Outcome, Status, Turn, ids};
 use super::ours::Ours;
-use super::script::{Command, commands, scripts};
 use raftwire::MemberId;
 use raftwire::raftpb::{
     ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
@@ -12,6 +11,7 @@ use raftwire::raftpb::{
     Wire as _,
 };
 use raftwire_raft::{Config, Progress};
+use raftwire_testkit::raft_script::{Command, commands, scripts};
 use std::fmt::Write as _;
 
 #[test]

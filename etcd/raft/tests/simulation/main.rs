@@ -12,7 +12,6 @@ mod interaction;
 mod node;
 mod ours;
 mod schedule;
-mod script;
 
 use fastrand::Rng;
 use go::{Go, Program};

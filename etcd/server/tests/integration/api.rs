@@ -1,6 +1,5 @@
 //! etcd's API on three members in one process, over real sockets.
 
-use crate::support::client::Client;
 use bytes::Bytes;
 use prost::Message;
 use raftwire_consensus::{NodeConfig, Role};
@@ -23,6 +22,7 @@ use raftwire_mvcc::messages::{
 };
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
+use raftwire_testkit::client::Client;
 use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;

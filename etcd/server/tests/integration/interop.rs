@@ -7,7 +7,6 @@
 #![cfg(unix)]
 
 use crate::support::checks::check_requests;
-use crate::support::client::Client;
 use crate::support::cluster::{Cluster, Options};
 use crate::support::load::{Load, Running};
 use crate::support::local::LocalCluster;
@@ -20,6 +19,7 @@ use raftwire_etcd::messages::{MemberListRequest, MembersResponse};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalReader};
+use raftwire_testkit::client::Client;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;

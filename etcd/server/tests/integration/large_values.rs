@@ -2,7 +2,6 @@
 //!
 //! Each member has its own receive pool. The tests write much more than its budget.
 
-use crate::support::servers::{CLUSTER, until};
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::buf::{Pool, PoolConfig};
@@ -10,6 +9,7 @@ use raftwire_consensus::{Founder, MemberChange, NodeConfig, ProposeError, Role};
 use raftwire_etcd::Server;
 use raftwire_etcd::kv::Digest;
 use raftwire_storage::disk::OsDisk;
+use raftwire_testkit::servers::{CLUSTER, until};
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

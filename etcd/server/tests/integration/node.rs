@@ -2,7 +2,6 @@
 //!
 //! The tests `cluster` and `kills` use a process for each member.
 
-use crate::support::servers::{CLUSTER, until};
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError, Role};
@@ -11,6 +10,7 @@ use raftwire_etcd::kv::Digest;
 use raftwire_mvcc::KeyValue;
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
+use raftwire_testkit::servers::{CLUSTER, until};
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::Path;

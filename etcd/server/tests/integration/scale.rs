@@ -5,7 +5,6 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::client::Client;
 use crate::support::cluster::{Cluster, Options};
 use crate::support::until;
 use futures_util::future::join_all;
@@ -14,6 +13,7 @@ use raftwire_mvcc::messages::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
     TxnResponse, WatchCreateRequest, WatchResponse,
 };
+use raftwire_testkit::client::Client;
 use tonic::Streaming;
 
 const WATCHERS: usize = if cfg!(debug_assertions) { 5_000 } else { 100_000 };

@@ -3,11 +3,11 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::servers::{CLUSTER, start_all, until};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::BoxSocket;
 use raftwire_consensus::{NodeConfig, Role};
 use raftwire_storage::disk::{Disk, OsDisk};
+use raftwire_testkit::servers::{CLUSTER, start_all, until};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

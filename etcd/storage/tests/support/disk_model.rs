@@ -4,7 +4,6 @@
 
 #![allow(dead_code, reason = "each test binary uses a part of this")]
 
-use super::disk::{DIR, METADATA, append, options, origin, shared, snapshot};
 use fastrand::Rng;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, HardState};
@@ -12,6 +11,7 @@ use raftwire_storage::wal::{
     self, RecordKind, SnapshotRecord, Wal, WalError, WalReader, usable_snapshots,
 };
 use raftwire_testkit::FaultDisk;
+use raftwire_testkit::wal::{DIR, METADATA, append, options, origin, shared, snapshot};
 use std::path::Path;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -232,7 +232,7 @@ impl Model {
             let fill = random.u8(..2);
             let mut data: Vec<u8> = (0..bytes).map(|_| random.u8(..) * fill).collect();
             data.extend_from_slice(&random.u64(..).to_le_bytes());
-            let entry = super::disk::entry(self.last.0, self.last.1, data);
+            let entry = raftwire_testkit::wal::entry(self.last.0, self.last.1, data);
             append(wal, &entry);
             self.records.push(Record::Entry(entry));
         }

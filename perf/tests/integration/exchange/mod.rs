@@ -3,15 +3,11 @@
 //! Each end must receive what the other sent, unchanged and in order. Both compute digests of the
 //! messages. etcd's end is a program of `perf/peers/go`, in the folder that `RAFTWIRE_PEERS` names.
 
-#[path = "../../../../tests/support/authority.rs"]
-mod authority;
 mod compression;
 mod digest;
 mod link;
 mod member;
 mod messages;
-#[path = "../../../../tests/support/proxy.rs"]
-mod proxy;
 mod rafthttp;
 mod requests;
 mod secure;

@@ -3,11 +3,11 @@
 
 use super::link::Link;
 use super::member::{Member, SEED, STREAMS, wait_until};
-use super::proxy::Proxy;
 use super::rafthttp::Rafthttp;
 use super::secure::{RELEASES, Security};
 use raftwire::raftpb::Dialect;
 use raftwire::transport::PeerUrl;
+use raftwire_testkit::proxy::Proxy;
 use std::sync::atomic::Ordering;
 use tokio::runtime::{Builder, Runtime};
 

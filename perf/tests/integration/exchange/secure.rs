@@ -1,11 +1,11 @@
 //! Streams over TLS. Each end accepts and opens connections.
 
-use super::authority::Authority;
 use super::member::{CLUSTER, ETCDS, Member, OURS};
 use super::rafthttp::Rafthttp;
 use super::streams::exchanges_with;
 use raftwire::raftpb::Dialect;
 use raftwire::tls::{Tls, TlsConfig, TlsVersion};
+use raftwire_testkit::authority::Authority;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::LazyLock;

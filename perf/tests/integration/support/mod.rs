@@ -1,9 +1,5 @@
 //! Runs the command `raftwire`, and reads the golden sessions.
 
-#[allow(dead_code, reason = "other tests use more of it")]
-#[path = "../../../../etcd/server/tests/integration/support/client.rs"]
-pub(crate) mod client;
-
 use serde_json::{Value, json};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};

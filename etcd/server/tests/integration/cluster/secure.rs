@@ -1,10 +1,10 @@
 //! Clusters whose members use TLS.
 
-use crate::support::authority::Authority;
 use crate::support::cluster::{Cluster, Options};
 use crate::support::process::{Process, wait};
 use crate::support::until;
 use raftwire::tls::Tls;
+use raftwire_testkit::authority::Authority;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

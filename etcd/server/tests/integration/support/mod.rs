@@ -4,28 +4,22 @@
 //! |---|---|
 //! | `cluster.rs` | a cluster, with a process for each member |
 //! | `process.rs` | the process of one member |
-//! | `client.rs` | a client of the API |
 //! | `local.rs` | a cluster in the process of the test |
 //! | `links.rs` | the network between members |
 //! | `load.rs` | clients that write and read |
 //! | `checks.rs` | checks of the clients' requests |
 //! | `faults.rs` | random faults |
-//! | `servers.rs` | members in the process of the test, for tests on tokio |
 
 #![allow(dead_code, reason = "some tests run only on Linux")]
 #![allow(clippy::disallowed_methods, reason = "tests use the clock, threads and sleep")]
 
-#[path = "../../../../../tests/support/authority.rs"]
-pub(crate) mod authority;
 pub(crate) mod checks;
-pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod faults;
 pub(crate) mod links;
 pub(crate) mod load;
 pub(crate) mod local;
 pub(crate) mod process;
-pub(crate) mod servers;
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -2,10 +2,10 @@
 //!
 //! Dropping it kills the process.
 
-use super::client::Client;
 use super::until;
 use prost::Message;
 use raftwire::transport::Driver;
+use raftwire_testkit::client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;

@@ -1,7 +1,5 @@
 //! A TCP proxy that splits and joins everything that passes through it at random places.
 
-#![allow(dead_code, reason = "each test binary uses a part of it")]
-
 use fastrand::Rng;
 use std::io;
 use std::net::SocketAddr;
@@ -24,12 +22,14 @@ const JOIN_TIME: Duration = Duration::from_millis(1);
 const STREAM_REQUEST: [u8; 17] = *b"GET /raft/stream/";
 
 /// A proxy in front of one server. Dropping it closes its connections.
-pub(crate) struct Proxy {
-    pub(crate) address: SocketAddr,
+#[derive(Debug)]
+pub struct Proxy {
+    pub address: SocketAddr,
     shared: Arc<Shared>,
     _accepting: JoinSet<()>,
 }
 
+#[derive(Debug)]
 struct Shared {
     to: SocketAddr,
     refuses_streams: AtomicBool,
@@ -39,7 +39,7 @@ struct Shared {
 
 impl Proxy {
     /// Starts a proxy on a free port. `seed` determines where it splits the bytes.
-    pub(crate) async fn start(to: SocketAddr, seed: u64) -> Self {
+    pub async fn start(to: SocketAddr, seed: u64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let refuses_streams = AtomicBool::new(false);
@@ -51,18 +51,18 @@ impl Proxy {
     }
 
     /// Closes each new connection that asks for a stream, so that members send their messages as requests.
-    pub(crate) fn refuse_streams(&self, refuses: bool) {
+    pub fn refuse_streams(&self, refuses: bool) {
         self.shared.refuses_streams.store(refuses, Ordering::Relaxed);
     }
 
     /// Transfers nothing from now on, and keeps all connections open. The two ends see what they see of a host that is
     /// gone without a word. Connections do not recover.
-    pub(crate) fn silence(&self, is_silent: bool) {
+    pub fn silence(&self, is_silent: bool) {
         self.shared.is_silent.send_replace(is_silent);
     }
 
     /// Closes all open connections. Bytes that are on their way are lost.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         *self.shared.connections.lock().unwrap() = JoinSet::new();
     }
 }
@@ -106,7 +106,11 @@ async fn serve(mut client: TcpStream, shared: Arc<Shared>, mut rng: Rng) -> io::
 }
 
 /// Copies everything until the end, in pieces of random sizes.
-pub(crate) async fn relay(
+///
+/// # Errors
+///
+/// Returns the first error of either end.
+pub async fn relay(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),
     mut rng: Rng,

@@ -1,60 +1,63 @@
 //! Helpers for the tests of the log.
 
-#![allow(dead_code, reason = "each test binary uses a part of this")]
-
+use crate::FaultDisk;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, Entry, HardState, Message, RaftMessage};
 use raftwire_storage::disk::Disk;
 use raftwire_storage::wal::{Metadata, PrepareSpares, SnapshotRecord, Wal, WalError, WalOptions};
-use raftwire_testkit::FaultDisk;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(crate) const DIR: &str = "/data/wal";
+pub const DIR: &str = "/data/wal";
 
-pub(crate) const METADATA: Metadata =
+pub const METADATA: Metadata =
     Metadata { member: 0x8211_f1d0_f64f_3269, cluster: 0xef37_ad9d_c622_a7c4 };
 
 /// Returns options with this segment size and reproducible disk operations.
-pub(crate) fn options(segment_bytes: u64) -> WalOptions {
+pub fn options(segment_bytes: u64) -> WalOptions {
     WalOptions { segment_bytes, prepare: PrepareSpares::Inline, ..WalOptions::default() }
 }
 
-pub(crate) fn entry(term: u64, index: u64, data: impl Into<Bytes>) -> Entry {
+pub fn entry(term: u64, index: u64, data: impl Into<Bytes>) -> Entry {
     Entry { term, index, data: Some(data.into()), ..Entry::default() }
 }
 
-pub(crate) const fn hard_state(term: u64, vote: u64, commit: u64) -> HardState {
+pub const fn hard_state(term: u64, vote: u64, commit: u64) -> HardState {
     HardState { term, vote: MemberId(vote), commit }
 }
 
-pub(crate) fn snapshot(term: u64, index: u64) -> SnapshotRecord {
+pub fn snapshot(term: u64, index: u64) -> SnapshotRecord {
     let conf_state =
         ConfState { voters: vec![MemberId(1), MemberId(2), MemberId(3)], ..ConfState::default() };
     SnapshotRecord { index, term, conf_state: Some(conf_state) }
 }
 
 /// Returns the empty snapshot that every log begins with.
-pub(crate) fn origin() -> SnapshotRecord {
+pub fn origin() -> SnapshotRecord {
     SnapshotRecord::default()
 }
 
-pub(crate) fn append(wal: &mut Wal, entry: &Entry) {
+pub fn append(wal: &mut Wal, entry: &Entry) {
     wal.append(Message::entry(entry));
 }
 
 /// Returns a disk in memory with the directory `/data`.
-pub(crate) fn fault_disk(seed: u64) -> FaultDisk {
+pub fn fault_disk(seed: u64) -> FaultDisk {
     let disk = FaultDisk::new(seed);
     disk.put(Path::new("/data/put"), b"");
     disk
 }
 
-pub(crate) fn shared(disk: &(impl Disk + Clone + 'static)) -> Arc<dyn Disk> {
+pub fn shared(disk: &(impl Disk + Clone + 'static)) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
 }
 
-pub(crate) fn create(disk: &FaultDisk, options: WalOptions) -> Result<Wal, WalError> {
+/// Creates a log in [`DIR`].
+///
+/// # Errors
+///
+/// Fails if the disk does.
+pub fn create(disk: &FaultDisk, options: WalOptions) -> Result<Wal, WalError> {
     Wal::create(shared(disk), Path::new(DIR), METADATA, options)
 }

@@ -1,7 +1,5 @@
 //! Members in this process, for tests on tokio.
 
-#![allow(dead_code, reason = "each test binary uses a part of this")]
-
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig};
 use raftwire_etcd::Server;
@@ -12,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
+pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
 /// Starts a member in each directory, with the ids 1, 2, and so on.
-pub(crate) fn start_all(
+pub fn start_all(
     dirs: &[&Path],
     configure: impl Fn(&mut NodeConfig),
     disk: impl Fn(u64) -> Arc<dyn Disk>,
@@ -39,7 +37,7 @@ pub(crate) fn start_all(
 }
 
 /// Polls until there is a value. The timeout only ends a test that would hang.
-pub(crate) async fn until<T>(mut poll: impl FnMut() -> Option<T>) -> T {
+pub async fn until<T>(mut poll: impl FnMut() -> Option<T>) -> T {
     let polled = async {
         loop {
             if let Some(value) = poll() {

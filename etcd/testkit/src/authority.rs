@@ -1,7 +1,5 @@
 //! A CA that makes certificates for tests, and the folder with its files.
 
-#![allow(dead_code, reason = "each test binary uses a part of it")]
-
 use raftwire::tls::{Tls, TlsConfig};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
@@ -12,13 +10,14 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 /// A CA and the folder with the certificates that it has signed.
-pub(crate) struct Authority {
-    pub(crate) folder: TempDir,
+#[derive(Debug)]
+pub struct Authority {
+    pub folder: TempDir,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "authority");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -29,16 +28,16 @@ impl Authority {
         Self { folder, issuer }
     }
 
-    pub(crate) fn path(&self, file: &str) -> PathBuf {
+    pub fn path(&self, file: &str) -> PathBuf {
         self.folder.path().join(file)
     }
 
     /// Writes a certificate for these host names and addresses. Returns settings that use it.
-    pub(crate) fn issue(&self, name: &str, hosts: &[&str]) -> TlsConfig {
+    pub fn issue(&self, name: &str, hosts: &[&str]) -> TlsConfig {
         self.issue_with(name, hosts, |_| {})
     }
 
-    pub(crate) fn issue_with(
+    pub fn issue_with(
         &self,
         name: &str,
         hosts: &[&str],
@@ -60,12 +59,12 @@ impl Authority {
     }
 
     /// Returns the settings of a member that listens on 127.0.0.1.
-    pub(crate) fn member(&self) -> Tls {
+    pub fn member(&self) -> Tls {
         Tls::new(self.issue("member", &["127.0.0.1"])).unwrap()
     }
 
     /// Writes the list of revoked certificates. Returns its path.
-    pub(crate) fn revoke(&self, serials: &[u64]) -> PathBuf {
+    pub fn revoke(&self, serials: &[u64]) -> PathBuf {
         let revoked = |&serial| RevokedCertParams {
             serial_number: SerialNumber::from(serial),
             revocation_time: date_time_ymd(2020, 1, 1),

@@ -8,17 +8,17 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-#[derive(Clone)]
-pub(crate) struct Client {
+#[derive(Clone, Debug)]
+pub struct Client {
     channel: Channel,
-    pub(crate) url: String,
+    pub url: String,
     /// Sent with each request.
-    pub(crate) metadata: MetadataMap,
+    pub metadata: MetadataMap,
 }
 
 impl Client {
     /// Connects with the first request. Must be called on a runtime.
-    pub(crate) fn new(address: &str) -> Self {
+    pub fn new(address: &str) -> Self {
         let url = format!("http://{address}");
         let channel = Endpoint::from_shared(url.clone()).unwrap().connect_lazy();
         Self { channel, url, metadata: MetadataMap::new() }
@@ -36,7 +36,12 @@ impl Client {
         Ok(client)
     }
 
-    pub(crate) async fn call<Q: Message + 'static, A: Message + Default + 'static>(
+    /// Sends a request, and returns the response.
+    ///
+    /// # Errors
+    ///
+    /// Returns the status of a call that failed.
+    pub async fn call<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         path: &'static str,
         request: Q,
@@ -46,7 +51,7 @@ impl Client {
     }
 
     /// Opens a stream with these requests, which stays open.
-    pub(crate) async fn open<Q: Message + 'static, A: Message + Default + 'static>(
+    pub async fn open<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         path: &'static str,
         requests: Vec<Q>,
@@ -57,7 +62,7 @@ impl Client {
     }
 
     /// Sends a request, and returns the stream of responses.
-    pub(crate) async fn open_with_one<Q: Message + 'static, A: Message + Default + 'static>(
+    pub async fn open_with_one<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         path: &'static str,
         request: Q,

@@ -7,25 +7,25 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug)]
-pub(crate) struct Command {
-    pub(crate) at: String,
-    pub(crate) name: String,
+pub struct Command {
+    pub at: String,
+    pub name: String,
     /// The arguments: `key`, or `key=value`, or `key=(value,value)`.
-    pub(crate) arguments: Vec<(String, Vec<String>)>,
-    pub(crate) input: String,
-    pub(crate) expected: String,
+    pub arguments: Vec<(String, Vec<String>)>,
+    pub input: String,
+    pub expected: String,
 }
 
 impl Command {
     /// Returns the values of an argument.
-    pub(crate) fn values(&self, key: &str) -> &[String] {
+    pub fn values(&self, key: &str) -> &[String] {
         let found = self.arguments.iter().find(|(name, _)| name == key);
         found.map_or(&[], |(_, values)| values)
     }
 }
 
 /// Returns the scripts in a folder of the module. `RAFT_MODULE` is the path of the module.
-pub(crate) fn scripts(folder: &str) -> Vec<PathBuf> {
+pub fn scripts(folder: &str) -> Vec<PathBuf> {
     let module = env::var("RAFT_MODULE").expect("RAFT_MODULE is the folder of go.etcd.io/raft/v3");
     let files = fs::read_dir(Path::new(&module).join(folder)).unwrap();
     let mut paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();
@@ -34,7 +34,7 @@ pub(crate) fn scripts(folder: &str) -> Vec<PathBuf> {
     paths
 }
 
-pub(crate) fn commands(path: &Path) -> Vec<Command> {
+pub fn commands(path: &Path) -> Vec<Command> {
     let text = fs::read_to_string(path).unwrap();
     let mut lines = (1..).zip(text.lines()).peekable();
     let mut commands = Vec::new();

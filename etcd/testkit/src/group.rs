@@ -4,15 +4,16 @@ use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, Message};
 use raftwire_raft::{Config, Raft, StoredState};
 
-pub(crate) struct Group {
+#[derive(Debug)]
+pub struct Group {
     /// They have the ids 1, 2, and so on.
-    pub(crate) members: Vec<Raft>,
+    pub members: Vec<Raft>,
     network: Vec<Message>,
 }
 
 impl Group {
     /// Returns a group whose first member leads.
-    pub(crate) fn new(voters: u64, learners: u64) -> Self {
+    pub fn new(voters: u64, learners: u64) -> Self {
         Self::with_conf_state(
             voters + learners,
             &ConfState {
@@ -26,7 +27,7 @@ impl Group {
     /// Returns a group of `count` members with the given configuration.
     ///
     /// The first member is the leader.
-    pub(crate) fn with_conf_state(count: u64, conf_state: &ConfState) -> Self {
+    pub fn with_conf_state(count: u64, conf_state: &ConfState) -> Self {
         let members = (1..=count).map(|id| {
             let config =
                 Config { pair_reads: true, check_quorum: false, ..Config::new(MemberId(id)) };
@@ -39,7 +40,7 @@ impl Group {
     }
 
     /// Delivers the messages for which `arrives` returns true, until no member sends any.
-    pub(crate) fn run(&mut self, mut arrives: impl FnMut(&Message) -> bool) {
+    pub fn run(&mut self, mut arrives: impl FnMut(&Message) -> bool) {
         loop {
             for member in &mut self.members {
                 while let Some(write) = member.begin_write() {
