@@ -1,0 +1,17 @@
+//! The tests of the library. They are one binary, so that they link once.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
+
+mod broken_connections;
+mod conformance;
+mod corpus;
+mod http;
+mod malformed;
+mod memory;
+mod properties;
+mod raft_rs;
+mod servers;
+mod support;
+mod tls;
+mod transport;
+mod zero_copy;

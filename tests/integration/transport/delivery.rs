@@ -1,0 +1,266 @@
+//! Messages and events that reach the handler.
+
+use super::support::*;
+use raftwire::buf::{Pool, PoolConfig};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[tokio::test(start_paused = true)]
+async fn delivers_messages_in_order_on_both_streams() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    let types = [
+        MessageType::HEARTBEAT,
+        MessageType::VOTE,
+        MessageType::PRE_VOTE_RESP,
+        MessageType::READ_INDEX,
+        MessageType::PROP,
+        MessageType::TIMEOUT_NOW,
+    ];
+    for round in 0..20 {
+        for (from, to, ids) in [(&one, &two, (1, 2)), (&two, &one, (2, 1))] {
+            let mut sent = Vec::new();
+            for (index, message_type) in (0..).zip(types) {
+                sent.push(control(message_type, ids.0, ids.1, 10 * round + index));
+            }
+            for entry in 0..3 {
+                let append = append(
+                    100 + 3 * round + entry,
+                    &[0, 3000, 70_000][..round as usize % 4 % 3 + 1],
+                );
+                sent.push(Message { from: MemberId(ids.0), to: MemberId(ids.1), ..append });
+            }
+            for message in &sent {
+                from.transport.send(message).unwrap();
+            }
+            settle().await;
+            // Order is kept within a stream, and within a lane of the `message` stream.
+            let is_bulk = |message: &&Message| {
+                matches!(message.message_type, MessageType::APP | MessageType::PROP)
+            };
+            let received = to.recorder.messages();
+            let of = |messages: &[Message], wanted: &dyn Fn(&&Message) -> bool| {
+                messages.iter().filter(wanted).cloned().collect::<Vec<_>>()
+            };
+            for message_type in types.into_iter().chain([MessageType::APP]) {
+                let wanted = |message: &&Message| message.message_type == message_type;
+                assert_eq!(of(&received, &wanted), of(&sent, &wanted));
+            }
+            let control = |message: &&Message| !is_bulk(message);
+            assert_eq!(of(&received, &control), of(&sent, &control));
+            assert_eq!(received.len(), sent.len());
+        }
+    }
+    assert_eq!(one.recorder.losses(), []);
+    assert_eq!(two.recorder.losses(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn does_not_deliver_local_or_misaddressed_messages() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    let client = |message_type, to| control(message_type, 1, to, 5);
+    // Local messages: a correct member never sends them.
+    for local in [MessageType::HUP, MessageType::BEAT, MessageType::UNREACHABLE] {
+        one.transport.send(&client(local, 2)).unwrap();
+    }
+    one.transport.send(&client(MessageType::HEARTBEAT, 2)).unwrap();
+    // Receivers: member 0, the sender itself, and an unknown member.
+    for to in [0, 1, 3] {
+        let sent = one.transport.send(&client(MessageType::HEARTBEAT, to));
+        assert_eq!(sent, Err(SendError::UnknownPeer), "{to}");
+    }
+    assert_eq!(one.transport.send(&client(MessageType::SNAP, 2)), Err(SendError::WrongMethod));
+    settle().await;
+    assert_eq!(two.recorder.messages(), [client(MessageType::HEARTBEAT, 2)]);
+    assert_eq!(one.recorder.messages(), []);
+    let streams = two.peer(1).streams;
+    let rejected: u64 = streams.iter().map(|stream| stream.rejected_messages).sum();
+    assert_eq!(rejected, 3);
+    assert_eq!((one.recorder.losses(), one.recorder.snapshots()), (vec![], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn delivers_messages_received_together_with_the_response_head() {
+    // A link heartbeat, an append without entries, and another link heartbeat.
+    let mut answer = STREAM_HEAD.as_bytes().to_vec();
+    answer.extend_from_slice(b"1\r\n\0\r\n12\r\n\x01");
+    answer.extend_from_slice(&[0; 8]);
+    answer.extend_from_slice(&9u64.to_be_bytes());
+    answer.extend_from_slice(b"\0\r\n");
+    for cut in 0..=answer.len() {
+        let network = Network::default();
+        let member = Member::start(2, &network);
+        network.set(&url("one"), Endpoint::RespondsInTwo(answer.clone(), cut));
+        member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+        sleep(ms(3)).await;
+        // The `message` stream receives the same bytes and fails.
+        let expected = Message { term: 0, commit: 9, ..message(MessageType::APP, 1, 2) };
+        assert_eq!(member.recorder.messages(), [expected], "cut at {cut}");
+        assert_eq!(
+            member.recorder.events("msgapp from 1"),
+            ["msgapp from 1 opened"],
+            "cut at {cut}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reports_a_read_before_its_messages() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    for member in [&one, &two] {
+        assert_eq!(member.recorder.traffic(), [""; 0]);
+    }
+    let sent = [append(10, &[20]), append(11, &[30, 40]), append(13, &[])];
+    for message in &sent {
+        one.transport.send(message).unwrap();
+    }
+    settle().await;
+    let expected = [
+        "read msgapp from 1",
+        "APP 10 from 1",
+        "APP 11 from 1",
+        "APP 13 from 1",
+        "delivered from 1",
+    ];
+    assert_eq!(two.recorder.traffic(), expected.map(|event| event.replace("APP", "MsgApp")));
+    assert_eq!(one.recorder.traffic(), ["wrote 3 msgapp to 2"]);
+    two.transport.send(&control(MessageType::APP_RESP, 2, 1, 13)).unwrap();
+    settle().await;
+    let expected = ["read message from 2", "MsgAppResp 13 from 2", "delivered from 2"];
+    assert_eq!(one.recorder.traffic(), expected);
+    assert_eq!(two.recorder.traffic(), ["wrote 1 message to 1"]);
+    // Link heartbeats cause read events too.
+    sleep(ms(1700)).await;
+    assert_eq!(one.recorder.traffic().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_read_event_before_a_message_is_the_one_that_completed_it() {
+    let mut answer = STREAM_HEAD.as_bytes().to_vec();
+    let head = answer.len();
+    answer.extend_from_slice(b"11\r\n\x01");
+    answer.extend_from_slice(&[0; 8]);
+    answer.extend_from_slice(&9u64.to_be_bytes());
+    let whole = answer.len();
+    answer.extend_from_slice(b"\r\n");
+    for cut in 1..answer.len() {
+        let network = Network::default();
+        let member = Member::start(2, &network);
+        network.set(&url("one"), Endpoint::RespondsInTwo(answer.clone(), cut));
+        member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+        sleep(ms(3)).await;
+        let mut traffic = member.recorder.traffic();
+        // The `message` stream receives the same bytes and fails.
+        traffic.retain(|event| event != "read message from 1");
+        let received = "read msgapp from 1";
+        let mut expected = vec![received, "MsgApp 0 from 1", "delivered from 1"];
+        if cut > head && cut < whole {
+            expected.insert(0, received);
+        } else if cut >= whole {
+            expected.push(received);
+        }
+        assert_eq!(traffic, expected, "cut at {cut} of {head} and {whole}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn survives_a_panic_in_the_handler() {
+    for (panics_at, is_lost) in [("MsgApp", true), ("read", false), ("delivered", false)] {
+        let network = Network::default();
+        let [one, two] = pair(&network).await;
+        let once = AtomicBool::new(true);
+        two.recorder.on_traffic(move |event| {
+            let panics = event.starts_with(panics_at) && once.swap(false, Ordering::Relaxed);
+            assert!(!panics, "intended panic at {event}");
+        });
+        one.transport.send(&append(10, &[20])).unwrap();
+        settle().await;
+        let expected = if is_lost { vec!["msgapp from 1 ended: Panicked"] } else { vec![] };
+        assert_eq!(two.recorder.events("ended"), expected);
+        assert_eq!(two.recorder.messages().len(), usize::from(!is_lost));
+        sleep(ms(2000)).await;
+        one.transport.send(&append(10, &[20])).unwrap();
+        settle().await;
+        assert_eq!(two.recorder.messages(), [append(10, &[20])]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepts_more_than_one_block_together_with_the_response_head() {
+    const BLOCK_BYTES: usize = 4 << 10;
+    let network = Network::default();
+    let member = Member::with(2, &network, |config| {
+        let mut pool = PoolConfig::default();
+        pool.block_bytes = BLOCK_BYTES;
+        config.pool = Pool::new(pool);
+    });
+    // The read buffer for the head grows with the head.
+    let padding = format!("Padding: {}\r\n\r\n", "x".repeat(9000));
+    let mut answer = STREAM_HEAD.trim_end().as_bytes().to_vec();
+    answer.extend_from_slice(b"\r\n");
+    answer.extend_from_slice(padding.as_bytes());
+    let mut expected = Vec::new();
+    for commit in 0..1000u64 {
+        answer.extend_from_slice(b"11\r\n\x01\0\0\0\0\0\0\0\0");
+        answer.extend_from_slice(&commit.to_be_bytes());
+        answer.extend_from_slice(b"\r\n");
+        expected.push(Message { term: 0, commit, ..message(MessageType::APP, 1, 2) });
+    }
+    network.set(&url("one"), Endpoint::Responds(answer, None));
+    member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+    settle().await;
+    assert!(member.recorder.messages() == expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_keep_idle_streams_open() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    sleep(Duration::from_secs(600)).await;
+    for member in [one, two] {
+        assert_eq!(member.recorder.events("ended"), [""; 0]);
+        assert_eq!(member.recorder.events("opened").len(), 4);
+        assert_eq!(member.recorder.messages(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_timeout_does_not_run_while_the_handler_is_not_ready() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    two.recorder.pause();
+    settle().await;
+    let mut sent = Vec::new();
+    for second in 0..60 {
+        let heartbeat = control(MessageType::HEARTBEAT, 1, 2, second);
+        one.transport.send(&heartbeat).unwrap();
+        sent.push(heartbeat);
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(two.recorder.messages(), []);
+    }
+    assert_eq!(two.recorder.events("ended"), [""; 0]);
+    two.recorder.resume();
+    settle().await;
+    assert_eq!(two.recorder.messages(), sent);
+    assert_eq!(two.recorder.events("ended"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn peer_ends_the_stream_if_the_handler_stays_not_ready() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    two.recorder.pause();
+    // More than the socket's buffer holds.
+    for index in 0..100 {
+        one.transport.send(&append(index, &[4000])).unwrap();
+    }
+    sleep(Duration::from_secs(7)).await;
+    assert_eq!(one.recorder.events("ended"), ["msgapp to 2 ended: WriteTimeout(5s)"]);
+    two.recorder.resume();
+    settle().await;
+    // Messages that had arrived are delivered in order.
+    let received = two.recorder.messages();
+    assert!((10..100).contains(&received.len()), "{}", received.len());
+    assert!((0..).zip(&received).all(|(index, message)| message.index == index));
+}

@@ -1,0 +1,32 @@
+//! The transport as its embedder sees it: two members in one process, or one member and a scripted peer.
+//!
+//! Time is virtual, except in `tcp`: the clock advances whenever all tasks wait.
+
+#![allow(clippy::cast_possible_truncation, reason = "the numbers are small")]
+
+mod accepting;
+mod config;
+mod delivery;
+mod dialing;
+mod etcd_2;
+mod faults;
+mod full_disk;
+mod held_proposals;
+mod metrics;
+mod pipeline;
+mod probing;
+mod proxied;
+mod rafthttp;
+mod refusals;
+mod remotes;
+mod secure;
+mod snapshots;
+mod stopping;
+mod strangers;
+mod support;
+mod tcp;
+mod writer_batches;
+mod writer_end;
+mod writer_lanes;
+mod writer_queue;
+mod writer_timeouts;
