@@ -60,11 +60,14 @@ measure() {
     # The benches do an operation on this many messages.
     messages=$(sed -n 's/^const MESSAGES: usize = \([0-9]*\);$/\1/p' "$dir/benches/icount.rs")
     [ -n "$messages" ] || fail "$dir/benches/icount.rs does not say how many messages it measures"
-    if ! (cd "$dir" && cargo bench --workspace --all-features --bench icount -- --home="$home") > "$home.log" 2>&1; then
+    # In a commit without that package, the bench belongs to the library.
+    local package=raftwire-icount
+    [ -e "$dir/benches/icount/Cargo.toml" ] || package=raftwire
+    if ! (cd "$dir" && cargo bench -p "$package" --bench icount -- --home="$home") > "$home.log" 2>&1; then
         tail -n 60 "$home.log" >&2
         fail "the benches of $dir do not run"
     fi
-    for profile in "$home"/raftwire/icount/*/*/callgrind.*.out; do
+    for profile in "$home"/*/icount/*/*/callgrind.*.out; do
         [ -e "$profile" ] || fail "the benches of $dir left no profile"
         id=$(basename "$(dirname "$profile")")
         awk -v id="${id/.//}" -v messages="$messages" \
