@@ -80,46 +80,6 @@ impl Cluster {
     }
 }
 
-impl Client {
-    async fn put(&self, put: PutRequest) -> Result<PutResponse, Status> {
-        self.call("/etcdserverpb.KV/Put", put).await
-    }
-
-    fn requiring_leader(&self) -> Self {
-        let mut client = self.clone();
-        client.metadata.insert("hasleader", "true".parse().unwrap());
-        client
-    }
-
-    /// Creates a watch, and closes the client's half of the stream.
-    async fn watch(&self, key: &'static str) -> Streaming<WatchResponse> {
-        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
-        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-        let mut watch: Streaming<WatchResponse> =
-            self.open_with_one("/etcdserverpb.Watch/Watch", create).await;
-        assert!(watch.message().await.unwrap().unwrap().created);
-        watch
-    }
-
-    /// Returns the new time to live of a lease.
-    async fn renew(&self, id: i64) -> Result<i64, Status> {
-        let request = LeaseKeepAliveRequest { id };
-        let renewed: LeaseKeepAliveResponse =
-            self.call("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
-        Ok(renewed.ttl)
-    }
-
-    async fn range(&self, key: &'static str, serializable: bool) -> Result<RangeResponse, Status> {
-        let request = RangeRequest { key: key.into(), serializable, ..Default::default() };
-        self.call("/etcdserverpb.KV/Range", request).await
-    }
-
-    async fn get(&self, key: &'static str) -> Option<KeyValue> {
-        let found = self.range(key, false).await.unwrap();
-        Some(KeyValue::decode(found.kvs.into_iter().next()?).unwrap())
-    }
-}
-
 fn put(key: &'static str, value: &'static str) -> PutRequest {
     PutRequest { key: key.into(), value: value.into(), ..Default::default() }
 }
