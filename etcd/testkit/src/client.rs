@@ -1,7 +1,16 @@
 //! A client of etcd's API.
 
+#![allow(clippy::missing_errors_doc, reason = "each error is the status of a call")]
+
 use futures_util::{StreamExt, stream};
 use prost::Message;
+use raftwire_etcd::messages::{
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchOperation, WatchRequest,
+};
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{
+    PutRequest, PutResponse, RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse,
+};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
@@ -37,10 +46,6 @@ impl Client {
     }
 
     /// Sends a request, and returns the response.
-    ///
-    /// # Errors
-    ///
-    /// Returns the status of a call that failed.
     pub async fn call<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         path: &'static str,
@@ -70,5 +75,50 @@ impl Client {
         let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
         let mut client = self.grpc().await.unwrap();
         client.server_streaming(self.request(request), path, codec).await.unwrap().into_inner()
+    }
+}
+
+/// Shorthands for frequent calls.
+impl Client {
+    pub async fn put(&self, put: PutRequest) -> Result<PutResponse, Status> {
+        self.call("/etcdserverpb.KV/Put", put).await
+    }
+
+    pub fn requiring_leader(&self) -> Self {
+        let mut client = self.clone();
+        client.metadata.insert("hasleader", "true".parse().unwrap());
+        client
+    }
+
+    /// Creates a watch, and closes the client's half of the stream.
+    pub async fn watch(&self, key: &'static str) -> Streaming<WatchResponse> {
+        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+        let mut watch: Streaming<WatchResponse> =
+            self.open_with_one("/etcdserverpb.Watch/Watch", create).await;
+        assert!(watch.message().await.unwrap().unwrap().created);
+        watch
+    }
+
+    /// Returns the new time to live of a lease.
+    pub async fn renew(&self, id: i64) -> Result<i64, Status> {
+        let request = LeaseKeepAliveRequest { id };
+        let renewed: LeaseKeepAliveResponse =
+            self.call("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
+        Ok(renewed.ttl)
+    }
+
+    pub async fn range(
+        &self,
+        key: &'static str,
+        serializable: bool,
+    ) -> Result<RangeResponse, Status> {
+        let request = RangeRequest { key: key.into(), serializable, ..Default::default() };
+        self.call("/etcdserverpb.KV/Range", request).await
+    }
+
+    pub async fn get(&self, key: &'static str) -> Option<KeyValue> {
+        let found = self.range(key, false).await.unwrap();
+        Some(KeyValue::decode(found.kvs.into_iter().next()?).unwrap())
     }
 }

@@ -23,6 +23,7 @@ use raftwire_mvcc::messages::{
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
 use raftwire_testkit::client::Client;
+use raftwire_testkit::servers;
 use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use raftwire_etcd::kv::Digest;
 use raftwire_mvcc::KeyValue;
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
-use raftwire_testkit::servers::{CLUSTER, until};
+use raftwire_testkit::servers::{self, CLUSTER, until};
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::Path;
