@@ -43,6 +43,8 @@ pub enum Reason {
     FrameSize = 6,
     /// The server has not begun to answer the request.
     RefusedStream = 7,
+    /// The response is not needed any more.
+    Cancel = 8,
     /// Header fields that cannot be decoded.
     Compression = 9,
     /// More work than the server accepts.

@@ -8,7 +8,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 
 /// How many bytes the table of a client may have. This is the default of HTTP/2.
-const TABLE_BYTES_MAX: usize = 4096;
+pub(crate) const TABLE_BYTES_MAX: usize = 4096;
+
+/// Sets the size of this server's table to zero, which each client accepts. It must precede the fields.
+pub(crate) const NO_TABLE: &[u8] = &[0x20];
 
 /// How many bytes each field counts besides its name and value.
 const FIELD_BYTES: usize = 32;

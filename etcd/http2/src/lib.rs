@@ -5,27 +5,33 @@
 //!                        │    └──▶ Handler::answer   any other request
 //!                        └ stream   the state of one request
 //! request, hpack, huffman           header fields
+//! limits, budget, inflow            what a client can make the server hold
 //! ```
 //!
 //! One task serves a connection, with all its calls and streams. So the answers to many calls leave in one write, and
 //! a call costs a tenth of what it costs with `hyper` and `tonic`.
 //!
-//! A client can make this server hold a limited number of bytes: see the constants in `connection`.
+//! A client can make this server hold a limited number of bytes, for a limited time. See [`Limits`].
 
 #![forbid(unsafe_code)]
 
 mod body;
+mod budget;
 mod connection;
 mod frame;
 mod hpack;
 mod huffman;
+mod inflow;
+mod limits;
 mod request;
 mod stream;
 
 pub use body::{BodyError, RequestBody};
-pub use connection::serve;
+pub use budget::Budget;
+pub use connection::{serve, serve_within};
 pub use frame::Reason;
 pub use hpack::Field;
+pub use limits::{Limits, Subscription};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -43,12 +49,19 @@ pub trait Handler: Send {
     /// The body of a response to any other request.
     type Body: http_body::Body<Data = Bytes> + Send + Unpin + 'static;
 
-    /// Returns the longest body of a call, in bytes.
+    /// Returns the longest body of a call, and the longest gRPC message of a stream, in bytes.
     ///
-    /// If a client sends more, [`call`](Self::call) gets the beginning, and has to refuse it.
+    /// If a client sends or announces more, the handler gets the beginning, and has to refuse it.
     fn call_bytes_max(&self) -> usize;
 
-    /// Returns the method that `path` names, unless its requests or responses are streams.
+    /// Returns how many bytes a call holds after it has unpacked `body`, which has gRPC's flag for compression.
+    ///
+    /// The call begins once the budget has room for them.
+    fn unpacked_bytes(&self, _body: &[u8]) -> usize {
+        0
+    }
+
+    /// Returns the method that `path` names, unless its requests are a stream.
     ///
     /// `fields` has the metadata of the call.
     fn method(&self, path: &[u8], fields: &[Field]) -> Option<Self::Method>;
@@ -57,6 +70,9 @@ pub trait Handler: Send {
     fn call(&self, method: Self::Method, body: Bytes) -> BoxFuture<'static, Reply<Self::Body>>;
 
     /// Answers any other request.
+    ///
+    /// If its content type is that of gRPC, each frame of its body has whole messages. Only the last frame may end
+    /// with the beginning of a message, which the client has cut off or which is too long.
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Self::Body>>;
 }
 

@@ -4,6 +4,7 @@ use crate::RequestBody;
 use crate::hpack::Field;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Request, Uri, Version};
+use std::time::Duration;
 
 /// What a request is for.
 #[derive(Debug)]
@@ -12,13 +13,17 @@ pub(crate) struct Target<'a> {
     pub(crate) path: &'a Bytes,
     /// The announced length of the body.
     pub(crate) length: Option<u64>,
+    /// Whether the content type is that of gRPC.
+    pub(crate) is_grpc: bool,
+    /// The value of `grpc-timeout`.
+    pub(crate) timeout: Option<&'a [u8]>,
 }
 
 impl<'a> Target<'a> {
     /// Checks the fields of a request. Returns `None` if they are malformed (RFC 9113, section 8).
     pub(crate) fn of(fields: &'a [Field]) -> Option<Self> {
         let (mut method, mut path, mut scheme, mut authority) = (None, None, None, None);
-        let mut length = None;
+        let (mut length, mut is_grpc, mut timeout) = (None, false, None);
         let mut is_regular = false;
         for Field { name, value } in fields {
             let pseudo = match &name[..] {
@@ -28,8 +33,13 @@ impl<'a> Target<'a> {
                 b":authority" => &mut authority,
                 name => {
                     check_regular(name, value)?;
-                    if name == b"content-length" {
-                        length = Some(std::str::from_utf8(value).ok()?.parse().ok()?);
+                    match name {
+                        b"content-length" => {
+                            length = Some(std::str::from_utf8(value).ok()?.parse().ok()?);
+                        }
+                        b"content-type" => is_grpc |= value.starts_with(b"application/grpc"),
+                        b"grpc-timeout" => timeout = Some(&value[..]),
+                        _ => {}
                     }
                     is_regular = true;
                     continue;
@@ -40,7 +50,7 @@ impl<'a> Target<'a> {
             }
         }
         let path = path.filter(|path| !path.is_empty())?;
-        scheme.and(Some(Self { method: method?, path, length }))
+        scheme.and(Some(Self { method: method?, path, length, is_grpc, timeout }))
     }
 
     /// Returns the request. The fields are those that were checked.
@@ -61,6 +71,23 @@ impl<'a> Target<'a> {
         }
         Some(request)
     }
+}
+
+/// Parses the value of `grpc-timeout`: up to 8 digits, and a unit.
+pub(crate) fn parse_timeout(value: &[u8]) -> Option<Duration> {
+    let (unit, digits) = value.split_last().filter(|(_, digits)| matches!(digits.len(), 1..=8))?;
+    let add =
+        |number: u64, digit: &u8| Some(10 * number + u64::from(char::from(*digit).to_digit(10)?));
+    let number = digits.iter().try_fold(0, add)?;
+    Some(match unit {
+        b'H' => Duration::from_secs(3600 * number),
+        b'M' => Duration::from_secs(60 * number),
+        b'S' => Duration::from_secs(number),
+        b'm' => Duration::from_millis(number),
+        b'u' => Duration::from_micros(number),
+        b'n' => Duration::from_nanos(number),
+        _ => return None,
+    })
 }
 
 /// Checks a field that does not begin with a colon.

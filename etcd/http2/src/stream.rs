@@ -1,29 +1,31 @@
 //! One request: what it has received, and what it still has to send.
 
-use crate::{Handler, Reply};
-use bytes::{Bytes, BytesMut};
+use crate::connection::Pace;
+use crate::inflow::Inflow;
+use crate::{Handler, Reason, Reply};
+use bytes::Bytes;
 use futures_util::future::{AbortHandle, BoxFuture};
 use http::{HeaderMap, Response, response};
 use http_body::Body;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
 
 /// A request that is received or answered.
 pub(crate) struct Stream<H: Handler> {
     pub(crate) request: Incoming<H::Method>,
-    /// How many bytes the request takes. What a handler has read of the body does not count.
-    pub(crate) held_bytes: usize,
-    /// How much the client may still send.
-    pub(crate) receive_window: usize,
-    /// How many bytes the handler has read since the last WINDOW_UPDATE for the stream.
-    pub(crate) taken_bytes: usize,
+    pub(crate) inflow: Inflow,
+    /// How many bytes a complete call needs for unpacking, while it waits for them.
+    pub(crate) unpacked_bytes: usize,
     /// How many bytes of the body are missing, if the client has announced its length.
     pub(crate) length_left: Option<u64>,
     /// How much the client allows beyond its setting for all streams. Sending data lowers it.
     pub(crate) send_credit: i64,
     /// Data that was not sent.
     pub(crate) data: Bytes,
+    /// How many bytes the account of the connection counts for `data`.
+    pub(crate) unsent_bytes: usize,
     /// What follows `data`.
     pub(crate) next: Next<H::Body>,
     /// Whether the stream is in the queue of those that can send data.
@@ -34,22 +36,28 @@ pub(crate) struct Stream<H: Handler> {
     pub(crate) is_unread: bool,
     /// Drops what the handler still does for the request.
     pub(crate) abort: Option<AbortHandle>,
+    /// When the client stops waiting for the response.
+    pub(crate) deadline: Option<Instant>,
+    /// Whether the client may read the response as slowly as it likes.
+    pub(crate) is_subscription: bool,
+    pub(crate) pace: Pace,
 }
 
 impl<H: Handler> Stream<H> {
-    /// Takes the request out of the stream, because it is complete.
-    pub(crate) fn take_request(&mut self) -> Incoming<H::Method> {
-        std::mem::replace(&mut self.request, Incoming::Over)
+    /// Returns the code with which a limit ends the stream.
+    pub(crate) const fn refusal(&self) -> Reason {
+        // A client may repeat a call that has not begun.
+        if matches!(self.request, Incoming::Call(_)) || self.call.is_some() {
+            return Reason::RefusedStream;
+        }
+        Reason::EnhanceYourCalm
     }
 }
 
 /// The body of a request.
 pub(crate) enum Incoming<M> {
-    /// The part of a call's body that has arrived.
-    Call {
-        method: M,
-        body: BytesMut,
-    },
+    /// The body of a call is collected.
+    Call(M),
     /// The handler reads the body. `None` is its end.
     Body(UnboundedSender<Option<Bytes>>),
     /// The rest is dropped.

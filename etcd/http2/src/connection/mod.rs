@@ -1,12 +1,30 @@
 //! The connection of a client.
+//!
+//! ```text
+//! receive   processes frames
+//! messages  passes the bodies of requests to the handler
+//! flow      decides how much the client may send
+//! collect   takes answers from the handler, in turns
+//! send      writes them
+//! clock     ends what takes too long
+//! ```
 
+mod clock;
+mod collect;
+mod flow;
+mod messages;
 mod receive;
 mod send;
 
+pub(crate) use clock::Pace;
+
+use crate::budget::Account;
 use crate::frame::{self, Head, Reason};
 use crate::stream::{Call, NextPart, Stream};
-use crate::{Error, Handler, PREFACE, hpack};
+use crate::{Error, Handler, Limits, PREFACE, hpack};
 use bytes::{Buf, BufMut, BytesMut};
+use clock::Clock;
+use flow::{STREAM_WINDOW, Turn};
 use futures_util::future::Abortable;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{HashMap, VecDeque};
@@ -28,27 +46,20 @@ const OUTPUT_BYTES_KEPT: usize = 16 << 10;
 /// How often a connection reads before the other tasks of the thread run.
 const READS_PER_TURN: u32 = 16;
 
-/// How many bytes of header fields a connection processes before the other tasks run. A single byte may stand for a
-/// field of 4 KiB.
-const FIELD_BYTES_PER_TURN: usize = 1 << 20;
+/// How many bytes a connection unpacks before the other tasks run. A single byte may stand for a header field of
+/// 4 KiB, or for 1 KiB of a message.
+const WORK_BYTES_PER_TURN: usize = 1 << 20;
 
-/// While so many bytes wait for the socket, the connection reads no requests and collects no answers.
+/// While so many bytes wait for the socket, the connection reads no requests.
 const OUTPUT_BYTES_MAX: usize = 256 << 10;
 
 /// While the client has not read this many responses to calls, no other call begins.
 const UNREAD_RESPONSES_MAX: usize = 16;
 
-/// How many requests may be open.
-const STREAMS_MAX: u32 = 10_000;
-
-/// How many bytes a client may send on a stream before the handler has read them.
-const STREAM_WINDOW: usize = 4 << 20;
-
-/// How many bytes the requests of a connection may take, until they are answered.
-const HELD_BYTES_MAX: usize = 256 << 20;
-
 /// How many bytes a client may send on all streams together before it needs a WINDOW_UPDATE.
-const CONNECTION_WINDOW: usize = 16 << 20;
+///
+/// So much may still arrive after the connection has shrunk the windows of its streams.
+const CONNECTION_WINDOW: usize = 4 << 20;
 
 /// The size of each window until the client's SETTINGS arrive.
 const WINDOW: u16 = u16::MAX;
@@ -65,12 +76,14 @@ const ENDED_EARLY_MAX: usize = 100;
 ///
 /// When `stop` resolves, the client is told to send new requests elsewhere. Open requests go on.
 ///
+/// The connection has the default [`Limits`] and a budget of its own. It limits no time, and needs no timer.
+///
 /// # Errors
 ///
 /// The socket failed, or the client violated the protocol.
 pub async fn serve<S, H>(
     socket: S,
-    mut received: BytesMut,
+    received: BytesMut,
     handler: H,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error>
@@ -78,8 +91,36 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
     H: Handler,
 {
-    received.advance(PREFACE.len().min(received.len()));
-    let mut connection = Connection::new(socket, received, handler);
+    run(Connection::new(socket, received, handler, &Limits::default(), None), stop).await
+}
+
+/// Serves a client as [`serve`] does, within `limits`. Also ends each request after its `grpc-timeout`.
+///
+/// # Errors
+///
+/// The socket failed, or the client violated the protocol, or it was silent for too long.
+///
+/// # Panics
+///
+/// The runtime has no timers.
+pub async fn serve_within<S, H>(
+    socket: S,
+    received: BytesMut,
+    handler: H,
+    stop: impl Future<Output = ()>,
+    limits: &Limits,
+) -> Result<(), Error>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+    H: Handler,
+{
+    run(Connection::new(socket, received, handler, limits, Some(Clock::new(limits))), stop).await
+}
+
+async fn run<S: AsyncRead + AsyncWrite + Unpin, H: Handler>(
+    mut connection: Connection<S, H>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), Error> {
     let mut stop = pin!(stop);
     let serving = poll_fn(|cx| {
         if connection.last_accepted.is_none() && stop.as_mut().poll(cx).is_ready() {
@@ -105,6 +146,10 @@ where
 struct Connection<S, H: Handler> {
     socket: S,
     handler: H,
+    streams_max: usize,
+    account: Account,
+    /// `None` if no time is limited.
+    clock: Option<Clock>,
 
     /// Received bytes that were not processed.
     input: BytesMut,
@@ -113,8 +158,8 @@ struct Connection<S, H: Handler> {
     decoder: hpack::Decoder,
     /// An empty list, whose memory the next request uses.
     fields: Vec<hpack::Field>,
-    /// How many bytes of fields may still be processed in this turn.
-    field_bytes_left: usize,
+    /// How many bytes may still be unpacked in this turn.
+    work_bytes_left: usize,
     /// A HEADERS frame that CONTINUATION frames complete.
     unfinished: Option<(Head, BytesMut)>,
     /// How often the client may still change its settings.
@@ -125,8 +170,13 @@ struct Connection<S, H: Handler> {
     streams: HashMap<u32, Stream<H>>,
     /// Streams whose request was not complete when they ended.
     ended_early: VecDeque<u32>,
-    /// How many bytes the requests of all streams take.
-    held_bytes: usize,
+    /// How much data the client may send on a new stream.
+    receive_window: usize,
+    /// Streams that need a reservation.
+    waiting_for_memory: VecDeque<u32>,
+    turn: Option<Turn>,
+    /// Whether a body has grown since the last tick of the clock.
+    has_received_data: bool,
     /// How many bytes have arrived since the last WINDOW_UPDATE for the connection.
     received_bytes: usize,
     /// The streams whose handlers have read a part of the request, and how many bytes.
@@ -137,10 +187,16 @@ struct Connection<S, H: Handler> {
     waiting_calls: VecDeque<u32>,
     calls: FuturesUnordered<Abortable<Call<H::Body>>>,
     parts: FuturesUnordered<Abortable<NextPart<H::Body>>>,
+    /// How many bytes the canceled requests in `calls` and `parts` hold at most.
+    canceled_bytes: usize,
 
     /// Frames that were not written.
     output: BytesMut,
     needs_flush: bool,
+    /// Whether the socket has refused the last write.
+    is_socket_full: bool,
+    /// Whether the next header fields must tell the size of their table.
+    owes_table_size: bool,
     /// How much data the client accepts on all streams together.
     window: i64,
     /// How much data the client accepts on a new stream.
@@ -149,14 +205,24 @@ struct Connection<S, H: Handler> {
     queue: VecDeque<u32>,
     /// How many responses to calls the client has not read completely.
     unread_responses: usize,
+    /// How much the client has read since its calls were last polled.
+    pace: Pace,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
-    fn new(socket: S, input: BytesMut, handler: H) -> Self {
+    fn new(
+        socket: S,
+        mut input: BytesMut,
+        handler: H,
+        limits: &Limits,
+        clock: Option<Clock>,
+    ) -> Self {
+        input.advance(PREFACE.len().min(input.len()));
+        let streams_max = limits.streams_max as usize;
         let (taken_sender, taken) = unbounded_channel();
         let mut output = BytesMut::new();
         // 3: SETTINGS_MAX_CONCURRENT_STREAMS, 4: SETTINGS_INITIAL_WINDOW_SIZE, 6: SETTINGS_MAX_HEADER_LIST_SIZE.
-        let settings = [(3, STREAMS_MAX as usize), (4, STREAM_WINDOW), (6, hpack::LIST_BYTES_MAX)];
+        let settings = [(3, streams_max), (4, STREAM_WINDOW), (6, hpack::LIST_BYTES_MAX)];
         Head { len: 6 * settings.len(), kind: frame::SETTINGS, flags: 0, stream: 0 }
             .write(&mut output);
         for (setting, value) in settings {
@@ -166,45 +232,63 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let mut connection = Self {
             socket,
             handler,
+            streams_max,
+            account: Account::new(&limits.budget),
+            clock,
             input,
             has_filled_input: false,
             decoder: hpack::Decoder::new(),
             fields: Vec::new(),
-            field_bytes_left: 0,
+            work_bytes_left: 0,
             unfinished: None,
             settings_left: SETTINGS_MAX,
             last_stream: 0,
             last_accepted: None,
             streams: HashMap::new(),
             ended_early: VecDeque::new(),
-            held_bytes: 0,
+            receive_window: STREAM_WINDOW,
+            waiting_for_memory: VecDeque::new(),
+            turn: None,
+            has_received_data: false,
             received_bytes: 0,
             taken,
             taken_sender,
             waiting_calls: VecDeque::new(),
             calls: FuturesUnordered::new(),
             parts: FuturesUnordered::new(),
+            canceled_bytes: 0,
             output,
             needs_flush: false,
+            is_socket_full: false,
+            owes_table_size: false,
             window: WINDOW.into(),
             stream_window: WINDOW.into(),
             queue: VecDeque::new(),
             unread_responses: 0,
+            pace: Pace::default(),
         };
         connection.write_window(0, CONNECTION_WINDOW - usize::from(WINDOW));
         connection
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        self.field_bytes_left = FIELD_BYTES_PER_TURN;
+        let ended = self.exchange(cx);
+        // The clock comes last, so that it sees all that the client has sent.
+        if ended.is_pending() && self.poll_clock(cx)? {
+            cx.waker().wake_by_ref();
+        }
+        ended
+    }
+
+    fn exchange(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        self.work_bytes_left = WORK_BYTES_PER_TURN;
         for _ in 0..READS_PER_TURN {
             self.receive()?;
-            self.answer(cx);
-            if self.field_bytes_left == 0 {
+            let has_more = self.answer(cx);
+            let is_written = self.poll_write(cx)?.is_ready();
+            if self.work_bytes_left == 0 {
                 break;
             }
-            let has_more = !self.has_room() || (self.window > 0 && !self.queue.is_empty());
-            let is_written = self.poll_write(cx)?.is_ready();
             if self.has_room() {
                 match self.poll_read(cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
@@ -212,7 +296,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     Poll::Pending => {}
                 }
             }
-            if !(has_more && is_written) {
+            if !(has_more && (is_written || self.may_collect())) {
                 return Poll::Pending;
             }
         }
@@ -234,6 +318,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             Poll::Ready(read) => {
                 let read = read?;
                 self.has_filled_input = read == room;
+                self.clock.iter_mut().for_each(Clock::hear);
                 Poll::Ready(read)
             }
             Poll::Pending => {
@@ -249,7 +334,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, Error> {
         let mut write = |cx: &mut Context<'_>| {
             while !self.output.is_empty() {
-                let written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.output))?;
+                let written = Pin::new(&mut self.socket).poll_write(cx, &self.output);
+                let was_full = std::mem::replace(&mut self.is_socket_full, written.is_pending());
+                let written = ready!(written)?;
+                // The client has read. Its answer to a PING may be far behind.
+                if was_full {
+                    self.clock.iter_mut().for_each(Clock::hear);
+                }
+                self.pace.add(written);
                 if written == 0 {
                     return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
                 }

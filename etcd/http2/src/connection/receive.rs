@@ -1,11 +1,11 @@
 //! Processes the frames of the client.
 
-use super::{
-    CONNECTION_WINDOW, Connection, HELD_BYTES_MAX, SETTINGS_MAX, STREAM_WINDOW, STREAMS_MAX,
-};
+use super::flow::{STREAM_WINDOW, signed};
+use super::{CONNECTION_WINDOW, Clock, Connection, Pace, SETTINGS_MAX};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{self, Field, FieldsError};
-use crate::request::{Target, check_regular};
+use crate::inflow::Inflow;
+use crate::request::{Target, check_regular, parse_timeout};
 use crate::stream::{Answer, Incoming, Next, Stream};
 use crate::{Error, Handler, RequestBody};
 use bytes::{Buf, Bytes, BytesMut};
@@ -18,11 +18,15 @@ const WINDOW_MAX: i64 = i32::MAX as i64;
 /// What a field takes in a `HeaderMap` besides its bytes.
 const FIELD_BYTES: usize = 128;
 
-/// What a piece of a body takes besides its bytes.
-const PIECE_BYTES: usize = 64;
+/// What a call takes besides its body. It keeps no header fields.
+pub(super) const CALL_BYTES: usize = 1 << 10;
+
+/// The codes of gRPC for a request that is late, and for one that is malformed.
+const DEADLINE_EXCEEDED: &str = "4";
+const INTERNAL: &str = "13";
 
 /// What the client did wrong.
-enum Violation {
+pub(super) enum Violation {
     /// Only this stream ends.
     Stream(u32, Reason),
     Connection(Reason, &'static str),
@@ -39,7 +43,7 @@ fn wrong_length() -> Violation {
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Processes the frames that have arrived.
     pub(super) fn receive(&mut self) -> Result<(), Error> {
-        while self.field_bytes_left > 0
+        while self.work_bytes_left > 0
             && let Some(head) = Head::parse(&self.input)
         {
             let result = if head.len > frame::PAYLOAD_BYTES_MAX {
@@ -113,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     return Err(wrong_length());
                 }
                 self.check_not_idle(head.stream)?;
-                self.remove(head.stream);
+                self.cancel(head.stream);
                 Ok(())
             }
             frame::SETTINGS => self.settings(head, payload),
@@ -148,11 +152,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.unfinished = Some((head, block));
             return Ok(());
         }
+        self.clock.iter_mut().for_each(Clock::end_head);
         let mut fields = std::mem::take(&mut self.fields);
         fields.clear();
         let result = match self.decoder.decode(&block, &mut fields) {
             Ok(bytes) => {
-                self.field_bytes_left = self.field_bytes_left.saturating_sub(bytes);
+                self.work_bytes_left = self.work_bytes_left.saturating_sub(bytes);
                 self.open(head, &fields, bytes + fields.len() * FIELD_BYTES)
             }
             Err(FieldsError::Invalid) => {
@@ -191,17 +196,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             return Err(Violation::Connection(Reason::StreamClosed, what));
         }
         self.last_stream = id;
-        let is_full =
-            self.streams.len() >= STREAMS_MAX as usize || self.held_bytes > HELD_BYTES_MAX;
+        let is_full = self.streams.len() >= self.streams_max || self.account.is_overdrawn();
         if is_full || self.last_accepted.is_some() {
             return Err(Violation::Stream(id, Reason::RefusedStream));
         }
         let target = Target::of(fields).ok_or_else(malformed)?;
+        let mut deadline = None;
+        if let (Some(timeout), Some(clock)) = (target.timeout, &mut self.clock) {
+            match parse_timeout(timeout) {
+                Some(timeout) if !timeout.is_zero() => deadline = clock.add_deadline(timeout),
+                timeout => {
+                    let (code, text) = match timeout {
+                        Some(_) => (DEADLINE_EXCEEDED, "context deadline exceeded"),
+                        None => (INTERNAL, "malformed grpc-timeout"),
+                    };
+                    self.refuse(head, code, text);
+                    return Ok(());
+                }
+            }
+        }
         let method =
             if target.method == "POST" { self.handler.method(target.path, fields) } else { None };
         let mut answer = None;
         let request = if let Some(method) = method {
-            Incoming::Call { method, body: BytesMut::new() }
+            Incoming::Call(method)
         } else {
             let (sender, data) = unbounded_channel();
             let taken = self.taken_sender.clone();
@@ -210,21 +228,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             answer = Some(Answer::Response(self.handler.answer(request)));
             Incoming::Body(sender)
         };
+        let head_bytes = if answer.is_some() { field_bytes } else { CALL_BYTES };
+        let mut inflow = Inflow { has_messages: target.is_grpc, head_bytes, ..Inflow::default() };
+        inflow.count(&mut self.account.unreserved);
         let stream = Stream {
             request,
-            held_bytes: field_bytes,
-            receive_window: STREAM_WINDOW,
-            taken_bytes: 0,
+            inflow,
+            unpacked_bytes: 0,
             length_left: target.length,
             send_credit: 0,
             data: Bytes::new(),
+            unsent_bytes: 0,
             next: Next::Nothing,
             call: None,
             is_unread: false,
             is_queued: false,
             abort: None,
+            deadline,
+            is_subscription: answer.is_some(),
+            pace: Pace::default(),
         };
-        self.held_bytes += field_bytes;
         self.streams.insert(id, stream);
         if let Some(answer) = answer {
             self.wait_for_part(id, answer);
@@ -246,90 +269,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             let is_expected = self.ended_early.contains(&head.stream);
             return if is_expected { Ok(()) } else { Err(error(Reason::StreamClosed)) };
         };
-        let window = stream.receive_window.checked_sub(frame_bytes);
-        stream.receive_window = window.ok_or_else(|| error(Reason::FlowControl))?;
-        stream.taken_bytes += frame_bytes - payload.len();
+        // The client may not know yet that the windows have shrunk.
+        stream.inflow.credit -= signed(frame_bytes);
+        if stream.inflow.credit + signed(STREAM_WINDOW) < 0 {
+            return Err(error(Reason::FlowControl));
+        }
         if let Some(left) = &mut stream.length_left {
             let rest = left.checked_sub(payload.len() as u64);
             *left = rest.ok_or_else(|| error(Reason::Protocol))?;
         }
-        let is_last = head.has(frame::END_STREAM);
-        let mut is_too_long = false;
-        let mut beyond_limit = Reason::EnhanceYourCalm;
-        let held_bytes = match &mut stream.request {
-            Incoming::Call { body, .. } => {
-                // The call has not begun, so the client may repeat it.
-                beyond_limit = Reason::RefusedStream;
-                // This copies the payload, which is a part of a larger buffer and would keep all of it in memory.
-                body.extend_from_slice(&payload);
-                is_too_long = body.len() > self.handler.call_bytes_max();
-                stream.taken_bytes += payload.len();
-                payload.len()
-            }
-            Incoming::Body(_) if payload.is_empty() => 0,
-            Incoming::Body(sender) => {
-                // This copies the payload for the same reason. Sending fails if the handler has dropped the body.
-                let _ = sender.send(Some(Bytes::copy_from_slice(&payload)));
-                payload.len() + PIECE_BYTES
-            }
-            Incoming::Ignored => 0,
-            Incoming::Over => return Err(error(Reason::StreamClosed)),
-        };
-        stream.held_bytes += held_bytes;
-        self.held_bytes += held_bytes;
-        if self.held_bytes > HELD_BYTES_MAX {
-            return Err(error(beyond_limit));
-        }
-        if is_last {
-            self.end_request(head.stream)
-        } else if is_too_long && let Incoming::Call { method, body } = stream.take_request() {
-            stream.call = Some((method, body.freeze()));
-            stream.request = Incoming::Ignored;
-            self.waiting_calls.push_back(head.stream);
-            Ok(())
-        } else {
-            self.open_window(head.stream);
-            Ok(())
-        }
-    }
-
-    /// Processes the end of a request.
-    fn end_request(&mut self, id: u32) -> Result<(), Violation> {
-        let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
-        if stream.length_left.is_some_and(|left| left > 0) {
-            return Err(Violation::Stream(id, Reason::Protocol));
-        }
-        match stream.take_request() {
-            Incoming::Call { method, body } => {
-                stream.call = Some((method, body.freeze()));
-                self.waiting_calls.push_back(id);
-            }
-            // Sending fails if the handler has dropped the body.
-            Incoming::Body(sender) => drop(sender.send(None)),
-            Incoming::Ignored => {}
-            Incoming::Over => return Err(Violation::Stream(id, Reason::StreamClosed)),
-        }
-        Ok(())
-    }
-
-    /// Lets the client send as many further bytes as the handler of a stream has read.
-    pub(super) fn release(&mut self, id: u32, bytes: usize) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        stream.held_bytes -= bytes + PIECE_BYTES;
-        self.held_bytes -= bytes + PIECE_BYTES;
-        stream.taken_bytes += bytes;
-        self.open_window(id);
-    }
-
-    /// Lets the client send more on a stream, once half of the window is free again.
-    fn open_window(&mut self, id: u32) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        let is_read = matches!(stream.request, Incoming::Call { .. } | Incoming::Body(_));
-        if stream.taken_bytes >= STREAM_WINDOW / 2 && is_read {
-            let bytes = std::mem::take(&mut stream.taken_bytes);
-            stream.receive_window += bytes;
-            self.write_window(id, bytes);
-        }
+        self.add_to_request(head.stream, &payload, head.has(frame::END_STREAM))
     }
 
     fn settings(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Violation> {
@@ -343,10 +292,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             Reason::EnhanceYourCalm,
             "too many changes of its settings",
         ))?;
+        self.clock.iter_mut().for_each(Clock::end_head);
         let old_window = self.stream_window;
         while payload.has_remaining() {
             let (setting, value) = (payload.get_u16(), payload.get_u32());
             match setting {
+                // SETTINGS_HEADER_TABLE_SIZE (RFC 9113, section 4.3.1)
+                1 => self.owes_table_size |= (value as usize) < hpack::TABLE_BYTES_MAX,
                 // SETTINGS_ENABLE_PUSH
                 2 if value > 1 => return Err(protocol("an invalid setting")),
                 // SETTINGS_INITIAL_WINDOW_SIZE

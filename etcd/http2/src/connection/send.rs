@@ -1,16 +1,15 @@
 //! Writes the answers.
 
-use super::{Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_MAX, STREAMS_MAX, UNREAD_RESPONSES_MAX};
+use super::receive::CALL_BYTES;
+use super::{Connection, ENDED_EARLY_MAX, Pace};
 use crate::frame::{self, Head, Reason};
-use crate::hpack::write_field;
-use crate::stream::{Answer, Call, Incoming, Next, NextPart, Part, Stream};
-use crate::{Handler, Reply};
+use crate::hpack::{NO_TABLE, write_field};
+use crate::stream::{Answer, Incoming, Next, NextPart, Part, Stream};
+use crate::{Handler, Reply, Subscription};
 use bytes::{BufMut, BytesMut};
-use futures_util::StreamExt;
 use futures_util::future::abortable;
 use http::{HeaderMap, StatusCode};
 use http_body::Body;
-use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The fields of a successful call: `:status: 200` and `content-type: application/grpc`.
@@ -19,7 +18,15 @@ const CALL_HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
 const CALL_TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 
 /// How much data a stream sends before the others have their turn.
-const TURN_BYTES: usize = 64 << 10;
+pub(super) const TURN_BYTES: usize = 64 << 10;
+
+/// How much of a response the account counts. Otherwise one very long response would stop all others until its end.
+///
+/// The handler limits longer responses.
+const COUNTED_BYTES_MAX: usize = 2 << 20;
+
+/// How many streams that have ended may stay in a list, besides one for each open stream.
+const ENDED_IN_LIST_MAX: usize = 1000;
 
 impl<H: Handler> Stream<H> {
     /// Returns whether the stream has data and has to be added to the queue.
@@ -29,58 +36,14 @@ impl<H: Handler> Stream<H> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
-    /// Collects answers, while there is room for them.
-    pub(super) fn answer(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some((stream, bytes))) = self.taken.poll_recv(cx) {
-            self.release(stream, bytes);
-        }
-        // Long answers fill only half of the buffer. So short answers do not wait for them.
-        while self.window > 0
-            && self.output.len() < OUTPUT_BYTES_MAX / 2
-            && let Some(id) = self.queue.pop_front()
-        {
-            if let Some(stream) = self.streams.get_mut(&id) {
-                stream.is_queued = false;
-                self.send(id);
-            }
-        }
-        while self.unread_responses < UNREAD_RESPONSES_MAX
-            && let Some(id) = self.waiting_calls.pop_front()
-        {
-            // The client may have canceled the call.
-            let Some(stream) = self.streams.get_mut(&id) else { continue };
-            let Some((method, body)) = stream.call.take() else { continue };
-            let reply = self.handler.call(method, body);
-            let (call, abort) = abortable(Call { stream: id, reply });
-            stream.abort = Some(abort);
-            self.calls.push(call);
-        }
-        while self.has_room()
-            && self.unread_responses < UNREAD_RESPONSES_MAX
-            && let Poll::Ready(Some(reply)) = self.calls.poll_next_unpin(cx)
-        {
-            // The client may have canceled the call.
-            if let Ok((stream, reply)) = reply {
-                self.reply(stream, reply);
-            }
-        }
-        while self.has_room()
-            && let Poll::Ready(Some(next)) = self.parts.poll_next_unpin(cx)
-        {
-            if let Ok(Some((stream, answer, part))) = next {
-                self.part(stream, answer, part);
-            }
-        }
-    }
-
     /// Sends the answer to a call.
-    fn reply(&mut self, id: u32, reply: Reply<H::Body>) {
+    pub(super) fn reply(&mut self, id: u32, reply: Reply<H::Body>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match reply {
             Ok(body) => {
-                frame::write_fields(&mut self.output, id, CALL_HEAD, 0);
                 stream.data = body;
                 stream.next = Next::Success;
+                self.write_fields(id, CALL_HEAD, 0);
                 self.send(id);
             }
             Err(response) => {
@@ -92,13 +55,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Sends a part of any other answer.
-    fn part(&mut self, id: u32, answer: Answer<H::Body>, part: Part) {
+    pub(super) fn part(&mut self, id: u32, answer: Answer<H::Body>, part: Part) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match part {
             Part::Head { head, is_last } => {
+                stream.is_subscription |= head.extensions.get::<Subscription>().is_some();
+                // The handler has no more use for the head of the request.
+                stream.inflow.head_bytes = 0;
+                stream.inflow.count(&mut self.account.unreserved);
                 let flags = if is_last { frame::END_STREAM } else { 0 };
                 let fields = fields(head.status, &head.headers);
-                frame::write_fields(&mut self.output, id, &fields, flags);
+                self.write_fields(id, &fields, flags);
                 if is_last {
                     self.finish(id);
                 } else {
@@ -113,7 +80,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             Part::Trailers(trailers) => {
                 let mut fields = BytesMut::new();
                 write_map(&mut fields, &trailers);
-                frame::write_fields(&mut self.output, id, &fields, frame::END_STREAM);
+                self.write_fields(id, &fields, frame::END_STREAM);
                 self.finish(id);
             }
             Part::End => {
@@ -133,9 +100,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Sends as much data of a stream as the client accepts, and what follows it.
-    fn send(&mut self, id: u32) {
+    pub(super) fn send(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let mut turn_bytes = TURN_BYTES;
+        let (mut turn_bytes, data_bytes) = (TURN_BYTES, stream.data.len());
         while !stream.data.is_empty() {
             let window = self.window.min(self.stream_window + stream.send_credit);
             let len = stream.data.len().min(frame::PAYLOAD_BYTES_MAX).min(turn_bytes);
@@ -150,6 +117,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     stream.is_unread = true;
                     self.unread_responses += 1;
                 }
+                if stream.unsent_bytes == 0 {
+                    self.account
+                        .unsent
+                        .set(&mut stream.unsent_bytes, data_bytes.min(COUNTED_BYTES_MAX));
+                }
+                stream.pace.add(data_bytes - stream.data.len());
                 return;
             }
             Head { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output);
@@ -160,9 +133,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.window -= sent;
             stream.send_credit -= sent;
         }
+        if stream.unsent_bytes > 0 {
+            self.account.unsent.set(&mut stream.unsent_bytes, 0);
+            stream.pace = Pace::default();
+        }
         match std::mem::replace(&mut stream.next, Next::Nothing) {
             Next::Success => {
-                frame::write_fields(&mut self.output, id, CALL_TRAILERS, frame::END_STREAM);
+                self.write_fields(id, CALL_TRAILERS, frame::END_STREAM);
                 self.finish(id);
             }
             Next::Part(answer) => self.wait_for_part(id, answer),
@@ -179,9 +156,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         }
     }
 
+    /// Answers a request with an error of gRPC, without the handler.
+    pub(super) fn refuse(&mut self, request: Head, code: &str, text: &str) {
+        let mut fields = BytesMut::from(CALL_HEAD);
+        write_field(&mut fields, b"grpc-status", code.as_bytes());
+        write_field(&mut fields, b"grpc-message", text.as_bytes());
+        self.write_fields(request.stream, &fields, frame::END_STREAM);
+        if !request.has(frame::END_STREAM) {
+            self.reset(request.stream, Reason::NoError);
+        }
+    }
+
     /// Ends a stream early.
     pub(super) fn reset(&mut self, id: u32, reason: Reason) {
-        let stream = self.remove(id);
+        let stream = self.cancel(id);
         if stream.is_none_or(|stream| !matches!(stream.request, Incoming::Over)) {
             self.ended_early.truncate(ENDED_EARLY_MAX - 1);
             self.ended_early.push_front(id);
@@ -189,13 +177,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         frame::write_number(&mut self.output, frame::RST_STREAM, id, reason as u32);
     }
 
-    pub(super) fn remove(&mut self, id: u32) -> Option<Stream<H>> {
-        let stream = self.streams.remove(&id)?;
-        self.held_bytes -= stream.held_bytes;
+    /// Removes a stream for which the handler may still work.
+    pub(super) fn cancel(&mut self, id: u32) -> Option<Stream<H>> {
+        let inflow = &self.streams.get(&id)?.inflow;
+        let reserved = inflow.reservation.as_ref().map_or(0, |reservation| reservation.bytes);
+        let bytes = CALL_BYTES + inflow.counted_bytes + reserved;
+        self.canceled_bytes = self.canceled_bytes.saturating_add(bytes);
+        self.remove(id)
+    }
+
+    fn remove(&mut self, id: u32) -> Option<Stream<H>> {
+        let mut stream = self.streams.remove(&id)?;
+        self.account.unreserved.set(&mut stream.inflow.counted_bytes, 0);
+        self.account.unsent.set(&mut stream.unsent_bytes, 0);
+        self.account.release(stream.inflow.reservation.take());
         self.unread_responses -= usize::from(stream.is_unread);
         // Streams that have ended stay in the lists until their turn.
-        for list in [&mut self.waiting_calls, &mut self.queue] {
-            if list.len() > 2 * STREAMS_MAX as usize {
+        for list in [&mut self.waiting_calls, &mut self.waiting_for_memory, &mut self.queue] {
+            if list.len() > 2 * self.streams.len() + ENDED_IN_LIST_MAX {
                 list.retain(|id| self.streams.contains_key(id));
             }
         }
@@ -203,6 +202,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             abort.abort();
         }
         Some(stream)
+    }
+
+    fn write_fields(&mut self, stream: u32, fields: &[u8], flags: u8) {
+        if std::mem::take(&mut self.owes_table_size) {
+            frame::write_fields(&mut self.output, stream, &[NO_TABLE, fields].concat(), flags);
+        } else {
+            frame::write_fields(&mut self.output, stream, fields, flags);
+        }
     }
 
     pub(super) fn write_window(&mut self, stream: u32, bytes: usize) {

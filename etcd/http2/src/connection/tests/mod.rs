@@ -1,5 +1,10 @@
 //! Clients of `hyper`, and clients that send frames one by one.
 
+mod client;
+mod memory;
+mod time;
+mod turns;
+
 use super::*;
 use crate::frame::Reason;
 use crate::hpack::write_field;
@@ -252,43 +257,4 @@ async fn a_client_that_does_not_read_gets_few_answers() {
         tokio::task::yield_now().await;
     }
     assert_eq!(answers(), UNREAD_RESPONSES_MAX);
-}
-
-/// A client may hold bytes in many requests that it never ends.
-#[tokio::test]
-async fn unfinished_requests_have_a_limit() {
-    let (mut client, _server) = start(&Echo::default());
-    let (mut reader, mut writer) = tokio::io::split(&mut client);
-    let sending = async {
-        let mut input = BytesMut::new();
-        settings(&mut input);
-        for number in 0..300 {
-            let stream = 2 * number + 1;
-            write_head(&mut input, stream, "/echo");
-            for _ in 0..64 {
-                Head { len: 16_384, kind: frame::DATA, flags: 0, stream }.write(&mut input);
-                input.put_bytes(0, 16_384);
-            }
-            writer.write_all(&input).await.unwrap();
-            input.clear();
-        }
-        std::future::pending::<()>().await
-    };
-    let refused = async {
-        let mut output = BytesMut::new();
-        loop {
-            reader.read_buf(&mut output).await.unwrap();
-            while let Some(head) = Head::parse(&output)
-                && output.len() >= frame::HEAD_BYTES + head.len
-            {
-                output.advance(frame::HEAD_BYTES);
-                let mut payload = output.split_to(head.len);
-                if head.kind == frame::RST_STREAM {
-                    return (head.stream, payload.get_u32());
-                }
-            }
-        }
-    };
-    let refused = tokio::select! { it = refused => it, () = sending => unreachable!() };
-    assert_eq!(refused, (2 * 255 + 1, Reason::RefusedStream as u32));
 }

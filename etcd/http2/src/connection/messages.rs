@@ -1,0 +1,135 @@
+//! Passes the bodies of requests to the handler.
+//!
+//! The handler gets only complete messages. So the connection counts each byte of an incomplete one.
+
+use super::flow::TIGHT_STREAM_WINDOW;
+use super::receive::Violation;
+use super::{Connection, Pace};
+use crate::inflow::is_compressed;
+use crate::stream::Incoming;
+use crate::{Handler, Reason};
+use std::mem::take;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// What a piece of a body takes besides its bytes.
+const PIECE_BYTES: usize = 64;
+
+/// How many bytes one compressed byte may stand for. This is the limit of gzip.
+const UNPACKED_PER_BYTE: usize = 1032;
+
+impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
+    /// Adds the payload of a DATA frame to its request.
+    pub(super) fn add_to_request(
+        &mut self,
+        id: u32,
+        payload: &[u8],
+        is_last: bool,
+    ) -> Result<(), Violation> {
+        let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
+        let (inflow, bytes_max) = (&mut stream.inflow, self.handler.call_bytes_max());
+        match stream.request {
+            Incoming::Over => return Err(Violation::Stream(id, Reason::StreamClosed)),
+            Incoming::Ignored if is_last => return self.end_request(id),
+            Incoming::Ignored => return Ok(()),
+            Incoming::Call(_) | Incoming::Body(_) => {}
+        }
+        self.has_received_data |= !payload.is_empty();
+        stream.pace.add(payload.len());
+        if inflow.reservation.is_some()
+            && inflow.passed_bytes == 0
+            && let Some(bytes) = inflow.announced_bytes()
+        {
+            inflow.buffer.reserve(bytes.saturating_sub(inflow.buffer.len()));
+        }
+        // This copies the payload, which is a part of a larger buffer and would keep all of it in memory.
+        inflow.buffer.extend_from_slice(payload);
+        if let Incoming::Body(sender) = &stream.request {
+            let messages = inflow.take_complete(bytes_max);
+            if !messages.is_empty() {
+                self.work_bytes_left = self.work_bytes_left.saturating_sub(work_bytes(&messages));
+                inflow.passed_bytes += messages.len() + PIECE_BYTES;
+                stream.pace = Pace::default();
+                // Sending fails if the handler has dropped the body.
+                let _ = sender.send(Some(messages));
+            }
+        }
+        inflow.count(&mut self.account.unreserved);
+        if inflow.reservation.is_none() && self.account.is_overdrawn() {
+            return Err(Violation::Stream(id, stream.refusal()));
+        }
+        if is_last {
+            return self.end_request(id);
+        }
+        let announced = inflow.announced_bytes().unwrap_or(bytes_max);
+        if announced > bytes_max || inflow.buffer.len() > announced {
+            self.pass_rest(id, Incoming::Ignored);
+        } else {
+            self.open_window(id);
+        }
+        Ok(())
+    }
+
+    /// Processes the end of a request.
+    pub(super) fn end_request(&mut self, id: u32) -> Result<(), Violation> {
+        let Some(stream) = self.streams.get(&id) else { return Ok(()) };
+        if stream.length_left.is_some_and(|left| left > 0) {
+            return Err(Violation::Stream(id, Reason::Protocol));
+        }
+        if matches!(stream.request, Incoming::Over) {
+            return Err(Violation::Stream(id, Reason::StreamClosed));
+        }
+        self.pass_rest(id, Incoming::Over);
+        Ok(())
+    }
+
+    /// Passes all that has arrived to the handler, which gets nothing after that.
+    fn pass_rest(&mut self, id: u32, next: Incoming<H::Method>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let inflow = &mut stream.inflow;
+        let rest = take(&mut inflow.buffer).freeze();
+        inflow.passed_bytes += rest.len();
+        stream.pace = Pace::default();
+        match std::mem::replace(&mut stream.request, next) {
+            Incoming::Call(method) => {
+                if is_compressed(&rest) && inflow.reservation.is_none() {
+                    match self.handler.unpacked_bytes(&rest) {
+                        bytes @ ..TIGHT_STREAM_WINDOW => inflow.passed_bytes += bytes,
+                        bytes => stream.unpacked_bytes = bytes,
+                    }
+                    inflow.count(&mut self.account.unreserved);
+                }
+                stream.call = Some((method, rest));
+                match stream.unpacked_bytes {
+                    0 => self.waiting_calls.push_back(id),
+                    _ => self.open_window(id),
+                }
+            }
+            Incoming::Body(sender) => {
+                // Sending fails if the handler has dropped the body.
+                if !rest.is_empty() {
+                    inflow.passed_bytes += PIECE_BYTES;
+                    let _ = sender.send(Some(rest));
+                }
+                if matches!(stream.request, Incoming::Over) {
+                    let _ = sender.send(None);
+                }
+            }
+            Incoming::Ignored | Incoming::Over => {}
+        }
+    }
+
+    /// Lets the client send as many further bytes as the handler of a stream has read.
+    pub(super) fn release(&mut self, id: u32, bytes: usize) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.inflow.passed_bytes -= bytes + PIECE_BYTES;
+        // A stream gets a reservation only after the handler has read all earlier messages.
+        self.account.release(stream.inflow.reservation.take());
+        stream.inflow.count(&mut self.account.unreserved);
+        self.open_window(id);
+    }
+}
+
+/// Returns how many bytes the handler may have to unpack for messages.
+pub(super) fn work_bytes(messages: &[u8]) -> usize {
+    if is_compressed(messages) { messages.len().saturating_mul(UNPACKED_PER_BYTE) } else { 0 }
+}

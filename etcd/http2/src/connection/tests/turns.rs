@@ -1,0 +1,45 @@
+//! What the server sends, and in which order.
+
+use super::client::{Client, MIB, Server, message};
+
+/// Returns a client with large windows, whose socket is the bottleneck.
+async fn slow_client(server: &Server) -> Client {
+    let mut client = Client::with_buffer(server, 64 << 10);
+    client.set(4, 1 << 30);
+    client.allow(0, 1 << 30);
+    client.settle().await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_and_streams_leave_each_other_a_turn() {
+    for load in ["/small", "/large", "/list", "/watch"] {
+        let mut client = slow_client(&Server::default()).await;
+        let count = if load == "/small" { 800 } else { 20 };
+        (0..count).for_each(|_| _ = client.call(load, message(0)));
+        let (renewals, events) = (client.open("/echo", &[]), client.open("/watch", &[]));
+        client.send(renewals, message(10), false);
+        let call = matches!(load, "/list" | "/watch").then(|| client.call("/small", message(0)));
+        client.flush().await;
+        let has = |client: &Client, id, bytes| client.received_bytes.get(&id) >= Some(&bytes);
+        while !has(&client, renewals, 15)
+            || !has(&client, events, 128 << 10)
+            || call.is_some_and(|call| !client.answered.contains(&call))
+        {
+            assert!(client.read().await);
+            assert!(client.received_bytes.values().sum::<usize>() < 4 * MIB, "{load}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_smaller_table_is_confirmed_in_the_next_fields() {
+    let mut client = Client::new(&Server::default());
+    for (size, first) in [(65_536, 0x88), (100, 0x20), (4096, 0x88), (0, 0x20)] {
+        client.set(1, size);
+        client.call("/put", message(0));
+        client.wait(1).await;
+        let firsts: Vec<_> = client.blocks.drain(..).map(|block| block[0]).collect();
+        assert_eq!(firsts, [first, 0]);
+    }
+}
