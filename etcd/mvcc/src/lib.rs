@@ -67,6 +67,7 @@ pub mod messages;
 mod quota;
 mod range_reader;
 mod read;
+mod read_txn;
 mod revision;
 mod schema;
 mod state;

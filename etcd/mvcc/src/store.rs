@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// How much [`Store::range_if_short`] may read. Any single value is shorter.
-const SHORT: Limits = Limits { keys: 2000, bytes: 2 << 20 };
+pub(crate) const SHORT: Limits = Limits { keys: 2000, bytes: 2 << 20 };
 
 /// The settings of a [`Store`].
 #[derive(Clone, Debug)]

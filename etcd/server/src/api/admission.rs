@@ -1,5 +1,6 @@
 //! Decides whether the member serves a gRPC request, by its metadata and the role of the member.
 
+use super::gzip::Encoding;
 use super::{Api, ApiError};
 use hyper::HeaderMap;
 use raftwire_consensus::Status;
@@ -16,10 +17,11 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 const NO_LEADER: ApiError = ApiError::Other(Code::Unavailable, "etcdserver: no leader");
 
 /// What a client says about a request in its header fields.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct ClientMetadata {
     /// The client prefers an error to waiting for a leader, so that it can try another member.
     pub(super) requires_leader: bool,
+    pub(super) encoding: Encoding,
     has_invalid_version: bool,
 }
 
@@ -29,6 +31,7 @@ impl ClientMetadata {
         for (name, value) in fields {
             match name {
                 b"hasleader" => metadata.requires_leader |= value == b"true",
+                b"grpc-encoding" => metadata.encoding = Encoding::new(value),
                 b"client-api-version" => {
                     metadata.has_invalid_version |= str::from_utf8(value).is_err()
                 }
@@ -45,18 +48,20 @@ impl ClientMetadata {
 
 impl Api {
     /// Checks a request before its method is called.
-    pub(super) fn admit(&self, method: &str, metadata: ClientMetadata) -> Result<(), ApiError> {
+    pub(super) fn admit(
+        &self,
+        method: &str,
+        metadata: &ClientMetadata,
+    ) -> Result<(), tonic::Status> {
+        metadata.encoding.check()?;
         if !LEARNER_METHODS.contains(&method) {
             self.check_not_learner()?;
         }
         if metadata.has_invalid_version {
-            return Err(ApiError::Other(
-                Code::InvalidArgument,
-                "etcdserver: invalid client api version",
-            ));
+            return Err(tonic::Status::invalid_argument("etcdserver: invalid client api version"));
         }
         if metadata.requires_leader && !self.has_leader() {
-            return Err(NO_LEADER);
+            return Err(NO_LEADER.into());
         }
         Ok(())
     }

@@ -1,28 +1,36 @@
 //! The messages of gRPC in HTTP bodies.
 
 use super::admission::ClientMetadata;
+use super::gzip::{Encoding, unpacked_bytes_max};
 use super::{Api, ApiError};
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use http_body_util::StreamBody;
-use hyper::body::Frame;
+use hyper::body::{Body as _, Frame};
 use hyper::header::HeaderValue;
-use hyper::{HeaderMap, Request, Response};
+use hyper::{HeaderMap, Response};
 use prost::Message;
+use raftwire_http2::Subscription;
 use std::convert::Infallible;
+use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::body::Body;
-use tonic::{Code, Status, Streaming};
-use tonic_prost::ProstDecoder;
+use tonic::{Code, Status};
 
 /// What is before a message: a flag for compression, and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
 /// How much is encoded at once if many messages are ready.
 const PART_BYTES: usize = 32 << 10;
+
+/// How many compressed bytes a stream unpacks before other work has its turn. They may stand for 1 MiB.
+const PACKED_BYTES_PER_TURN: usize = 1 << 10;
+
+/// Resolves to the error that ends a stream early.
+type Abort = BoxFuture<'static, ApiError>;
 
 /// The requests of a stream. They may be polled after their end.
 pub(super) type Requests<Q> = BoxStream<'static, Result<Q, Status>>;
@@ -35,15 +43,21 @@ pub(super) enum Encoded {
         bytes: usize,
         body: Body,
     },
+    /// Several messages.
+    Stream(Box<dyn FnOnce(Abort) -> Response<Body> + Send>),
 }
 
 impl Encoded {
     pub(super) fn whole(message: &impl Message) -> Result<Self, ApiError> {
-        let len = message.encoded_len();
-        check_len(len)?;
-        let mut body = Vec::with_capacity(PREFIX_BYTES + len);
-        encode(message, len, &mut body);
-        Ok(Self::Whole(body.into()))
+        Ok(Self::Whole(encode_whole(message)?.into()))
+    }
+
+    /// Returns a message that holds `permit` until its last byte is sent.
+    pub(super) fn holding(
+        message: &impl Message,
+        permit: impl Send + 'static,
+    ) -> Result<Self, ApiError> {
+        Ok(Self::Whole(Bytes::from_owner(Holding(encode_whole(message)?, permit))))
     }
 
     /// Returns a message of `len` bytes, which begins with `head`.
@@ -59,6 +73,40 @@ impl Encoded {
         let frames = data.chain(stream::once(ready(Ok(end(&Status::ok(""))))));
         Ok(Self::Parts { bytes: PREFIX_BYTES + len, body: Body::new(StreamBody::new(frames)) })
     }
+
+    /// Returns messages that the client must keep reading, because they hold memory or delay compactions.
+    pub(super) fn stream<A: Message + 'static>(
+        messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
+    ) -> Self {
+        Self::Stream(Box::new(|abort| respond(messages, abort)))
+    }
+
+    /// Returns messages that the client may read as slowly as it likes.
+    pub(super) fn subscription<A: Message + 'static>(
+        messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
+    ) -> Self {
+        Self::Stream(Box::new(|abort| {
+            let mut response = respond(messages, abort);
+            response.extensions_mut().insert(Subscription);
+            response
+        }))
+    }
+}
+
+struct Holding<P>(Vec<u8>, P);
+
+impl<P> AsRef<[u8]> for Holding<P> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+fn encode_whole(message: &impl Message) -> Result<Vec<u8>, ApiError> {
+    let len = message.encoded_len();
+    check_len(len)?;
+    let mut body = Vec::with_capacity(PREFIX_BYTES + len);
+    encode(message, len, &mut body);
+    Ok(body)
 }
 
 /// Fails if a message is too long for gRPC.
@@ -76,25 +124,50 @@ fn encode(message: &impl Message, len: usize, out: &mut Vec<u8>) {
     message.encode_raw(out);
 }
 
-/// Decodes the message of a call.
-pub(super) fn decode<Q: Message + Default>(mut body: Bytes, bytes_max: usize) -> Result<Q, Status> {
+/// Decodes a message of a client, with its prefix. Each message of a call or a stream passes here.
+pub(super) fn decode<Q: Message + Default>(
+    mut body: Bytes,
+    encoding: &Encoding,
+    bytes_max: usize,
+) -> Result<Q, Status> {
     if body.len() < PREFIX_BYTES {
         return Err(Status::internal("grpc: the request has no message"));
     }
-    let is_compressed = body.get_u8() != 0;
+    let flag = body.get_u8();
     let len = body.get_u32() as usize;
     if len > bytes_max {
         let text = format!("grpc: received message larger than max ({len} vs. {bytes_max})");
         return Err(Status::resource_exhausted(text));
     }
-    if is_compressed {
-        return Err(Status::unimplemented("grpc: this member does not accept compressed requests"));
-    }
     if len != body.len() {
         return Err(Status::internal("grpc: the length of the message is wrong"));
     }
+    let body = match flag {
+        0 => body,
+        1 => encoding.unpack(&body, bytes_max)?,
+        _ => {
+            return Err(Status::internal(format!(
+                "grpc: received unexpected payload format {flag}"
+            )));
+        }
+    };
     let invalid = |error| Status::internal(format!("grpc: error unmarshalling request: {error}"));
     Q::decode(body).map_err(invalid)
+}
+
+/// Returns how many bytes [`decode`] keeps at most after it has unpacked a message.
+pub(super) fn unpacked_bytes(body: &[u8], bytes_max: usize) -> usize {
+    match body.get(PREFIX_BYTES..) {
+        Some(packed) if announced_bytes(body) == Some(body.len()) => {
+            unpacked_bytes_max(packed, bytes_max)
+        }
+        _ => 0,
+    }
+}
+
+/// Returns the length of the first message, with its prefix.
+fn announced_bytes(messages: &[u8]) -> Option<usize> {
+    Some((messages.get(1..PREFIX_BYTES)?.get_u32() as usize).saturating_add(PREFIX_BYTES))
 }
 
 /// Returns the end of a body.
@@ -109,67 +182,71 @@ fn end(status: &Status) -> Frame<Bytes> {
 /// Calls a method with a stream of requests and one of responses.
 pub(super) fn streams<Q, A, S>(
     api: Arc<Api>,
-    request: Request<Body>,
+    metadata: ClientMetadata,
+    body: Body,
     method: impl FnOnce(Arc<Api>, Requests<Q>) -> S,
-) -> BoxFuture<'static, Response<Body>>
+) -> Response<Body>
 where
     Q: Message + Default + 'static,
     A: Message + 'static,
     S: Stream<Item = Result<A, Status>> + Send + 'static,
 {
-    let abort = abort(&api, &request);
-    let requests = requests(&api, request);
-    Box::pin(ready(respond(method(api, requests), abort)))
-}
-
-/// Calls a method with one request and a stream of responses.
-pub(super) fn server_stream<Q, A, S, F>(
-    api: Arc<Api>,
-    request: Request<Body>,
-    method: impl FnOnce(Arc<Api>, Q) -> F + Send + 'static,
-) -> BoxFuture<'static, Response<Body>>
-where
-    Q: Message + Default + 'static,
-    A: Message + 'static,
-    S: Stream<Item = Result<A, Status>> + Send + 'static,
-    F: Future<Output = Result<S, ApiError>> + Send + 'static,
-{
-    Box::pin(async {
-        let abort = abort(&api, &request);
-        let request = match requests(&api, request).try_next().await {
-            Ok(Some(request)) => request,
-            Ok(None) => return Status::internal("grpc: the request has no message").into_http(),
-            Err(status) => return status.into_http(),
-        };
-        match method(api, request).await {
-            Ok(responses) => respond(responses, abort),
-            Err(error) => Status::from(error).into_http(),
-        }
-    })
-}
-
-/// Returns a future with the error that ends a stream early.
-fn abort(api: &Arc<Api>, request: &Request<Body>) -> BoxFuture<'static, ApiError> {
-    match ClientMetadata::from_headers(request.headers()).requires_leader {
-        true => api.clone().leader_lost().boxed(),
-        false => pending().boxed(),
-    }
-}
-
-fn requests<Q: Message + Default + 'static>(api: &Api, request: Request<Body>) -> Requests<Q> {
-    let (decoder, bytes_max) = (ProstDecoder::default(), api.message_bytes_max);
-    let requests = Streaming::new_request(decoder, request.into_body(), None, Some(bytes_max));
-    // tonic has another code than Go for a message that is too large.
-    let like_go = |status: Status| match status.code() {
-        Code::OutOfRange => Status::resource_exhausted(status.message()),
-        _ => status,
+    let abort = abort(metadata.requires_leader.then(|| api.clone()));
+    let requests = Decoder {
+        body,
+        messages: Bytes::new(),
+        encoding: metadata.encoding,
+        bytes_max: api.message_bytes_max,
+        packed_bytes: 0,
+        request: PhantomData,
     };
-    requests.map_err(like_go).fuse().boxed()
+    respond(method(api, requests.fuse().boxed()), abort)
+}
+
+/// Returns the error for a stream that requires a leader, once `member` has none.
+pub(super) fn abort(member: Option<Arc<Api>>) -> Abort {
+    member.map_or_else(|| pending().boxed(), |api| api.leader_lost().boxed())
+}
+
+/// The requests of a stream. The connection collects each message, so no incomplete one waits here.
+struct Decoder<Q> {
+    body: Body,
+    /// The rest of the last frame.
+    messages: Bytes,
+    encoding: Encoding,
+    bytes_max: usize,
+    /// How many compressed bytes were unpacked in this turn.
+    packed_bytes: usize,
+    request: PhantomData<fn() -> Q>,
+}
+
+impl<Q: Message + Default> Stream for Decoder<Q> {
+    type Item = Result<Q, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.packed_bytes >= PACKED_BYTES_PER_TURN {
+            self.packed_bytes = 0;
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        while self.messages.is_empty() {
+            match std::task::ready!(Pin::new(&mut self.body).poll_frame(context)?) {
+                Some(frame) => self.messages = frame.into_data().unwrap_or_default(),
+                None => return Poll::Ready(None),
+            }
+        }
+        let len = announced_bytes(&self.messages).unwrap_or(usize::MAX).min(self.messages.len());
+        let message = self.messages.split_to(len);
+        if message.first() != Some(&0) {
+            self.packed_bytes += len;
+        }
+        Poll::Ready(Some(decode(message, &self.encoding, self.bytes_max)))
+    }
 }
 
 fn respond<A: Message + 'static>(
     messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
-    abort: BoxFuture<'static, ApiError>,
+    abort: Abort,
 ) -> Response<Body> {
     response(Body::new(Messages { messages: messages.boxed(), abort, end: None, is_over: false }))
 }
@@ -184,7 +261,7 @@ pub(super) fn response(body: Body) -> Response<Body> {
 /// The body of a response with several messages.
 struct Messages<A> {
     messages: BoxStream<'static, Result<A, Status>>,
-    abort: BoxFuture<'static, ApiError>,
+    abort: Abort,
     /// Set after the last message.
     end: Option<Status>,
     is_over: bool,

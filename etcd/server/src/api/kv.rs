@@ -1,6 +1,6 @@
 //! The service `KV`, except what only reads.
 
-use super::range::read_long;
+use super::grpc::Encoded;
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{CompactionRequest, CompactionResponse};
@@ -41,24 +41,27 @@ impl Api {
         Ok(response)
     }
 
+    /// Answers a transaction of a client.
+    pub(super) async fn encoded_txn(
+        self: Arc<Self>,
+        request: TxnRequest,
+    ) -> Result<Encoded, ApiError> {
+        if !is_read_only(&request) {
+            return Encoded::whole(&self.txn(request).await?);
+        }
+        request.check(TXN_OPS_MAX)?;
+        if !all_ranges(&request, |range| range.serializable) {
+            self.read().await?;
+        }
+        self.read_txn(request).await
+    }
+
+    /// Executes a transaction through the log.
     pub(super) async fn txn(self: Arc<Self>, request: TxnRequest) -> Result<TxnResponse, ApiError> {
         request.check(TXN_OPS_MAX)?;
-        let mut response = if is_read_only(&request) {
-            if !all_ranges(&request, |range| range.serializable) {
-                self.read().await?;
-            }
-            if all_ranges(&request, |range| range.range_end.is_empty()) {
-                self.store().txn(&request)?
-            } else {
-                let store = self.store().clone();
-                read_long(move || store.txn(&request)).await?
-            }
-        } else {
-            self.check_quota(request.cost())?;
-            match self.propose(Operation::Txn(request)).await? {
-                Reply::Txn(response) => response,
-                _ => return Err(ApiError::UNEXPECTED),
-            }
+        self.check_quota(request.cost())?;
+        let Reply::Txn(mut response) = self.propose(Operation::Txn(request)).await? else {
+            return Err(ApiError::UNEXPECTED);
         };
         self.complete(&mut response.header);
         Ok(response)

@@ -1,6 +1,6 @@
 //! The metrics of a member for Prometheus, with etcd's names.
 
-use super::router::{CALLS, STREAMS};
+use super::router::methods;
 use super::{Api, ETCD_VERSION};
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -21,7 +21,7 @@ pub(super) struct GrpcMetrics {
     handled: IntCounterVec,
     received_bytes: IntCounter,
     sent_bytes: IntCounter,
-    /// First those of [`CALLS`], and then those of [`STREAMS`].
+    /// In the order of [`methods`].
     methods: Vec<MethodMetrics>,
 }
 
@@ -47,9 +47,7 @@ impl Default for GrpcMetrics {
         let vec = |name, help, labels| valid(IntCounterVec::new(Opts::new(name, help), labels));
         let started = vec("grpc_server_started_total", "Requests that began", &labels[..3]);
         let handled = vec("grpc_server_handled_total", "Requests that ended", &labels);
-        let calls = CALLS.iter().map(|(service, name, _)| [*service, *name, "unary"]);
-        let streams = STREAMS.iter().map(|(service, name, kind, _)| [*service, *name, *kind]);
-        let methods = calls.chain(streams).map(|labels| MethodMetrics {
+        let methods = methods().map(|labels| MethodMetrics {
             started: started.with_label_values(&labels),
             succeeded: handled.with_label_values(&[labels[0], labels[1], labels[2], "OK"]),
             labels,
@@ -71,7 +69,7 @@ impl Default for GrpcMetrics {
 }
 
 impl Answering {
-    /// Counts a request. `method` is a position in [`CALLS`], or one after those in [`STREAMS`].
+    /// Counts a request. `method` is a position in [`methods`].
     pub(super) fn begin(metrics: &Arc<GrpcMetrics>, method: usize) -> Self {
         metrics.methods[method].started.inc();
         Self { metrics: metrics.clone(), method, code: None }

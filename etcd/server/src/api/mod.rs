@@ -5,6 +5,7 @@
 //! router     finds the method for a path
 //! admission  refuses requests to a learner, and those that require a missing leader
 //! grpc       encodes and decodes the messages
+//! gzip       unpacks them
 //! kv, range, watch, lease, cluster, maintenance, election, http, health, metrics     the methods
 //! propose    passes requests to the log
 //! quorum     refuses changes of the members that would endanger the quorum
@@ -19,6 +20,7 @@ mod cluster;
 mod election;
 mod error;
 mod grpc;
+mod gzip;
 mod health;
 mod http;
 mod kv;
@@ -46,6 +48,7 @@ use crate::server::{Server, message_bytes_max};
 use metrics::GrpcMetrics;
 use raftwire::MemberId;
 use raftwire_consensus::{ProposeError, ReadError, Status};
+use raftwire_http2::Limits;
 use raftwire_mvcc::Store;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::sync::Arc;
@@ -78,6 +81,14 @@ pub struct Api {
     pub progress_period: Duration,
     /// The quota for the database, in bytes.
     pub quota_bytes: u64,
+    /// How long a client may be silent before it gets a ping. Zero turns pings off.
+    pub(crate) keepalive_interval: Duration,
+    /// How long a client may stay silent after a ping. Zero turns pings off.
+    pub(crate) keepalive_timeout: Duration,
+    /// How many requests may be open on a connection. Zero stands for the default of 10 000.
+    pub(crate) streams_max: u32,
+    /// The other limits for connections, with the memory that they share.
+    limits: Limits,
     /// The maximum size of a client's message.
     message_bytes_max: usize,
     peers: PeerClient,
@@ -97,7 +108,7 @@ impl Api {
     /// Returns the API of a member, with etcd's default settings.
     #[must_use]
     pub fn new(server: Server) -> Self {
-        let config = server.node.config();
+        let (config, limits) = (server.node.config(), Limits::default());
         Self {
             id: config.id,
             cluster_id: config.cluster.0,
@@ -106,6 +117,10 @@ impl Api {
             timeout: config.request_timeout,
             progress_period: Duration::from_secs(600),
             quota_bytes: 2 << 30,
+            keepalive_interval: limits.ping_interval,
+            keepalive_timeout: limits.ping_timeout,
+            streams_max: limits.streams_max,
+            limits,
             message_bytes_max: message_bytes_max(config),
             peers: PeerClient::new(config.tls.clone()),
             large_requests: Arc::new(Semaphore::new(propose::LARGE_BYTES_MAX as usize)),

@@ -7,11 +7,10 @@ use super::grpc::Encoded;
 use super::{Api, ApiError};
 use crate::messages::RangeStreamResponse;
 use bytes::Bytes;
-use futures_util::future::ready;
-use futures_util::stream::{self, Stream, StreamExt};
+use futures_util::stream;
 use prost::Message;
 use prost::encoding::bytes::encoded_len_repeated;
-use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse, TxnRequest};
 use raftwire_mvcc::{Error, Hold, RangeReader};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,6 +24,14 @@ static READING: Semaphore = Semaphore::const_new(2);
 
 /// The most that is read at once for a response, in MiB. Reading in parts takes two to four times as long.
 const WHOLE_MIB_MAX: u32 = 128;
+
+/// The most that a transaction may read, in MiB. Its response cannot be read in parts.
+const TXN_MIB_MAX: u32 = 256;
+
+const TXN_TOO_LONG: ApiError = ApiError::Other(
+    Code::ResourceExhausted,
+    "etcdserver: the transaction reads more than 256 MiB, use separate range requests",
+);
 
 /// The memory for all responses that are read at once, in MiB.
 static MEMORY: Semaphore = Semaphore::const_new(4 * WHOLE_MIB_MAX as usize);
@@ -83,7 +90,7 @@ impl Api {
     pub(super) async fn range_stream(
         self: Arc<Self>,
         request: RangeRequest,
-    ) -> Result<impl Stream<Item = Result<RangeStreamResponse, Status>> + Send, ApiError> {
+    ) -> Result<Encoded, ApiError> {
         let unsupported = |text| ApiError::Other(Code::Unimplemented, text);
         if request.has_custom_order() {
             return Err(unsupported("RangeStream does not support custom sort orders"));
@@ -93,7 +100,7 @@ impl Api {
         }
         let part = |response| RangeStreamResponse { response: Some(response) };
         if let Some(response) = self.short_range(&request).await? {
-            return Ok(stream::once(ready(Ok(part(response)))).left_stream());
+            return Encoded::whole(&part(response));
         }
         let range = self.long_range(request).await?;
         let parts = stream::try_unfold(Some(range), move |rest| async move {
@@ -105,7 +112,37 @@ impl Api {
                 (part(RangeResponse { kvs, ..Default::default() }), Some((range, last)))
             }))
         });
-        Ok(parts.right_stream())
+        Ok(Encoded::stream(parts))
+    }
+
+    /// Answers a transaction that only reads.
+    pub(super) async fn read_txn(
+        self: Arc<Self>,
+        request: TxnRequest,
+    ) -> Result<Encoded, ApiError> {
+        match self.store().read_txn_if_short(&request) {
+            Err(Error::TooLong | Error::Replaced) => {}
+            response => {
+                let mut response = response?;
+                self.complete(&mut response.header);
+                return Encoded::whole(&response);
+            }
+        }
+        read_long(move || {
+            // With less room, a smaller response is still possible.
+            let mut sizes = (0..=TXN_MIB_MAX.ilog2()).map(|halvings| TXN_MIB_MAX >> halvings);
+            let mut memory =
+                sizes.find_map(|mib| MEMORY.try_acquire_many(mib).ok()).ok_or(Error::TooLong)?;
+            let mib = memory.num_permits();
+            let mut response = match self.store().read_txn(&request, mib << 20) {
+                Err(Error::TooLong) if mib == TXN_MIB_MAX as usize => return Ok(Err(TXN_TOO_LONG)),
+                response => response?,
+            };
+            self.complete(&mut response.header);
+            let permit = memory.split(((response.encoded_len() >> 20) + 1).min(mib));
+            Ok(Encoded::holding(&response, permit))
+        })
+        .await?
     }
 
     /// Returns the response if reading takes little time.
@@ -203,7 +240,7 @@ async fn encoded_len(mut reader: RangeReader) -> Result<usize, ApiError> {
 }
 
 /// Reads much of the store in turn with others. Begins again if a leader replaces the store.
-pub(super) async fn read_long<T: Send + 'static>(
+async fn read_long<T: Send + 'static>(
     read: impl Fn() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, ApiError> {
     let read = move || {

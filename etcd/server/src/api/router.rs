@@ -1,13 +1,13 @@
 //! Finds the method for a path.
 
 use super::admission::ClientMetadata;
-use super::grpc::{Encoded, PREFIX_BYTES, decode, response, server_stream, streams};
+use super::grpc::{Encoded, PREFIX_BYTES, abort, decode, response, streams, unpacked_bytes};
 use super::metrics::Answering;
 use super::{Api, ApiError, http};
 use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, Stream, StreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt, stream};
 use http_body_util::BodyExt;
 use hyper::{Request, Response};
 use prost::Message;
@@ -25,10 +25,11 @@ type Reply = raftwire_http2::Reply<Body>;
 
 /// A call whose header fields have arrived.
 pub(super) struct CallHead {
-    /// A position in [`CALLS`].
+    /// A position in [`methods`].
     method: usize,
     metadata: ClientMetadata,
-    open: TaskTrackerToken,
+    /// A member that stops waits for calls, but not for streams.
+    open: Option<TaskTrackerToken>,
 }
 
 /// Calls a method with the body of a request.
@@ -37,17 +38,17 @@ type Call = Box<dyn FnOnce(Arc<Api>, CallHead, Bytes) -> BoxFuture<'static, Repl
 /// The service, the name, and the function.
 type Method = (&'static str, &'static str, fn() -> Call);
 
-/// The service, the name, the kind for the metrics, and the function.
-type StreamMethod = (&'static str, &'static str, &'static str, AnswerStream);
-type AnswerStream = fn(Arc<Api>, Request<Body>) -> BoxFuture<'static, Response<Body>>;
+/// The service, the name, and the function.
+type StreamMethod = (&'static str, &'static str, AnswerStream);
+type AnswerStream = fn(Arc<Api>, ClientMetadata, Body) -> Response<Body>;
 
 /// The methods with one request and one response.
 #[rustfmt::skip]
-pub(super) const CALLS: &[Method] = &[
+const CALLS: &[Method] = &[
     ("etcdserverpb.KV", "Range", || long_call(Api::encoded_range)),
     ("etcdserverpb.KV", "Put", || call(Api::put)),
     ("etcdserverpb.KV", "DeleteRange", || call(Api::delete_range)),
-    ("etcdserverpb.KV", "Txn", || call(Api::txn)),
+    ("etcdserverpb.KV", "Txn", || long_call(Api::encoded_txn)),
     ("etcdserverpb.KV", "Compact", || call(Api::compact)),
 
     ("etcdserverpb.Lease", "LeaseGrant", || call(Api::grant_lease)),
@@ -79,16 +80,37 @@ pub(super) const CALLS: &[Method] = &[
     ("grpc.health.v1.Health", "Check", || call(check_health)),
 ];
 
-/// The methods with several requests or responses.
+/// The methods with one request and several responses.
+///
+/// They are calls for the connection, which then counts the request until the last response.
 #[rustfmt::skip]
-pub(super) const STREAMS: &[StreamMethod] = &[
-    ("etcdserverpb.KV", "RangeStream", "server_stream", |api, it| server_stream(api, it, Api::range_stream)),
-    ("etcdserverpb.Watch", "Watch", "bidi_stream", |api, it| streams(api, it, Api::watch)),
-    ("etcdserverpb.Lease", "LeaseKeepAlive", "bidi_stream", |api, it| streams(api, it, Api::keep_leases_alive)),
-    ("etcdserverpb.Maintenance", "Snapshot", "server_stream", |api, it| server_stream(api, it, Api::snapshot)),
-    ("v3electionpb.Election", "Observe", "server_stream", |api, it| server_stream(api, it, Api::observe)),
-    ("grpc.health.v1.Health", "Watch", "server_stream", |api, it| server_stream(api, it, watch_health)),
+const SERVER_STREAMS: &[Method] = &[
+    ("etcdserverpb.KV", "RangeStream", || long_call(Api::range_stream)),
+    ("etcdserverpb.Maintenance", "Snapshot", || long_call(|api, it| api.snapshot(it).map_ok(Encoded::stream))),
+    ("v3electionpb.Election", "Observe", || long_call(|api, it| api.observe(it).map_ok(Encoded::subscription))),
+    ("grpc.health.v1.Health", "Watch", || long_call(watch_health)),
 ];
+
+/// The methods with several requests and several responses.
+#[rustfmt::skip]
+const STREAMS: &[StreamMethod] = &[
+    ("etcdserverpb.Watch", "Watch", |api, metadata, it| streams(api, metadata, it, Api::watch)),
+    ("etcdserverpb.Lease", "LeaseKeepAlive", |api, metadata, it| streams(api, metadata, it, Api::keep_leases_alive)),
+];
+
+/// Returns the service, the name and the kind of each method.
+pub(super) fn methods() -> impl Iterator<Item = [&'static str; 3]> {
+    let calls = CALLS.iter().map(|(service, name, _)| [*service, *name, "unary"]);
+    let server = SERVER_STREAMS.iter().map(|(service, name, _)| [*service, *name, "server_stream"]);
+    calls
+        .chain(server)
+        .chain(STREAMS.iter().map(|(service, name, _)| [*service, *name, "bidi_stream"]))
+}
+
+/// Returns a method with one request, by its position in [`methods`].
+fn method_at(position: usize) -> &'static Method {
+    CALLS.get(position).unwrap_or_else(|| &SERVER_STREAMS[position - CALLS.len()])
+}
 
 /// Returns the service and the name of the method that a path names.
 fn split(path: &str) -> Option<(&str, &str)> {
@@ -103,33 +125,33 @@ impl Handler for Router {
         self.0.message_bytes_max.saturating_add(PREFIX_BYTES)
     }
 
+    fn unpacked_bytes(&self, body: &[u8]) -> usize {
+        unpacked_bytes(body, self.0.message_bytes_max)
+    }
+
     fn method(&self, path: &[u8], fields: &[Field]) -> Option<CallHead> {
         let (service, name) = split(std::str::from_utf8(path).ok()?)?;
-        let method = CALLS.iter().position(|method| method.1 == name && method.0 == service)?;
+        let method = CALLS
+            .iter()
+            .chain(SERVER_STREAMS)
+            .position(|method| method.1 == name && method.0 == service)?;
         let metadata = ClientMetadata::new(fields.iter().map(|it| (&*it.name, &*it.value)));
-        Some(CallHead { method, metadata, open: self.0.calls.token() })
+        Some(CallHead {
+            method,
+            metadata,
+            open: (method < CALLS.len()).then(|| self.0.calls.token()),
+        })
     }
 
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply> {
-        let (_, _, call) = CALLS[head.method];
+        let (_, _, call) = method_at(head.method);
         call()(self.0.clone(), head, body)
     }
 
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Body>> {
         let (api, request) = (self.0.clone(), request.map(Body::new));
-        let path = request.uri().path();
-        let stream = STREAMS.iter().position(|method| split(path) == Some((method.0, method.1)));
-        if let Some(stream) = stream {
-            let answering = Answering::begin(&api.grpc, CALLS.len() + stream);
-            let (_, name, _, answer) = STREAMS[stream];
-            if let Err(error) = api.admit(name, ClientMetadata::from_headers(request.headers())) {
-                return Box::pin(ready(answering.stream(Status::from(error).into_http())));
-            }
-            return Box::pin(answer(api, request).map(|response| answering.stream(response)));
-        }
         if is_grpc(&request) {
-            let status = Status::unimplemented(format!("unknown method {path}"));
-            return Box::pin(ready(status.into_http()));
+            return Box::pin(ready(open_stream(api, request)));
         }
         Box::pin(async move {
             // A response before the end of the request would reset the stream.
@@ -138,6 +160,21 @@ impl Handler for Router {
             http::answer(&api, &Request::from_parts(head, ())).await
         })
     }
+}
+
+/// Calls a method with several requests.
+fn open_stream(api: Arc<Api>, request: Request<Body>) -> Response<Body> {
+    let path = request.uri().path();
+    let Some(stream) = STREAMS.iter().position(|it| split(path) == Some((it.0, it.1))) else {
+        return Status::unimplemented(format!("unknown method {path}")).into_http();
+    };
+    let answering = Answering::begin(&api.grpc, CALLS.len() + SERVER_STREAMS.len() + stream);
+    let (_, name, answer) = STREAMS[stream];
+    let metadata = ClientMetadata::from_headers(request.headers());
+    answering.stream(match api.admit(name, &metadata) {
+        Ok(()) => answer(api, metadata, request.into_body()),
+        Err(status) => status.into_http(),
+    })
 }
 
 fn is_grpc(request: &Request<Body>) -> bool {
@@ -167,10 +204,13 @@ where
     Box::new(move |api, head, body| {
         let mut answering = Answering::begin(&api.grpc, head.method);
         answering.received(body.len());
-        let admitted = api.admit(CALLS[head.method].1, head.metadata).map_err(Status::from);
-        let request = admitted.and_then(|()| decode(body, api.message_bytes_max));
+        let CallHead { method: position, metadata, open } = head;
+        let admitted = api.admit(method_at(position).1, &metadata);
+        let request =
+            admitted.and_then(|()| decode(body, &metadata.encoding, api.message_bytes_max));
+        let needs_leader = (metadata.requires_leader && open.is_none()).then(|| api.clone());
         Box::pin(async move {
-            let _open = head.open;
+            let _open = open;
             let answer = match request {
                 Ok(request) => method(api, request).await.map_err(Status::from),
                 Err(status) => Err(status),
@@ -185,6 +225,7 @@ where
                     answering.sent(bytes);
                     Err(response(body))
                 }
+                Ok(Encoded::Stream(respond)) => Err(answering.stream(respond(abort(needs_leader)))),
                 Err(status) => Err(status.into_http()),
             }
         })
@@ -203,11 +244,8 @@ async fn check_health(
 }
 
 /// Returns a stream that stays open, because the health never changes.
-async fn watch_health(
-    api: Arc<Api>,
-    request: HealthCheckRequest,
-) -> Result<impl Stream<Item = Result<HealthCheckResponse, Status>> + Send, ApiError> {
+async fn watch_health(api: Arc<Api>, request: HealthCheckRequest) -> Result<Encoded, ApiError> {
     let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };
     let health = check_health(api, request).await.unwrap_or(unknown);
-    Ok(stream::iter([Ok(health)]).chain(stream::pending()))
+    Ok(Encoded::subscription(stream::iter([Ok(health)]).chain(stream::pending())))
 }
