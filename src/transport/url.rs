@@ -52,6 +52,15 @@ impl fmt::Display for UrlError {
 impl std::error::Error for UrlError {}
 
 impl PeerUrl {
+    /// Keeps an address that another member has accepted, even if it is not valid here.
+    ///
+    /// etcd accepts more addresses, such as `unix://a:1`. A list of members must keep them as they
+    /// are. The transport never dials an address that is not valid.
+    #[must_use]
+    pub fn verbatim(text: &str) -> Self {
+        Self { text: text.into() }
+    }
+
     fn parts(&self) -> (&str, &str) {
         self.text.split_once("://").unwrap_or_default()
     }
@@ -147,6 +156,7 @@ const REACHED_MAX: usize = 4;
 impl UrlPicker {
     pub(crate) fn new(urls: &[PeerUrl]) -> Self {
         let mut urls = urls.to_vec();
+        urls.retain(|url| url.text.parse::<PeerUrl>().is_ok());
         urls.sort();
         urls.dedup();
         Self { urls, current: 0, reached: Vec::new() }
@@ -185,6 +195,16 @@ impl UrlPicker {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn never_dials_an_address_that_is_not_valid() {
+        let [unix, valid] = ["unix://a:1", "http://b:2"].map(PeerUrl::verbatim);
+        assert_eq!(unix.to_string(), "unix://a:1");
+        assert_eq!(UrlPicker::new(std::slice::from_ref(&unix)).current(), None);
+        let mut picker = UrlPicker::new(&[unix, valid.clone()]);
+        picker.failed(&valid);
+        assert_eq!(picker.current(), Some(valid));
+    }
 
     #[test]
     fn parses_hosts_and_ports() {

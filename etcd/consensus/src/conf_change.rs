@@ -27,7 +27,8 @@ pub enum ChangeError {
     /// The context is not the expected JSON.
     #[error("invalid context: {0}")]
     Context(String),
-    /// An address in the context is invalid.
+    /// An address in the context is invalid. The member never returns this error, because etcd
+    /// accepts more addresses than the transport can dial.
     #[error("invalid address {0}")]
     Url(String),
     /// A joint change is part of another one.
@@ -164,19 +165,15 @@ fn member_change(
     if id.0 == 0 {
         return Ok(None);
     }
-    let urls = || -> Result<Vec<PeerUrl>, ChangeError> {
-        let urls = member.and_then(|member| member.peer_urls.as_deref()).unwrap_or_default();
-        urls.iter()
-            .map(|url| url.parse().map_err(|error| ChangeError::Url(format!("{url}: {error}"))))
-            .collect()
-    };
+    let urls = member.and_then(|member| member.peer_urls.as_deref()).unwrap_or_default();
+    let urls = urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
     Ok(Some(match kind {
         ConfChangeType::ADD_NODE if member.is_some_and(|member| member.is_promote) => {
             MemberChange::Promote { id }
         }
-        ConfChangeType::ADD_NODE => MemberChange::AddVoter { id, urls: urls()? },
-        ConfChangeType::ADD_LEARNER_NODE => MemberChange::AddLearner { id, urls: urls()? },
-        ConfChangeType::UPDATE_NODE => MemberChange::Update { id, urls: urls()? },
+        ConfChangeType::ADD_NODE => MemberChange::AddVoter { id, urls },
+        ConfChangeType::ADD_LEARNER_NODE => MemberChange::AddLearner { id, urls },
+        ConfChangeType::UPDATE_NODE => MemberChange::Update { id, urls },
         ConfChangeType::REMOVE_NODE => MemberChange::Remove { id },
         other => return Err(ChangeError::Kind(other.0)),
     }))
@@ -245,6 +242,13 @@ mod tests {
     }
 
     #[test]
+    fn keeps_an_address_that_only_etcd_can_dial() {
+        let urls = vec![PeerUrl::verbatim("unix://a:1")];
+        let change = MemberChange::AddVoter { id: MemberId(5), urls };
+        assert_eq!(CommittedChange::read(&propose(7, &change).unwrap()).unwrap().changes, [change]);
+    }
+
+    #[test]
     fn refuses_invalid_changes() {
         let mut entry = Entry { entry_type: EntryType::CONF_CHANGE, ..Entry::default() };
         let node_id = MemberId(1);
@@ -253,14 +257,6 @@ mod tests {
             (
                 ConfChange { node_id, context: Some("{".into()), ..Default::default() },
                 "invalid context",
-            ),
-            (
-                ConfChange {
-                    node_id,
-                    context: Some(r#"{"id":1,"peerURLs":["ftp://x"]}"#.into()),
-                    ..Default::default()
-                },
-                "ftp://x",
             ),
         ] {
             entry.data = Some(change.encode(Dialect::V3_6).into());

@@ -11,6 +11,7 @@
 use crate::membership::{MemberInfo, Members};
 use bytes::Bytes;
 use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -100,7 +101,7 @@ impl Members {
         json(&dump).into()
     }
 
-    /// Reads the members. Ignores addresses that are not valid, because etcd accepts more.
+    /// Reads the members.
     pub(crate) fn from_json(dump: &[u8]) -> serde_json::Result<Self> {
         let Dump { mut root, .. } = serde_json::from_slice(dump)?;
         let mut cluster = root.child("0");
@@ -110,7 +111,7 @@ impl Members {
             let Some(attributes) = member.child("raftAttributes") else { continue };
             let RaftAttributes { peer_urls, is_learner, is_leaving } =
                 serde_json::from_str(&attributes.value)?;
-            let urls = peer_urls.iter().filter_map(|url| url.parse().ok()).collect();
+            let urls = peer_urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
             members.push((id, MemberInfo { urls, is_learner, is_leaving }));
         }
         let removed = dir("removed_members").into_iter().flat_map(Node::members);
@@ -130,7 +131,8 @@ mod tests {
     #[test]
     fn keeps_members_in_json() {
         let info = |port: u64, is_learner, is_leaving| {
-            let urls = vec![format!("http://10.0.0.1:{port}").parse().unwrap()];
+            let urls = ["http", "unix"].map(|scheme| format!("{scheme}://10.0.0.1:{port}"));
+            let urls = urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
             MemberInfo { urls, is_learner, is_leaving }
         };
         let members = [
