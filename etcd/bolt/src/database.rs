@@ -92,7 +92,7 @@ impl Database {
         // A process that was killed may have left a commit that the disk does not have yet. The
         // next commit reuses pages of the one before it, so this one must be durable first.
         file.sync()?;
-        let mut meta = match find_meta(&*file)? {
+        let meta = match find_meta(&*file)? {
             Some(meta) => meta,
             None => create(&*file, options.page_bytes)?,
         };
@@ -102,7 +102,24 @@ impl Database {
         let (bytes, page) = meta.write();
         file.write_at(&bytes, page * page_bytes)?;
         file.sync()?;
-        let file_bytes = file.length()?;
+        Self::at(file, meta, options)
+    }
+
+    /// Returns the last commit of the database in an open file, without changing a byte of it.
+    ///
+    /// Returns `None` if the file is empty, or if its creation is incomplete.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the damage that was found.
+    pub fn read_only(file: Box<dyn File>, options: &Options) -> Result<Option<Snapshot>, Error> {
+        let Some(meta) = find_meta(&*file)? else { return Ok(None) };
+        Ok(Some(Self::at(file, meta, options)?.snapshot()))
+    }
+
+    /// Reads the database that has this meta page.
+    fn at(file: Box<dyn File>, mut meta: Meta, options: &Options) -> Result<Self, Error> {
+        let (page_bytes, file_bytes) = (u64::from(meta.page_bytes), file.length()?);
         // A damaged file may name more pages than it has.
         meta.page_count = meta.page_count.min(file_bytes / page_bytes).min(u64::from(u32::MAX / 4));
 

@@ -29,7 +29,7 @@ use std::path::Path;
 /// ```
 ///
 /// `etcd/server/src/kv/applier.rs` is a complete example. The member ends after any error of these
-/// methods but [`load`](Self::load).
+/// methods, except for most errors of [`load`](Self::load).
 pub trait StateMachine: Send + Sync + 'static {
     /// The result of a request, for the client that waits for it.
     type Outcome: Send + 'static;
@@ -40,11 +40,12 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Applies committed entries. Each index is applied once, in order and without gaps.
     ///
-    /// All members must get the same result. So a request that cannot be decoded changes nothing.
+    /// All members must get the same result. So return an error for a request that other members may
+    /// understand, and this one does not. The files must then end before that request.
     ///
     /// # Errors
     ///
-    /// The files cannot be read or written.
+    /// The files cannot be read or written, or a request is not understood.
     fn apply<'a>(
         &self,
         entries: impl Iterator<Item = Committed<'a>>,
@@ -94,8 +95,21 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The file cannot be read, or is not valid. The member goes on with its own state.
+    /// The file cannot be read, or is not valid. The member goes on with its own state. But it ends
+    /// after [`Unsupported`](io::ErrorKind::Unsupported), which means that the cluster uses something
+    /// that this state machine lacks.
     fn load(&self, file: &Path, index: u64) -> io::Result<Self::Loaded>;
+
+    /// Checks the data of a raft snapshot, which is JSON. The member keeps only the members in it.
+    ///
+    /// # Errors
+    ///
+    /// [`Unsupported`](io::ErrorKind::Unsupported) if something else in it must not be lost. The
+    /// member ends.
+    fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
+        let _ = data;
+        Ok(())
+    }
 
     /// Replaces the current state with one that was loaded. Its file must replace the state
     /// machine's own file, durably.

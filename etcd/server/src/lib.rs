@@ -7,8 +7,8 @@
 //! | [`api`] | etcd's v3 API |
 //! | [`program`] | the program `raftwire-etcd`, with etcd's flags |
 //!
-//! Messages, log, snapshots and database have etcd's formats. But this member ignores some requests
-//! in the log, such as those for users, so it must not be in one cluster with members of etcd yet.
+//! Messages, log, snapshots and database have etcd's formats. The member refuses data and entries
+//! that need a feature which it lacks, such as authentication.
 
 #![forbid(unsafe_code)]
 

@@ -63,15 +63,18 @@ impl<S: StateMachine> Member<S> {
     ///
     /// # Errors
     ///
-    /// [`NodeError::Gap`] and [`NodeError::State`].
+    /// [`NodeError::Gap`], [`NodeError::Change`] and [`NodeError::State`].
     pub fn end_turn(&mut self) -> Result<(), NodeError> {
         self.apply_requests()?;
         if self.can_apply() {
             let entry = self.next_entry()?;
             if entry.entry_type != EntryType::NORMAL {
                 let entry = entry.clone();
+                // A member that skipped the change would count other voters than its peers.
+                let change = CommittedChange::read(&entry)
+                    .map_err(|error| NodeError::Change { index: entry.index, error })?;
                 self.applied = Position::from(&entry);
-                self.apply_change(&entry);
+                self.apply_change(&entry, &change);
                 // The state machine must see every index.
                 if entry.index > self.durable_index {
                     let outcomes = &mut self.updates.applied;
@@ -142,17 +145,9 @@ impl<S: StateMachine> Member<S> {
         self.step_snapshot();
     }
 
-    fn apply_change(&mut self, entry: &Entry) {
+    fn apply_change(&mut self, entry: &Entry, committed: &CommittedChange) {
         let index = entry.index;
-        let committed = match CommittedChange::read(entry) {
-            Ok(committed) => committed,
-            // All members ignore such an entry, like a request that the state machine cannot read.
-            Err(error) => {
-                warn!(index, "ignored an invalid membership change: {error}");
-                return;
-            }
-        };
-        let result = self.change_members(entry, &committed);
+        let result = self.change_members(entry, committed);
         match &result {
             Ok(()) => {
                 for change in &committed.changes {

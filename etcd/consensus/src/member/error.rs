@@ -12,6 +12,9 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 /// Why a member did not start, or why it ended. A member acknowledges nothing after an error.
+///
+/// If the data is lost or damaged, remove the member from the cluster, and add a new one with an empty
+/// data directory. If the cluster has no quorum without the member, restore a backup instead.
 #[derive(Debug, Error)]
 pub enum NodeError {
     /// A setting is invalid.
@@ -43,13 +46,10 @@ pub enum NodeError {
     )]
     NoSnapshot,
     /// The state machine cannot open its files, or they are older than the newest snapshot.
-    #[error(
-        "cannot open the state: {0}. If its files are lost or damaged, remove this member from the \
-         cluster, and add a new one with an empty data directory"
-    )]
+    #[error("cannot open the state: {0}")]
     OpenState(#[source] io::Error),
-    /// The state machine cannot read or write its files.
-    #[error("cannot read or write the state: {0}")]
+    /// The state machine cannot read or write its files, or cannot apply an entry or a snapshot.
+    #[error("state: {0}")]
     State(#[source] io::Error),
     /// A committed entry is missing in memory.
     #[error("the committed entry {index} is missing")]
@@ -58,10 +58,7 @@ pub enum NodeError {
         index: u64,
     },
     /// The log lost committed entries.
-    #[error(
-        "the log lost the committed entries {first} to {last}: remove this member from the cluster, and add a \
-         new one with an empty data directory"
-    )]
+    #[error("the log lost the committed entries {first} to {last}")]
     EntriesLost {
         /// The first lost entry.
         first: u64,
@@ -69,15 +66,12 @@ pub enum NodeError {
         last: u64,
     },
     /// The leader has another entry in the place of a committed one.
-    #[error(
-        "the committed entry {index} is not that of the leader: remove this member from the cluster, and add a new one \
-         with an empty data directory"
-    )]
+    #[error("the committed entry {index} is not that of the leader")]
     Conflict {
         /// The index of the entry.
         index: u64,
     },
-    /// A founding member cannot be written as a membership change.
+    /// A committed membership change cannot be read, or a founding member cannot be written as one.
     #[error("invalid membership change: {error} (entry {index})")]
     Change {
         /// The index of the entry.

@@ -103,6 +103,11 @@ impl<S: StateMachine> Job<S> {
             JobKind::Load { machine, mut message, state, dir } => {
                 match load(&*machine, &mut message, state, &dir) {
                     Ok(state) => JobResult::Loaded { message, state },
+                    // With its old state the member would have less protection than the cluster.
+                    Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                        let text = format!("the leader sent a snapshot: {error}");
+                        return Err(NodeError::State(io::Error::new(error.kind(), text)));
+                    }
                     Err(error) => JobResult::NotLoaded { message, error },
                 }
             }
@@ -125,6 +130,7 @@ fn load<S: StateMachine>(
     // Raft does not need the members.
     let data = snapshot.data.take().unwrap_or_default();
     let metadata = snapshot.metadata.clone();
+    machine.check_snapshot_data(&data)?;
     let members = Members::from_json(&data)?;
     // Otherwise this member would drop its peers, and tell them that they were removed.
     if members.iter().count() > MEMBERS_MAX {

@@ -244,8 +244,11 @@ fn restart<S: StateMachine>(
         Some(snapshot) => {
             let SnapshotMetadata { conf_state, index, term } = snapshot.metadata;
             let data = snapshot.data.unwrap_or_default();
-            let members =
-                Members::from_json(&data).map_err(|error| NodeError::State(error.into()))?;
+            machine.check_snapshot_data(&data).map_err(NodeError::OpenState)?;
+            let members = Members::from_json(&data).map_err(|error| {
+                let text = format!("the snapshot at index {index} has no valid members: {error}");
+                NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
+            })?;
             install_received(machine, &**disk, &snapshot_dir.state_path(index), index)
                 .map_err(NodeError::OpenState)?;
             (Position { index, term }, conf_state, members)
@@ -301,7 +304,7 @@ fn install_received<S: StateMachine>(
     match disk.open_to_read(state) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let lost = format!("it ends at entry {last}, but the newest snapshot is at {index}");
-            Err(io::Error::new(ErrorKind::NotFound, lost))
+            Err(io::Error::new(ErrorKind::InvalidData, lost))
         }
         _ => machine.install(machine.load(state, index)?).map(drop),
     }

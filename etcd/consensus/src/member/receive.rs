@@ -4,8 +4,9 @@
 //! no use now. No term or index in a message may stop the member for good.
 
 use super::{Member, NodeError};
+use crate::conf_change::CommittedChange;
 use crate::state_machine::StateMachine;
-use raftwire::raftpb::{Message, MessageType};
+use raftwire::raftpb::{Entry, EntryType, Message, MessageType};
 use raftwire_raft::StepError;
 use raftwire_storage::snap::ReceivedState;
 use std::fmt::Display;
@@ -55,6 +56,11 @@ impl<S: StateMachine> Member<S> {
         }
         match message.message_type {
             MessageType::PROP if self.is_full() => return Ok(()),
+            // All members would end at such a change once it is committed.
+            MessageType::PROP if message.entries.iter().any(is_invalid_change) => {
+                self.log_refusal(&message, &"it has an invalid membership change");
+                return Ok(());
+            }
             MessageType::READ_INDEX if !self.can_read() || !has_small_context(&message) => {
                 return Ok(());
             }
@@ -126,6 +132,10 @@ impl<S: StateMachine> Member<S> {
         }
         Ok(())
     }
+}
+
+fn is_invalid_change(entry: &Entry) -> bool {
+    entry.entry_type != EntryType::NORMAL && CommittedChange::read(entry).is_err()
 }
 
 /// The maximum size of a read's context, which a leader keeps for a while. Members send 8 bytes.

@@ -3,8 +3,8 @@
 use super::{Api, ApiError, ETCD_VERSION};
 use crate::kv::Applier;
 use crate::messages::{
-    AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeInfo,
-    HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
+    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+    DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
     MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 use bytes::Bytes;
@@ -52,8 +52,17 @@ impl Api {
         })
     }
 
-    /// Returns the alarms. There are none yet.
-    pub(super) async fn alarm(self: Arc<Self>, _: AlarmRequest) -> Result<AlarmResponse, ApiError> {
+    /// Returns the alarms. There are none, because the member ends when one is raised.
+    pub(super) async fn alarm(
+        self: Arc<Self>,
+        request: AlarmRequest,
+    ) -> Result<AlarmResponse, ApiError> {
+        if request.action() == AlarmAction::Activate && request.alarm != AlarmType::None as i32 {
+            return Err(ApiError::Other(
+                Code::Unimplemented,
+                "etcdserver: this member has no alarms",
+            ));
+        }
         Ok(AlarmResponse { header: self.header(self.store().revision()), alarms: Vec::new() })
     }
 

@@ -1,13 +1,16 @@
 //! Applies the requests in the log to the store.
 
 use super::cluster_version::ClusterVersion;
-use super::request::{Operation, decode, reads_range};
+use super::entry::{self, LEVELS_MAX, Meaning};
+use super::file::{io_error, open};
+use super::request::{Operation, reads_range};
+use super::txn::{LEVELS_USUAL, without_reads};
+use super::unsupported::{Unsupported, check_v2_store};
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
 use raftwire::MemberId;
-use raftwire_bolt::Database;
 use raftwire_consensus::{Answers, Committed, StateMachine, disk_histogram};
 use raftwire_mvcc::messages::{
     DeleteRangeResponse, PutResponse, RangeRequest, Request, TxnRequest, TxnResponse,
@@ -18,6 +21,7 @@ use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,6 +32,9 @@ const REMOVALS_PER_COMMIT: usize = 10_000;
 
 /// How many steps of a compaction follow a commit. Each takes up to 1 ms, and there is a commit in each tick.
 const CLEANING_STEPS_MAX: usize = 500;
+
+/// The stack that one level of a transaction may take.
+const LEVEL_STACK_BYTES: usize = 16 << 10;
 
 /// Where etcd stores the version that all members understand.
 const CLUSTER: &str = "cluster";
@@ -49,6 +56,9 @@ pub struct Applier {
     /// How long commits of the store take.
     pub(crate) commit_seconds: Histogram,
 }
+
+/// The id of a request, and its reply.
+type Answer = (u64, Result<Reply, Error>);
 
 /// The result of a request.
 #[derive(Debug)]
@@ -115,11 +125,12 @@ impl Applier {
     ///
     /// # Errors
     ///
-    /// The file cannot be read, or is not etcd's.
+    /// The file cannot be read, or is not etcd's. `Unsupported` if it has something that the member
+    /// cannot honour, such as authentication.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> io::Result<Self> {
         let file = dir.join("db");
         let store = open(&*disk, &file, options.clone())?;
-        let (applied, _) = store.saved_index().map_err(io::Error::other)?;
+        let (applied, _) = store.saved_index().map_err(|error| io_error(&file, &error))?;
         let (applied, started) = (Mutex::new(applied), Instant::now());
         let commit_seconds = disk_histogram(
             "etcd_disk_backend_commit_duration_seconds",
@@ -139,7 +150,7 @@ impl Applier {
 
     fn commit_store(&self) -> io::Result<()> {
         let _timer = self.commit_seconds.start_timer();
-        self.store.commit().map_err(io::Error::other)
+        self.store.commit().map_err(|error| io_error(&self.file, &error))
     }
 
     /// Returns the store, to read and to watch.
@@ -192,6 +203,68 @@ impl Applier {
             let versions = keys.iter().map(version).sum::<i64>().unsigned_abs();
             return Ok(Digest { applied, hash, keys: keys.len() as u64, versions });
         }
+    }
+
+    /// Applies an entry whose transactions have up to `levels_max` levels. Returns the answer if a
+    /// client waits for it.
+    fn apply_entry(
+        &self,
+        committed: Committed<'_>,
+        levels_max: usize,
+        is_awaited: &dyn Fn(u64) -> bool,
+    ) -> io::Result<Option<Answer>> {
+        let Committed { index, term, request, members } = committed;
+        let refuse = |why: Unsupported| why.refuse(format_args!("entry {index}"));
+        let failed = |error: &Error| io_error(&self.file, error);
+        // The database must not get the index of an entry that is refused. So this comes first.
+        let operation = match request.map(|request| entry::read(request, levels_max)) {
+            None | Some(Ok(Meaning::Nothing)) => None,
+            Some(Ok(Meaning::Operation(id, operation))) => Some((id, operation)),
+            Some(Ok(Meaning::Auth(change))) => {
+                let found = self.store.value(change.bucket, &change.name);
+                change.check(found.map_err(|error| failed(&error))?.is_some()).map_err(refuse)?;
+                None
+            }
+            Some(Err(Unsupported::Depth(levels @ ..=LEVELS_MAX))) => {
+                return self.apply_deep(committed, levels).map(|()| None);
+            }
+            Some(Err(unsupported)) => return Err(refuse(unsupported)),
+        };
+        let entry = self.store.begin_entry(index, term);
+        if let Some(members) = members
+            && let Err(error) = self.set_members(members)
+        {
+            entry.fail(&error);
+            return Err(failed(&error));
+        }
+        let Some((id, mut operation)) = operation else { return Ok(None) };
+        let is_awaited = is_awaited(id);
+        match &mut operation {
+            _ if is_awaited => {}
+            Operation::Put(put) => put.prev_kv = false,
+            Operation::DeleteRange(range) => range.prev_kv = false,
+            Operation::Txn(txn) => without_reads(txn),
+            _ => {}
+        }
+        match self.execute(operation) {
+            Err(error @ (Error::Database(_) | Error::Failed(_) | Error::Invalid { .. })) => {
+                entry.fail(&error);
+                Err(failed(&error))
+            }
+            reply => Ok(is_awaited.then_some((id, reply))),
+        }
+    }
+
+    /// Applies a transaction with many levels, on a thread whose stack is large enough.
+    ///
+    /// Only etcd with a raised `--max-txn-ops` proposes one, so no client of this member waits for it.
+    fn apply_deep(&self, committed: Committed<'_>, levels: usize) -> io::Result<()> {
+        thread::scope(|scope| {
+            let apply = || self.apply_entry(committed, levels, &|_| false).map(drop);
+            let builder = thread::Builder::new().stack_size(levels * LEVEL_STACK_BYTES);
+            let applied = builder.spawn_scoped(scope, apply)?.join();
+            applied.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
     }
 
     fn execute(&self, operation: Operation) -> Result<Reply, Error> {
@@ -254,30 +327,16 @@ impl StateMachine for Applier {
         answers: &mut Answers<'_, Applied>,
     ) -> io::Result<()> {
         let mut applied = lock(&self.applied);
-        for Committed { index, term, request, members } in entries {
+        for committed in entries {
             // Such a request is slow, so this is not the member's thread.
-            if request.is_some() && self.must_wait() {
+            if committed.request.is_some() && self.must_wait() {
                 self.commit_store()?;
             }
-            let entry = self.store.begin_entry(index, term);
-            *applied = index;
-            if let Some(members) = members
-                && let Err(error) = self.set_members(members)
-            {
-                entry.fail(&error);
-                return Err(io::Error::other(error));
+            let is_awaited = |id| answers.is_awaited(committed.index, id);
+            if let Some((id, reply)) = self.apply_entry(committed, LEVELS_USUAL, &is_awaited)? {
+                answers.push(id, Applied { index: committed.index, reply });
             }
-            let Some((id, operation)) = request.and_then(decode) else { continue };
-            let reply = self.execute(operation);
-            if let Err(error @ (Error::Database(_) | Error::Failed(_) | Error::Invalid { .. })) =
-                reply
-            {
-                entry.fail(&error);
-                return Err(io::Error::other(error));
-            }
-            if answers.is_awaited(index, id) {
-                answers.push(id, Applied { index, reply });
-            }
+            *applied = committed.index;
         }
         Ok(())
     }
@@ -326,6 +385,10 @@ impl StateMachine for Applier {
         }
     }
 
+    fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
+        check_v2_store(data).map_err(|unsupported| unsupported.refuse("the snapshot"))
+    }
+
     fn install(&self, (store, file): Self::Loaded) -> io::Result<Self::Loaded> {
         let mut applied = lock(&self.applied);
         self.disk.rename(&file, &self.file)?;
@@ -342,98 +405,9 @@ impl Applier {
     }
 }
 
-fn open(disk: &dyn Disk, file: &Path, store_options: Options) -> io::Result<Store> {
-    let mut options = raftwire_bolt::Options::default();
-    // etcd has no such buckets.
-    options.is_nested = false;
-    let opened = Database::with_file(disk.open_database(file)?, &options);
-    let store = opened.map_err(Error::from).and_then(|it| Store::open(it, store_options));
-    store.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::kv::{InternalRaftRequest, RequestHeader};
-    use raftwire::{ClusterId, MemberId};
-    use raftwire_consensus::{Founder, Member, NodeConfig};
-    use raftwire_mvcc::messages::{PutRequest, RequestOp};
-    use raftwire_storage::disk::OsDisk;
-
-    fn turns(member: &mut Member<Applier>) {
-        while member.has_work() {
-            member.begin_turn(&mut |_| {});
-            member.apply_requests().unwrap();
-            member.persist(&mut |_| {}).unwrap();
-            member.end_turn().unwrap();
-        }
-    }
-
-    fn only_member(dir: &Path) -> Member<Applier> {
-        let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
-        config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
-        Member::open(config, open, &disk, 1).unwrap()
-    }
-
-    #[test]
-    fn a_change_of_members_that_failed_is_not_committed() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut member = only_member(dir.path());
-        // The first log entry adds a member. Applying it fails if the database file is empty.
-        std::fs::write(dir.path().join("member/snap/db"), "").unwrap();
-        member.begin_turn(&mut |_| {});
-        let turn = member.apply_requests().and_then(|()| member.persist(&mut |_| {}));
-        assert!(turn.and_then(|()| member.end_turn()).is_err());
-        assert!(matches!(member.machine().store().commit(), Err(Error::Failed(_))));
-    }
-
-    #[test]
-    fn the_thread_of_the_member_never_commits() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut member = only_member(dir.path());
-        turns(&mut member);
-        member.campaign();
-        turns(&mut member);
-        let value = Bytes::from(vec![0; UNSAVED_BYTES_MAX / 4]);
-        let put = PutRequest { key: "key".into(), value, ..Default::default() };
-        let header = Some(RequestHeader { id: 1 });
-        let request = InternalRaftRequest { operation: Some(Operation::Put(put)), header };
-        let request = Bytes::from(request.encode_to_vec());
-        // The last one has to wait.
-        for _ in 0..5 {
-            member.propose([request.clone()]).unwrap();
-            turns(&mut member);
-        }
-        let store = member.machine().store().clone();
-        assert_eq!((store.revision(), store.saved_index().unwrap().0), (5, 0));
-        while let Some(job) = member.take_job() {
-            member.finish_job(job.run().unwrap()).unwrap();
-        }
-        assert_eq!(store.revision(), 6);
-        assert!(store.unsaved().1 < UNSAVED_BYTES_MAX);
-    }
-
-    #[test]
-    fn a_transaction_with_a_failed_range_writes_in_older_clusters() {
-        let dir = tempfile::tempdir().unwrap();
-        let applier =
-            Applier::open(Arc::new(OsDisk::new()), dir.path(), Options::default()).unwrap();
-        let success = [
-            Request::Range(RangeRequest { key: "a".into(), revision: 99, ..Default::default() }),
-            Request::Put(PutRequest { key: "a".into(), ..Default::default() }),
-        ];
-        let success = success.map(|request| RequestOp { request: Some(request) }).to_vec();
-        let txn = TxnRequest { success, ..Default::default() };
-        for (version, revision) in [("3.0.0", 1), ("3.6.0", 2), ("3.7.0", 2)] {
-            applier.store.set_value(CLUSTER, CLUSTER_VERSION.into(), Some(version.into()));
-            assert!(matches!(applier.txn(txn.clone()), Err(Error::FutureRevision)));
-            assert_eq!(applier.store.revision(), revision, "{version}");
-        }
-    }
-}
+mod tests;

@@ -9,6 +9,8 @@ pub(crate) struct ClusterVersion(u32, u32);
 impl ClusterVersion {
     /// The version of a cluster in which not all members answer yet.
     pub(crate) const UNDECIDED: Self = Self(3, 0);
+    /// The newest version that this member understands.
+    pub(super) const NEWEST: Self = Self(3, 7);
 
     pub(crate) fn parse(version: &str) -> Option<Self> {
         let mut numbers = version.split('.').map(|number| number.parse().ok());

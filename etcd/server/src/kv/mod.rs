@@ -2,12 +2,18 @@
 
 mod applier;
 mod cluster_version;
+pub(crate) mod entry;
+mod file;
 mod members;
 mod request;
+pub(crate) mod txn;
+pub(crate) mod unsupported;
 mod v2_request;
+pub(crate) mod wire;
 
 pub use applier::{Applied, Applier, Digest, Reply};
 pub(crate) use cluster_version::ClusterVersion;
+pub(crate) use file::{check_database, io_error};
 pub use request::{
     ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,
     Operation, RequestHeader,

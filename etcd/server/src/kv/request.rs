@@ -1,6 +1,5 @@
 //! The requests in the log, in etcd's format.
 
-use super::v2_request::V2Request;
 use crate::messages::{
     CompactionRequest, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
 };
@@ -12,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Message)]
 pub struct InternalRaftRequest {
-    /// What to do. Operations that this crate does not know change nothing.
+    /// What to do. It is `None` for the operations of etcd that this crate lacks.
     #[prost(oneof = "Operation", tags = "4, 5, 6, 7, 8, 9, 11, 1300, 1301")]
     pub operation: Option<Operation>,
     /// Who sent the request.
@@ -92,15 +91,6 @@ pub struct MemberAttributes {
     pub client_urls: Vec<String>,
 }
 
-/// Returns the id and the operation in the data of an entry, in the format of any release.
-pub(super) fn decode(data: &Bytes) -> Option<(u64, Operation)> {
-    if let Some(old) = V2Request::read(data) {
-        return Some((old.id, old.operation()?));
-    }
-    let request = InternalRaftRequest::decode(data.clone()).ok()?;
-    Some((request.header.map_or(0, |header| header.id), request.operation?))
-}
-
 /// Returns whether a request reads or deletes a range of keys, which may be large.
 pub(super) fn reads_range(request: &Bytes) -> bool {
     // The first byte is the protobuf tag of the operation, so a put is not decoded twice.
@@ -109,10 +99,11 @@ pub(super) fn reads_range(request: &Bytes) -> bool {
     if !matches!(request.first(), Some(&(DELETE_RANGE | TXN))) {
         return false;
     }
-    match InternalRaftRequest::decode(request.clone()).ok().and_then(|it| it.operation) {
-        Some(Operation::DeleteRange(range)) => !range.range_end.is_empty(),
-        Some(Operation::Txn(txn)) => txn_reads_range(&txn),
-        _ => false,
+    match InternalRaftRequest::decode(request.clone()).map(|it| it.operation) {
+        Ok(Some(Operation::DeleteRange(range))) => !range.range_end.is_empty(),
+        Ok(Some(Operation::Txn(txn))) => txn_reads_range(&txn),
+        // The request is too unusual for prost, so it may do anything.
+        _ => true,
     }
 }
 

@@ -59,6 +59,12 @@ const UNFINISHED: &str = "tmp";
 /// The end of the name of a received state.
 const STATE: &str = ".snap.db";
 
+/// Returns the path of the snapshot with this term and index.
+#[must_use]
+pub fn path(dir: &Path, term: u64, index: u64) -> PathBuf {
+    Name { term, index }.path(dir)
+}
+
 /// Returns the path of the state that a leader sent with the snapshot at `index`.
 #[must_use]
 pub fn state_path(dir: &Path, index: u64) -> PathBuf {

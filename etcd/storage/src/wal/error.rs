@@ -5,7 +5,7 @@
 //! | [`WalError::Failed`] | Stop the member. Entries that were not acknowledged may be in the log or not. |
 //! | [`WalError::Disk`] | Nothing was appended. Repair the disk and open the log again. |
 //! | [`WalError::Locked`] | Another process uses the log. Stop one of the two. |
-//! | all others | The log is damaged. Remove the member from the cluster and add a new one. |
+//! | all others | The log is damaged. Remove the member from the cluster and add a new one, or restore a backup if it is the only one. |
 
 use super::record::{DataError, RecordKind};
 use super::segment::SegmentName;
@@ -36,11 +36,7 @@ pub enum WalError {
     ///
     /// Do not create a new log here. This member may have voted and acknowledged entries, and a new
     /// log has no record of them.
-    #[error(
-        "{} has no log segments, only {found}: put the segments back, or remove this member from the cluster \
-         and add a new one with an empty data directory",
-        dir.display()
-    )]
+    #[error("{} has no log segments, only {found}", dir.display())]
     SegmentsRemoved {
         /// The directory of the log.
         dir: PathBuf,

@@ -9,7 +9,7 @@ use raftwire::raftpb::{
 };
 
 #[test]
-fn an_invalid_entry_changes_nothing() {
+fn a_leader_refuses_an_invalid_change() {
     let mut cluster = Cluster::new(3);
     let leader = &mut cluster.members[0];
     let mut garbage = message(MessageType::PROP, 2, 1, 0);
@@ -35,7 +35,9 @@ fn an_invalid_entry_changes_nothing() {
             }
         };
         let invalid = Entry { entry_type, data: Some(change.into()), ..Entry::default() };
-        cluster.members[0].propose_entries([invalid]).unwrap();
+        let mut forwarded = message(MessageType::PROP, 2, 1, 0);
+        forwarded.entries.push(invalid);
+        cluster.members[0].receive(forwarded).unwrap();
         cluster.settle();
         let leader = &cluster.members[0];
         let commit = leader.raft.log().committed();
@@ -43,6 +45,24 @@ fn an_invalid_entry_changes_nothing() {
         assert_eq!(leader.raft.conf_state().voters.len(), 3);
         assert_commits(&mut cluster);
     }
+}
+
+#[test]
+fn a_committed_change_that_cannot_be_read_ends_the_member() {
+    let mut cluster = Cluster::new(1);
+    let member = &mut cluster.members[0];
+    let before = member.applied.index;
+    let change =
+        ConfChange { node_id: MemberId(2), context: Some("{".into()), ..Default::default() };
+    let data = Some(change.encode(Dialect::V3_6).into());
+    let invalid = Entry { entry_type: EntryType::CONF_CHANGE, data, ..Entry::default() };
+    member.propose_entries([invalid]).unwrap();
+    let error = (0..10).find_map(|_| {
+        member.begin_turn(&mut |_| {});
+        member.persist(&mut |_| {}).and_then(|()| member.end_turn()).err()
+    });
+    assert!(matches!(error, Some(NodeError::Change { index, .. }) if index == before + 1));
+    assert_eq!(member.applied.index, before);
 }
 
 #[test]

@@ -1,0 +1,51 @@
+//! Opens the file `db`.
+
+use super::unsupported;
+use raftwire_bolt::{Database, Snapshot};
+use raftwire_mvcc::{Error, Options, Store};
+use raftwire_storage::disk::Disk;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+/// Opens the store in a file, unless it has something that the member cannot honour.
+pub(super) fn open(disk: &dyn Disk, path: &Path, options: Options) -> io::Result<Store> {
+    let database = Database::with_file(disk.open_database(path)?, &database_options());
+    let database = database.map_err(|error| io_error(path, &error.into()))?;
+    check(&database.snapshot(), path)?;
+    Store::open(database, options).map_err(|error| io_error(path, &error))
+}
+
+/// Checks a file like [`open`], and changes no byte. Returns `None` if it has no database yet.
+pub(crate) fn check_database(disk: &dyn Disk, path: &Path) -> io::Result<Option<Snapshot>> {
+    let records = Database::read_only(disk.open_database(path)?, &database_options());
+    let records = records.map_err(|error| io_error(path, &error.into()))?;
+    records.iter().try_for_each(|records| check(records, path))?;
+    Ok(records)
+}
+
+fn check(records: &Snapshot, path: &Path) -> io::Result<()> {
+    match unsupported::in_database(records).map_err(|error| io_error(path, &error.into()))? {
+        Some(unsupported) => Err(unsupported.refuse(path.display())),
+        None => Ok(()),
+    }
+}
+
+fn database_options() -> raftwire_bolt::Options {
+    let mut options = raftwire_bolt::Options::default();
+    // etcd has no such buckets.
+    options.is_nested = false;
+    options
+}
+
+/// Converts an error of the store. Only damage gets the kind `InvalidData`.
+pub(crate) fn io_error(path: &Path, error: &Error) -> io::Error {
+    use raftwire_bolt::Error::{InvalidPage, Io, NotADatabase};
+    let kind = match error {
+        Error::Database(Io(error)) if error.kind() != ErrorKind::UnexpectedEof => error.kind(),
+        Error::Database(Io(_) | InvalidPage { .. } | NotADatabase) | Error::Invalid { .. } => {
+            ErrorKind::InvalidData
+        }
+        _ => ErrorKind::Other,
+    };
+    io::Error::new(kind, format!("{}: {error}", path.display()))
+}
