@@ -1,6 +1,6 @@
 //! The program `raftwire-etcd`: one member of a cluster, with etcd's flags.
 
-use raftwire_etcd::program::{self, Flags};
+use raftwire_etcd::program::Settings;
 use std::process::ExitCode;
 
 /// mimalloc makes a put over gRPC about a fifth cheaper.
@@ -8,5 +8,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    program::run(&Flags::parse(std::env::args_os()).unwrap_or_else(|error| error.exit()))
+    Settings::parse(std::env::args_os()).unwrap_or_else(|error| error.exit()).run()
 }

@@ -9,7 +9,7 @@ use raftwire_mvcc::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, Request,
     RequestOp, TxnRequest, TxnResponse,
 };
-use raftwire_mvcc::{TXN_OPS_MAX, is_read_only};
+use raftwire_mvcc::is_read_only;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Code;
@@ -49,7 +49,7 @@ impl Api {
         if !is_read_only(&request) {
             return Encoded::whole(&self.txn(request).await?);
         }
-        request.check(TXN_OPS_MAX)?;
+        request.check(self.txn_ops_max)?;
         if !all_ranges(&request, |range| range.serializable) {
             self.read().await?;
         }
@@ -58,7 +58,7 @@ impl Api {
 
     /// Executes a transaction through the log.
     pub(super) async fn txn(self: Arc<Self>, request: TxnRequest) -> Result<TxnResponse, ApiError> {
-        request.check(TXN_OPS_MAX)?;
+        request.check(self.txn_ops_max)?;
         self.check_quota(request.cost())?;
         let Reply::Txn(mut response) = self.propose(Operation::Txn(request)).await? else {
             return Err(ApiError::UNEXPECTED);

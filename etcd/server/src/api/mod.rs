@@ -91,6 +91,8 @@ pub struct Api {
     limits: Limits,
     /// The maximum size of a client's message.
     message_bytes_max: usize,
+    /// How many operations a transaction may have.
+    pub(crate) txn_ops_max: usize,
     peers: PeerClient,
     /// A permit for each byte of the large requests that may be on their way.
     large_requests: Arc<Semaphore>,
@@ -122,6 +124,7 @@ impl Api {
             streams_max: limits.streams_max,
             limits,
             message_bytes_max: message_bytes_max(config),
+            txn_ops_max: raftwire_mvcc::TXN_OPS_MAX,
             peers: PeerClient::new(config.tls.clone()),
             large_requests: Arc::new(Semaphore::new(propose::LARGE_BYTES_MAX as usize)),
             stopping: CancellationToken::new(),

@@ -5,9 +5,12 @@
 //! | exists | | the member continues. Its ids are in the log |
 //! | none | `new` | all founders compute the same ids from the flags, and wait until most of them answer |
 //! | none | `existing` | another member knows the ids |
+//!
+//! A member without a log must be new. One that has lost its log has forgotten its votes and the entries
+//! that it acknowledged. So it refuses to start if another member lists it as started.
 
 use super::flags::{ClusterState, Flags};
-use super::{ListenUrl, cluster_id, member_id};
+use super::{cluster_id, member_id};
 use crate::api::{accept, respond, serve_http1};
 use crate::peer_client::PeerClient;
 use bytes::BytesMut;
@@ -15,7 +18,7 @@ use futures_util::future::join_all;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode};
-use raftwire::tls::{Tls, TlsError};
+use raftwire::tls::Tls;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig};
@@ -58,12 +61,10 @@ pub(super) enum ClusterError {
     )]
     NotAdded,
     #[error(
-        "member {0} has already been bootstrapped: its data directory is missing. Remove the member \
-        from the cluster, and add a new one"
+        "member {0} has already been bootstrapped, but its data directory is empty. Check --data-dir. If \
+        the data is lost, remove the member from the cluster, and add a new one"
     )]
     HasStarted(MemberId),
-    #[error("cannot use TLS between members: {0}")]
-    Tls(#[from] TlsError),
     #[error("cannot answer the other founders: {0}")]
     Listen(#[from] io::Error),
     #[error("cannot read the log: {0}")]
@@ -92,10 +93,9 @@ impl ListedMember {
 pub(super) async fn config(
     flags: &Flags,
     listeners: &[TcpListener],
+    tls: Option<Tls>,
 ) -> Result<NodeConfig, ClusterError> {
     let dir = flags.data_dir();
-    let hosts = hosts(&flags.listen_peer_urls);
-    let tls = flags.tls.members(&dir, &hosts)?;
     let owner = wal::owner(&OsDisk::default(), &dir.join("member").join("wal"))?;
     let (id, cluster, members) = match (owner, flags.initial_cluster_state) {
         (Some(Metadata { member, cluster }), _) => {
@@ -168,11 +168,19 @@ async fn is_first_start(
     let others = founders.iter().filter(|founder| founder.id != id);
     let answers = others.map(|other| list(&other.urls, tls, FOUNDER_ANSWER_TIME_MAX));
     let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
-    let mut members = answers.iter().flat_map(|(_, members)| members);
-    if members.any(|member| member.id == id.0 && !member.client_urls.is_empty()) {
-        return Err(ClusterError::HasStarted(id));
-    }
+    check_not_started(id, answers.iter().flat_map(|(_, members)| members))?;
     Ok(2 * (answers.len() + 1) > founders.len())
+}
+
+/// Fails if the member `id` is listed as started. A member publishes its addresses before it serves.
+fn check_not_started<'a>(
+    id: MemberId,
+    mut listed: impl Iterator<Item = &'a ListedMember>,
+) -> Result<(), ClusterError> {
+    match listed.any(|member| member.id == id.0 && !member.client_urls.is_empty()) {
+        true => Err(ClusterError::HasStarted(id)),
+        false => Ok(()),
+    }
 }
 
 /// Answers other founders that wait, with a list of all founders. Stops when the result is dropped.
@@ -213,6 +221,11 @@ async fn join(flags: &Flags, tls: Option<&Tls>) -> Result<Cluster, ClusterError>
     let (cluster, members) = listed.ok_or(ClusterError::NoAnswer)?;
     let this = members.iter().find(|member| is_same(&member.urls(), own));
     let id = MemberId(this.ok_or(ClusterError::NotAdded)?.id);
+    // The member that has answered may be behind, so all others are asked too.
+    let others = members.iter().filter(|member| member.id != id.0);
+    let answers = others.map(async |other| list(&other.urls(), tls, FOUNDER_ANSWER_TIME_MAX).await);
+    let answers = join_all(answers).await;
+    check_not_started(id, members.iter().chain(answers.iter().flatten().flat_map(|(_, all)| all)))?;
     let founder = |member: &ListedMember| {
         let (urls, is_learner) = (member.urls(), member.is_learner);
         Founder { id: MemberId(member.id), urls, is_learner }
@@ -239,11 +252,6 @@ async fn list(
         }
     }
     None
-}
-
-/// Returns the hosts for a generated certificate.
-pub(super) fn hosts(urls: &[ListenUrl]) -> Vec<&str> {
-    urls.iter().map(ListenUrl::host).collect()
 }
 
 fn is_same(a: &[PeerUrl], b: &[PeerUrl]) -> bool {

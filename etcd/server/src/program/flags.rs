@@ -2,11 +2,10 @@
 
 use super::listen_url::ListenUrl;
 use super::tls::TlsFlags;
-use clap::builder::{BoolishValueParser, RangedU64ValueParser};
-use clap::{Arg, ArgAction, Args, Command, FromArgMatches};
+use clap::builder::RangedU64ValueParser;
 use jiff::SignedDuration;
 use raftwire::transport::PeerUrl;
-use std::ffi::OsString;
+use raftwire_mvcc::TXN_OPS_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
 use tracing::Level;
@@ -74,7 +73,12 @@ pub struct Flags {
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_count: u64,
     /// How many applied entries stay in memory for slow members
-    #[arg(long, value_name = "COUNT", default_value_t = 5000)]
+    #[arg(
+        long,
+        alias = "experimental-snapshot-catchup-entries",
+        value_name = "COUNT",
+        default_value_t = 5000
+    )]
     pub snapshot_catchup_entries: u64,
     /// Maximum size of a request, up to 32 MiB
     #[arg(long, value_name = "BYTES", default_value_t = 3 << 19, value_parser = RangedU64ValueParser::<usize>::new().range(..=32 << 20))]
@@ -83,15 +87,16 @@ pub struct Flags {
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
     pub quota_backend_bytes: i64,
     /// How many learners the cluster may have
-    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    #[arg(long, alias = "experimental-max-learners", value_name = "COUNT", default_value_t = 1)]
     pub max_learners: usize,
     /// Refuse changes of the members that would endanger the quorum
     #[arg(long, default_value_t = true)]
     pub strict_reconfig_check: bool,
     /// How often a watch without events learns the current revision
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    #[arg(long, alias = "experimental-watch-progress-notify-interval")]
+    #[arg(value_name = "DURATION", default_value = "10m", value_parser = duration)]
     pub watch_progress_notify_interval: Duration,
-    /// Features of etcd to turn on or off. The member has none of them yet, and ignores this
+    /// Features of etcd to turn on or off. The member has none of them, and warns about each
     #[arg(long, value_name = "NAME=BOOL,...", value_delimiter = ',')]
     pub feature_gates: Vec<String>,
     /// Lowest level of log lines: debug, info, warn or error
@@ -117,56 +122,33 @@ impl Flags {
         let default = || PathBuf::from(format!("{}.etcd", self.name));
         self.data_dir.clone().unwrap_or_else(default)
     }
-
-    /// Parses the command line. As in etcd, a flag may be repeated, and `-name` is the same as
-    /// `--name`.
-    ///
-    /// # Errors
-    ///
-    /// A flag is unknown or invalid, or help is wanted.
-    pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
-        let command = Command::new("raftwire-etcd")
-            .version(concat!(env!("CARGO_PKG_VERSION"), "\netcd Version: 3.7.4"))
-            .args_override_self(true);
-        let command = Self::augment_args(command)
-            .mut_args(like_go)
-            .about("A member of an etcd cluster, with etcd's flags");
-        let matches = command.try_get_matches_from(args.map(with_two_dashes))?;
-        Self::from_arg_matches(&matches)
-    }
 }
 
-/// Makes a flag behave as in etcd.
-///
-/// It may come from the environment, where an empty value counts as none. A second list replaces the
-/// first one. A switch may have a value, as in `--auto-tls=false`.
-fn like_go(mut arg: Arg) -> Arg {
-    let Some(name) = arg.get_long() else { return arg };
-    let variable = format!("ETCD_{}", name.replace('-', "_").to_uppercase());
-    if std::env::var_os(&variable).is_some_and(|value| !value.is_empty()) {
-        arg = arg.env(variable).hide_env(true);
-    }
-    if matches!(arg.get_action(), ArgAction::Append) {
-        arg = arg.action(ArgAction::Set);
-    }
-    if matches!(arg.get_action(), ArgAction::SetTrue) {
-        if arg.get_default_values().is_empty() {
-            arg = arg.default_value("false");
-        }
-        let is_optional = arg.action(ArgAction::Set).num_args(0..=1).require_equals(true);
-        arg = is_optional.default_missing_value("true").value_name("BOOL");
-        arg = arg.value_parser(BoolishValueParser::new()).hide_possible_values(true);
-    }
-    arg
+/// The other flags that the member honours. [`Flags`] cannot get them, because its users may name all
+/// its fields.
+#[derive(Clone, Debug, PartialEq, Eq, clap::Args)]
+pub(super) struct MoreFlags {
+    /// How many operations a transaction may have
+    #[arg(long, value_name = "COUNT", default_value_t = Self::DEFAULT.max_txn_ops, help_heading = None)]
+    pub(super) max_txn_ops: usize,
+    /// Ask the others before starting an election
+    #[arg(long, default_value_t = Self::DEFAULT.pre_vote, help_heading = None)]
+    pub(super) pre_vote: bool,
+    /// Host names or addresses of which each client's certificate must have one
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = "TLS")]
+    pub(super) client_cert_allowed_hostname: Vec<String>,
+    /// Accept a member that connects from an address which is not in its certificate
+    #[arg(long, alias = "experimental-peer-skip-client-san-verification", help_heading = "TLS")]
+    pub(super) peer_skip_client_san_verification: bool,
 }
 
-fn with_two_dashes(arg: OsString) -> OsString {
-    match arg.to_str().and_then(|text| text.strip_prefix('-')) {
-        Some(name) if name.len() > 1 && name.starts_with(char::is_alphabetic) => {
-            format!("--{name}").into()
-        }
-        _ => arg,
-    }
+impl MoreFlags {
+    pub(super) const DEFAULT: Self = Self {
+        max_txn_ops: TXN_OPS_MAX,
+        pre_vote: true,
+        client_cert_allowed_hostname: Vec::new(),
+        peer_skip_client_san_verification: false,
+    };
 }
 
 /// Parses a duration as Go writes it, such as `1h0m0s` or `1.5ms`.
@@ -185,7 +167,8 @@ mod tests {
     use super::*;
 
     fn parse(args: &[&str]) -> Result<Flags, clap::Error> {
-        Flags::parse(["raftwire-etcd"].iter().chain(args).map(OsString::from))
+        let args = ["raftwire-etcd"].iter().chain(args).map(Into::into);
+        crate::program::Settings::parse(args).map(|settings| settings.flags)
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! Starts a member, and serves clients until it is told to stop.
 
+use super::advice::with_advice;
 use super::cluster::{self, ClusterError};
-use super::flags::Flags;
-use super::{ListenUrl, log};
+use super::data_dir::DataDir;
+use super::protection::{self, ProtectionError};
+use super::{Flags, ListenUrl, Settings, log};
 use crate::api::{self, Api, PeerHandler};
 use crate::kv::MemberAttributes;
 use crate::publish::publish;
 use crate::{Server, lead};
-use raftwire::tls::TlsError;
 use raftwire::transport::Driver;
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
@@ -20,7 +21,7 @@ use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 /// The shortest time between two progress notifications of a watch, as in etcd.
 const PROGRESS_PERIOD_MIN: Duration = Duration::from_millis(100);
@@ -38,34 +39,44 @@ enum StartError {
     ElectionTimeout,
     #[error("cannot listen on {url}: {error}")]
     Listen { url: ListenUrl, error: io::Error },
-    #[error("cannot listen on {url} without --cert-file or --auto-tls")]
-    NoCertificate { url: ListenUrl },
-    #[error("cannot use TLS for clients: {0}")]
-    Tls(TlsError),
+    #[error("{0}")]
+    Protection(#[from] ProtectionError),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    #[error("cannot start: {0}")]
-    Node(#[from] NodeError),
+    /// The text of a [`NodeError`], with advice.
     #[error("{0}")]
-    Ended(Arc<NodeError>),
+    Node(String),
     #[error("it has not stopped in time: check its disk. The next start recovers from the log")]
     Stalled,
 }
 
-/// Runs a member until it ends or gets a signal.
+/// Runs a member until it ends or gets a signal. [`Settings`] has more of etcd's flags.
 #[must_use]
 pub fn run(flags: &Flags) -> ExitCode {
-    log::start(flags.log_level);
-    match serve(flags) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            error!("the member ends: {error}");
-            ExitCode::FAILURE
+    Settings::from(flags.clone()).run()
+}
+
+impl Settings {
+    /// Runs a member until it ends or gets a signal.
+    #[must_use]
+    pub fn run(&self) -> ExitCode {
+        log::start(self.flags.log_level);
+        self.warnings.iter().for_each(|warning| warn!("{warning}"));
+        for gate in self.flags.feature_gates.iter().filter(|gate| !gate.is_empty()) {
+            warn!("ignored {gate} in --feature-gates: this member has no feature gates");
+        }
+        match serve(self) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                error!("the member ends: {error}");
+                ExitCode::FAILURE
+            }
         }
     }
 }
 
-fn serve(flags: &Flags) -> Result<(), StartError> {
+fn serve(settings: &Settings) -> Result<(), StartError> {
+    let Settings { flags, more, .. } = settings;
     info!(
         "snapshot-catchup-entries" = flags.snapshot_catchup_entries,
         "snapshot-count" = flags.snapshot_count,
@@ -80,27 +91,33 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
     // The member's own thread waits for the disk, so clients get another one.
     let driver = Driver::start().map_err(StartError::Thread)?;
     let handler = PeerHandler::default();
-    let peers = flags.listen_peer_urls.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
-    let tls = flags.tls.clients(&flags.data_dir(), &cluster::hosts(&flags.listen_client_urls));
-    let tls = tls.map_err(StartError::Tls)?;
-    let urls = flags.listen_client_urls.iter().chain(&flags.listen_client_http_urls);
-    let clients = urls.map(|url| {
-        if url.is_tls && tls.is_none() {
-            return Err(StartError::NoCertificate { url: url.clone() });
-        }
-        Ok((listen(url)?, tls.clone().filter(|_| url.is_tls)))
-    });
-    let clients = clients.collect::<Result<Vec<_>, _>>()?;
+    // This comes before TLS, which may write a certificate into the directory.
+    let mut dir = DataDir::new(&flags.data_dir());
+    let checked = dir.check();
+    let failed = |error: &NodeError| StartError::Node(with_advice(error, dir.is_alone));
+    checked.map_err(|error| failed(&error))?;
+    let (tls, peer_tls) = (protection::clients(settings)?, protection::members(settings)?);
+    let (mut peers, mut clients) = (Vec::new(), Vec::new());
+    for url in &flags.listen_peer_urls {
+        peers.extend(listen(url)?);
+    }
+    for url in flags.listen_client_urls.iter().chain(&flags.listen_client_http_urls) {
+        let tls = tls.clone().filter(|_| url.is_tls);
+        clients.extend(listen(url)?.into_iter().map(|listener| (listener, tls.clone())));
+    }
     for address in peers.iter().filter_map(|listener| listener.local_addr().ok()) {
         info!(address = address.to_string(), "accepting members");
     }
-    let mut config = driver.handle().block_on(cluster::config(flags, &peers))?;
+    let mut config = driver.handle().block_on(cluster::config(flags, &peers, peer_tls))?;
+    config.pre_vote = more.pre_vote;
     config.http_handler = Some(Arc::new(handler.clone()));
     config.clients = Some(driver.handle().clone());
     let mut peers = peers.into_iter();
     let first = peers.next().ok_or(StartError::NoPeerUrl)?;
 
-    let mut api = Api::new(Server::start(config, first, Arc::new(OsDisk::default()))?);
+    let server = Server::start(config, first, Arc::new(OsDisk::default()));
+    let mut api = Api::new(server.map_err(|error| failed(&error))?);
+    api.txn_ops_max = more.max_txn_ops;
     api.learners_max = flags.max_learners;
     api.protects_quorum = flags.strict_reconfig_check;
     api.progress_period = match flags.watch_progress_notify_interval {
@@ -114,7 +131,9 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
     };
     let api = Arc::new(api);
     handler.set(&api);
-    peers.try_for_each(|listener| api.server.node.listen(listener))?;
+    peers
+        .try_for_each(|listener| api.server.node.listen(listener))
+        .map_err(|error| failed(&error))?;
     driver.handle().block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Thread)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
@@ -140,14 +159,15 @@ fn serve(flags: &Flags) -> Result<(), StartError> {
             _ = interrupt.recv() => stop(&api).await,
             ended = api.server.node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
-                let failed = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
-                failed.map_or(Ok(()), |error| Err(StartError::Ended(error)))
+                let error = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
+                let is_alone = Some(api.server.node.status().voters.len() == 1);
+                error.map_or(Ok(()), |error| Err(StartError::Node(with_advice(&error, is_alone))))
             }
         }
     })
 }
 
-fn listen(url: &ListenUrl) -> Result<std::net::TcpListener, StartError> {
+fn listen(url: &ListenUrl) -> Result<Vec<std::net::TcpListener>, StartError> {
     url.listen().map_err(|error| StartError::Listen { url: url.clone(), error })
 }
 

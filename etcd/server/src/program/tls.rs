@@ -1,7 +1,7 @@
 //! The flags for TLS, with etcd's names and meaning.
 
-use raftwire::tls::{AllowedNames, KeyPairFiles, Tls, TlsConfig, TlsError, TlsVersion};
-use std::path::{Path, PathBuf};
+use raftwire::tls::TlsVersion;
+use std::path::PathBuf;
 
 /// The flags for TLS.
 #[derive(Clone, Debug, clap::Args)]
@@ -16,7 +16,7 @@ pub struct TlsFlags {
     /// CAs that sign the certificates of clients. Each client then needs one
     #[arg(long, value_name = "FILE")]
     pub trusted_ca_file: Option<PathBuf>,
-    /// Refuse clients without a certificate. --trusted-ca-file is enough for that
+    /// Refuse clients without a certificate. Without --trusted-ca-file, the system's CAs sign them
     #[arg(long)]
     pub client_cert_auth: bool,
     /// Certificates of clients that the CAs have revoked
@@ -40,7 +40,7 @@ pub struct TlsFlags {
     /// CAs that sign the certificates of members. Each member then needs one
     #[arg(long, value_name = "FILE")]
     pub peer_trusted_ca_file: Option<PathBuf>,
-    /// Refuse members without a certificate. --peer-trusted-ca-file is enough for that
+    /// Refuse members without a certificate. Without --peer-trusted-ca-file, the system's CAs sign them
     #[arg(long)]
     pub peer_client_cert_auth: bool,
     /// Certificates of members that the CAs have revoked
@@ -67,62 +67,6 @@ pub struct TlsFlags {
     /// Cipher suites for TLS 1.2, by their IANA names [default: all that are secure]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub cipher_suites: Vec<String>,
-}
-
-impl TlsFlags {
-    /// Returns TLS for clients, or `None` if they use none. `hosts` are for a generated certificate,
-    /// which is in the data directory `dir`, as in etcd.
-    pub(super) fn clients(&self, dir: &Path, hosts: &[&str]) -> Result<Option<Tls>, TlsError> {
-        let files = (&self.cert_file, &self.key_file);
-        let generated = self.auto_tls.then(|| dir.join("fixtures/client"));
-        let Some(mut config) = self.config(files, generated, hosts)? else { return Ok(None) };
-        config.ca.clone_from(&self.trusted_ca_file);
-        config.crl.clone_from(&self.client_crl_file);
-        // etcd compares only the certificates of members with their addresses.
-        config.check_addresses = false;
-        // gRPC needs HTTP/2.
-        config.protocols.insert(0, "h2".to_owned());
-        Tls::new(config).map(Some)
-    }
-
-    /// Returns TLS for members, or `None` if they use none.
-    pub(super) fn members(&self, dir: &Path, hosts: &[&str]) -> Result<Option<Tls>, TlsError> {
-        let files = (&self.peer_cert_file, &self.peer_key_file);
-        let generated = self.peer_auto_tls.then(|| dir.join("fixtures/peer"));
-        let Some(mut config) = self.config(files, generated, hosts)? else { return Ok(None) };
-        if let (Some(certificate), Some(key)) =
-            (self.peer_client_cert_file.clone(), self.peer_client_key_file.clone())
-        {
-            config.client_certificate = Some(KeyPairFiles { certificate, key });
-        }
-        config.ca.clone_from(&self.peer_trusted_ca_file);
-        config.crl.clone_from(&self.peer_crl_file);
-        if !self.peer_cert_allowed_cn.is_empty() {
-            config.allowed = AllowedNames::Common(self.peer_cert_allowed_cn.clone());
-        } else if !self.peer_cert_allowed_hostname.is_empty() {
-            config.allowed = AllowedNames::Hosts(self.peer_cert_allowed_hostname.clone());
-        }
-        Tls::new(config).map(Some)
-    }
-
-    fn config(
-        &self,
-        files: (&Option<PathBuf>, &Option<PathBuf>),
-        generated: Option<PathBuf>,
-        hosts: &[&str],
-    ) -> Result<Option<TlsConfig>, TlsError> {
-        let mut config = match (files, generated) {
-            ((Some(certificate), Some(key)), _) => TlsConfig::new(certificate, key),
-            (_, Some(folder)) => {
-                TlsConfig::self_signed(&folder, hosts, self.self_signed_cert_validity)?
-            }
-            _ => return Ok(None),
-        };
-        config.version_min = self.tls_min_version;
-        config.version_max = self.tls_max_version;
-        config.cipher_suites.clone_from(&self.cipher_suites);
-        Ok(Some(config))
-    }
 }
 
 fn version(text: &str) -> Result<TlsVersion, String> {

@@ -1,0 +1,98 @@
+//! Says what an operator can do after the member has ended.
+//!
+//! Replacing a member destroys its data. So only damage gets that advice.
+
+use raftwire_consensus::NodeError;
+use raftwire_storage::snap::SnapError;
+use raftwire_storage::wal::WalError;
+use std::io::ErrorKind;
+
+/// Returns the error as one text with its advice. `is_alone` says whether the cluster has no other
+/// voter, if that is known.
+pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
+    let advice = match cause(error) {
+        // The text of a refusal has its own advice.
+        None | Some(ErrorKind::Unsupported) => return error.to_string(),
+        Some(ErrorKind::WouldBlock) => {
+            return "the data directory is in use by another process. Stop that process, or choose \
+                another --data-dir"
+                .to_owned();
+        }
+        Some(ErrorKind::InvalidData) => match is_alone {
+            Some(true) => {
+                "This is the only member: keep the directory, and restore a backup into a new one \
+                (`etcdutl snapshot restore`)"
+            }
+            Some(false) => {
+                "If the other members have a quorum, remove this member from the cluster, and add a new \
+                one with an empty data directory. Otherwise restore a backup"
+            }
+            None => {
+                "Restore a backup (`etcdutl snapshot restore`). But if other members have a quorum, \
+                remove this member from the cluster, and add a new one"
+            }
+        },
+        Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+            "The disk is full. Make room without touching the data directory, and start again"
+        }
+        Some(ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => {
+            "Let this user read and write the data directory, and start again"
+        }
+        Some(_) => {
+            "Keep the data directory. Check --data-dir, the disk and the limits, and start again"
+        }
+    };
+    format!("{error}. {advice}")
+}
+
+/// Returns the kind of a fault of the data directory. `InvalidData` is lost or damaged data.
+fn cause(error: &NodeError) -> Option<ErrorKind> {
+    Some(match error {
+        NodeError::OpenState(error) | NodeError::State(error) => error.kind(),
+        NodeError::Wal(WalError::Disk(error) | WalError::Failed(error)) => error.kind(),
+        NodeError::Snap(SnapError::Disk(error)) => error.kind(),
+        NodeError::Wal(WalError::Locked { .. } | WalError::Exists { .. }) => ErrorKind::WouldBlock,
+        NodeError::Wal(_)
+        | NodeError::Snap(_)
+        | NodeError::NoSnapshot
+        | NodeError::EntriesLost { .. }
+        | NodeError::Conflict { .. }
+        | NodeError::Change { .. }
+        | NodeError::Raft(_) => ErrorKind::InvalidData,
+        NodeError::Config(_)
+        | NodeError::OtherMember { .. }
+        | NodeError::Gap { .. }
+        | NodeError::Panicked(_)
+        | NodeError::Transport(_)
+        | NodeError::Thread(_)
+        | NodeError::Removed(_) => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    #[test]
+    fn only_damage_gets_the_advice_to_give_up_data() {
+        use ErrorKind::{
+            NotADirectory, Other, OutOfMemory, PermissionDenied, StorageFull, WouldBlock,
+        };
+        for kind in [WouldBlock, PermissionDenied, StorageFull, NotADirectory, OutOfMemory, Other] {
+            for is_alone in [None, Some(false), Some(true)] {
+                let text = with_advice(&NodeError::OpenState(io::Error::from(kind)), is_alone);
+                assert!(!text.contains("remove") && !text.contains("restore"), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_only_member_is_never_to_be_removed() {
+        let lost = NodeError::EntriesLost { first: 1, last: 2 };
+        let (alone, one_of_many) =
+            (with_advice(&lost, Some(true)), with_advice(&lost, Some(false)));
+        assert!(alone.contains("restore a backup") && !alone.contains("remove"), "{alone}");
+        assert!(one_of_many.contains("remove this member"), "{one_of_many}");
+    }
+}
