@@ -5,11 +5,12 @@
 use crate::kv::entry::{self, Meaning};
 use crate::kv::unsupported::{Unsupported, check_v2_store, value};
 use crate::kv::{check_database, io_error};
+use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
-use raftwire_storage::wal::{self, RecordKind, SnapshotRecord, WalReader};
+use raftwire_storage::wal::{self, Metadata, RecordKind, SnapshotRecord, WalReader};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ pub(super) struct DataDir {
 /// What the check needs of the log.
 #[derive(Default)]
 struct Log {
+    owner: MemberId,
     /// The snapshots that are committed, oldest first.
     snapshots: Vec<SnapshotRecord>,
     /// The entries that the member cannot apply, with their indexes.
@@ -100,6 +102,9 @@ impl DataDir {
                 RecordKind::SNAPSHOT => {
                     log.snapshots.extend(SnapshotRecord::decode(&record.data).ok())
                 }
+                RecordKind::METADATA => {
+                    log.owner = MemberId(Metadata::decode(&record.data).map_or(0, |it| it.member));
+                }
                 RecordKind::HARD_STATE => {
                     commit = HardState::decode(&record.data).map_or(commit, |state| state.commit);
                 }
@@ -152,7 +157,7 @@ impl Log {
         self.refused.extend(checked.err().map(|why| (index, why)));
     }
 
-    /// Returns whether the cluster has a single voter, unless the voters are unknown.
+    /// Returns whether the owner is the only voter, unless the voters are unknown.
     fn is_alone(&self, snapshot: &Snapshot) -> Option<bool> {
         let from = snapshot.metadata.index;
         // Without a snapshot, the log must begin with the founders.
@@ -167,7 +172,7 @@ impl Log {
                 _ => {}
             }
         }
-        Some(voters.len() == 1)
+        Some(voters.iter().eq([&self.owner]))
     }
 }
 

@@ -160,7 +160,7 @@ fn serve(settings: &Settings) -> Result<(), StartError> {
             ended = api.server.node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
                 let error = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
-                let is_alone = Some(api.server.node.status().voters.len() == 1);
+                let is_alone = Some(api.server.node.status().voters == [api.id.0]);
                 error.map_or(Ok(()), |error| Err(StartError::Node(with_advice(&error, is_alone))))
             }
         }

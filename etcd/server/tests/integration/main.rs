@@ -10,6 +10,7 @@ mod kills;
 mod large_values;
 mod node;
 mod program;
+mod refusals;
 mod scale;
 mod sim;
 mod stolen_ids;

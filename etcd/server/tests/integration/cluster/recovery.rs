@@ -80,6 +80,6 @@ fn a_member_names_the_entries_that_its_log_lost() {
     cluster.start_member(follower);
     let why = cluster.ended(follower).to_string();
     assert!(why.starts_with("the log lost the committed entries "), "{why}");
-    assert!(why.contains(&format!(" to {last}: remove this member")), "{why}");
+    assert!(why.ends_with(&format!(" to {last}")), "{why}");
     cluster.put(leader, "after", "x");
 }

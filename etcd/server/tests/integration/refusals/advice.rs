@@ -1,0 +1,75 @@
+//! The last words of a member say what to do, and that does no harm.
+
+use super::{Started, member, refused};
+use crate::support::cluster::{Cluster, Options};
+use crate::support::until;
+use raftwire_etcd::messages::{MemberListRequest, MembersResponse};
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+fn cut_database(dir: &Path) {
+    File::options().write(true).open(dir.join("member/snap/db")).unwrap().set_len(9000).unwrap();
+}
+
+/// Changes a byte in the entry of the first founder.
+fn flip_log(dir: &Path) {
+    let path = dir.join("member/wal/0000000000000000-0000000000000000.wal");
+    let log = File::options().read(true).write(true).open(path).unwrap();
+    let mut begin = [0; 512];
+    log.read_exact_at(&mut begin, 0).unwrap();
+    let at = begin.windows(8).position(|word| word == b"peerURLs").unwrap();
+    log.write_all_at(b"q", at as u64).unwrap();
+}
+
+#[test]
+fn says_that_the_directory_is_in_use() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = Started::new(&mut member(dir.path()));
+    let log = refused(&mut member(dir.path()), "is in use by another process");
+    assert!(!log.contains("remove"), "{log}");
+    first.stop();
+}
+
+#[test]
+fn the_only_member_needs_a_backup() {
+    for damage in [cut_database, flip_log] {
+        let dir = tempfile::tempdir().unwrap();
+        Started::new(&mut member(dir.path())).stop();
+        damage(dir.path());
+        let log = refused(&mut member(dir.path()), "restore a backup");
+        assert!(!log.contains("remove"), "{log}");
+    }
+}
+
+#[test]
+fn a_member_with_lost_data_must_be_replaced() {
+    let cluster = Cluster::start(Options::new());
+    let listed = until("the first member knows that all have started", || {
+        let (path, request) = ("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
+        let listed = cluster.process(1)?.ask(path, request, Duration::from_secs(20))?;
+        let MembersResponse { members, .. } = listed.ok()?;
+        members.iter().all(|member| !member.client_urls.is_empty()).then_some(members)
+    });
+    for (number, damage) in [(2, cut_database as fn(&Path)), (3, flip_log)] {
+        assert!(cluster.process(number).unwrap().stop().success());
+        damage(&cluster.dir(number));
+        refused(&mut member(&cluster.dir(number)), "remove this member from the cluster");
+    }
+
+    // Without its directory, the member has forgotten its votes.
+    fs::remove_dir_all(cluster.dir(3)).unwrap();
+    let first = cluster.process(1).unwrap().address;
+    let own = &listed.iter().find(|member| member.name == "m3").unwrap().peer_urls[0];
+    let mut command = member(&cluster.dir(3));
+    command.args([
+        "--name=m3",
+        "--initial-cluster-state=existing",
+        "--initial-advertise-peer-urls",
+        own,
+    ]);
+    command.arg(format!("--initial-cluster=m1=http://{first},m3={own}"));
+    refused(&mut command, "has already been bootstrapped");
+    assert!(!cluster.dir(3).exists());
+}

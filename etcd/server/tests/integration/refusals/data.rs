@@ -1,0 +1,136 @@
+//! The member refuses a data directory that needs more of etcd, and changes no byte of it.
+
+use super::{Started, member, refused};
+use raftwire::raftpb::{
+    ConfState, Entry, HardState, Message, RaftMessage, Snapshot, SnapshotMetadata,
+};
+use raftwire_bolt::{Batch, Database};
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::snap;
+use raftwire_storage::wal::{Metadata, PrepareSpares, SnapshotRecord, Wal, WalOptions};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tempfile::TempDir;
+
+/// A request of the v2 API that puts the key `a`.
+const V2_PUT: &[u8] = b"\x08\x07\x12\x03PUT\x1a\x04/1/a\x22\x01v";
+const RAISE_NOSPACE: &[u8] = b"\x52\x04\x08\x01\x18\x01";
+
+/// A small data directory, as etcd may leave it after a crash.
+#[derive(Default)]
+struct Data {
+    /// A bucket, a key and a value for the database.
+    value: Option<[&'static str; 3]>,
+    /// The data of entry 2, which is the last one and not known to be committed.
+    entry: &'static [u8],
+    /// The last entry in the database.
+    applied: u64,
+    /// The data of a snapshot at entry 1.
+    snapshot: Option<&'static str>,
+    /// Whether `value` is in a database that a leader has sent with that snapshot.
+    is_received: bool,
+}
+
+impl Data {
+    fn write(&self) -> TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        let snap_dir = dir.path().join("member/snap");
+        fs::create_dir_all(&snap_dir).unwrap();
+        // A start would remove this file.
+        fs::write(snap_dir.join("tmp123"), "unfinished").unwrap();
+        let file =
+            if self.is_received { snap::state_path(&snap_dir, 1) } else { snap_dir.join("db") };
+        let mut batch = Batch::new();
+        batch.put("meta", "consistent_index", self.applied.to_be_bytes().to_vec());
+        self.value.iter().for_each(|&[bucket, key, value]| batch.put(bucket, key, value));
+        Database::open(&file, &Default::default()).unwrap().commit(batch).unwrap();
+
+        let options = WalOptions {
+            segment_bytes: 64 << 10,
+            prepare: PrepareSpares::Inline,
+            ..Default::default()
+        };
+        let (disk, owner) = (Arc::new(OsDisk::new()), Metadata { member: 1, cluster: 1 });
+        let mut wal =
+            Wal::create(disk.clone(), &dir.path().join("member/wal"), owner, options).unwrap();
+        for (index, data) in [(1, &[][..]), (2, self.entry)] {
+            let entry = Entry { index, term: 1, data: Some(data.into()), ..Default::default() };
+            wal.append(Message::entry(&entry));
+        }
+        wal.set_hard_state(HardState { term: 1, commit: 1, ..Default::default() });
+        if let Some(data) = self.snapshot {
+            let metadata = SnapshotMetadata { conf_state: ConfState::default(), index: 1, term: 1 };
+            snap::save(&*disk, &snap_dir, &Snapshot { data: Some(data.into()), metadata }).unwrap();
+            wal.append_snapshot(&SnapshotRecord { index: 1, term: 1, conf_state: None });
+        }
+        wal.close().unwrap();
+        dir
+    }
+}
+
+/// Returns all files and folders in `dir`, with their contents.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            all.extend(contents(&path));
+        }
+        all.insert(path.clone(), fs::read(path).unwrap_or_default());
+    }
+    all
+}
+
+#[test]
+fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
+    let value = |value| Data { value: Some(value), ..Default::default() };
+    let entry = |entry, applied| Data { entry, applied, ..Default::default() };
+    let auth = ["auth", "authEnabled", "\x01"];
+    let v2_keys = r#"{"Root":{"Children":{"1":{"Children":{"a":{"Value":"v"}}}}}}"#;
+    for (data, reason) in [
+        (value(auth), "authentication is enabled"),
+        (value(["alarm", "\x08\x01\x10\x02", ""]), "the alarm CORRUPT"),
+        (value(["cluster", "downgrade", r#"{"enabled":true}"#]), "a downgrade is in progress"),
+        (value(["meta", "storageVersion", "3.8.0"]), "3.8.0"),
+        (entry(RAISE_NOSPACE, 1), "entry 2 of the log: the alarm NOSPACE"),
+        (entry(b"\xe2\x44\x03\x0a\x01a", 1), "(user add)"),
+        (entry(b"\xff", 1), "cannot be decoded"),
+        // The database never has the keys of the v2 API.
+        (entry(V2_PUT, 2), "v2 API"),
+        (Data { snapshot: Some(v2_keys), applied: 1, ..Default::default() }, "v2 API"),
+        (
+            Data { snapshot: Some("{}"), is_received: true, ..value(auth) },
+            "authentication is enabled",
+        ),
+    ] {
+        let dir = data.write();
+        let before = contents(dir.path());
+        let log = refused(member(dir.path()).arg("--auto-tls"), reason);
+        assert!(!log.contains("remove this member"), "{log}");
+        assert!(contents(dir.path()) == before, "{reason}");
+    }
+}
+
+#[test]
+fn a_database_without_a_log_is_no_new_member() {
+    let dir = Data { applied: 1, ..Default::default() }.write();
+    fs::remove_dir_all(dir.path().join("member/wal")).unwrap();
+    let before = contents(dir.path());
+    refused(&mut member(dir.path()), "--wal-dir");
+    assert!(contents(dir.path()) == before);
+}
+
+#[test]
+fn keeps_users_while_the_authentication_is_off() {
+    let dir = tempfile::tempdir().unwrap();
+    Started::new(&mut member(dir.path())).stop();
+    let open = || Database::open(&dir.path().join("member/snap/db"), &Default::default()).unwrap();
+    let mut batch = Batch::new();
+    batch.put("auth", "authEnabled", "\0");
+    batch.put("authUsers", "root", "\x0a\x04root");
+    open().commit(batch).unwrap();
+    Started::new(&mut member(dir.path())).stop();
+    let users = open().snapshot().bucket(b"authUsers").unwrap().unwrap();
+    assert!(users.get(b"root").unwrap().is_some());
+}

@@ -1,0 +1,69 @@
+//! A member ends at an entry or a snapshot that it cannot honour.
+
+use bytes::BytesMut;
+use raftwire_consensus::{NodeConfig, NodeError, ProposeError, Role};
+use raftwire_etcd::Server;
+use raftwire_storage::disk::OsDisk;
+use raftwire_testkit::servers::{start_all, until};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+
+fn start(dirs: &[TempDir]) -> Vec<Server> {
+    let dirs: Vec<_> = dirs.iter().map(TempDir::path).collect();
+    let configure = |config: &mut NodeConfig| {
+        (config.catch_up_entries, config.wal.segment_bytes) = (0, 1 << 20);
+        config.request_timeout = Duration::from_secs(30);
+    };
+    start_all(&dirs, configure, |_| Arc::new(OsDisk::new()))
+}
+
+/// Waits for the end of a member, which must be a refusal with this reason.
+async fn assert_refuses(server: &Server, reason: &str) {
+    let ended = tokio::time::timeout(Duration::from_secs(60), server.node.ended()).await;
+    let error = ended.expect("the member ends").expect("the member has an error");
+    let is_refusal = matches!(&*error, NodeError::State(it) if it.kind() == ErrorKind::Unsupported);
+    assert!(is_refusal && error.to_string().contains(reason), "{error}");
+}
+
+#[tokio::test]
+async fn ends_before_an_entry_that_raises_an_alarm() {
+    let dirs = [tempfile::tempdir().unwrap()];
+    let server = start(&dirs).remove(0);
+    server.node.campaign();
+    until(|| server.node.status().leader).await;
+    let last = server.put("a".into(), "b".into()).await.unwrap().index;
+    let raise = |_, out: &mut BytesMut| out.extend_from_slice(b"\x52\x04\x08\x01\x18\x01");
+    assert_eq!(server.node.propose(6, raise).await.unwrap_err(), ProposeError::Stopped);
+    assert_refuses(&server, &format!("refused entry {}: the alarm NOSPACE", last + 1)).await;
+    assert!(server.node.status().applied <= last);
+    assert_eq!(server.node.machine().digest().unwrap().applied, last);
+}
+
+#[tokio::test]
+async fn ends_at_a_snapshot_with_authentication() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let mut servers = start(&dirs);
+    let late = servers.remove(2);
+    late.node.stop().await;
+    let config = late.node.config().clone();
+    drop(late);
+    for server in &servers {
+        let store = server.node.machine().store();
+        store.set_value("auth", "authEnabled".into(), Some("\x01".into()));
+    }
+    let leader = || servers.iter().find(|server| server.node.status().role == Role::Leader);
+    // The leader drops the entry at once, so the third member needs a snapshot.
+    while until(leader).await.put("a".into(), "b".into()).await.is_err() {}
+
+    // Another test may have taken the old port.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let urls = vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()];
+    let moved = raftwire_consensus::MemberChange::Update { id: config.id, urls };
+    while until(leader).await.node.change(moved.clone()).await.is_err() {}
+    let late = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
+    assert_refuses(&late, "authentication is enabled").await;
+    assert_eq!(late.node.machine().value("a".into()).unwrap(), None);
+}

@@ -1,0 +1,94 @@
+//! A flag that asks for protection takes effect, or stops the start.
+
+use super::{Started, member, refused};
+use crate::support::process::wait;
+use raftwire::tls::{Tls, TlsConfig};
+use raftwire_testkit::authority::Authority;
+use std::path::Path;
+use std::process::Command;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+/// Returns a member whose two ports use TLS, without a CA.
+fn with_certificates(dir: &Path, authority: &Authority) -> Command {
+    let files = authority.issue("server", &["127.0.0.1"]).certificate;
+    let mut command = member(dir);
+    for prefix in ["--", "--peer-"] {
+        command.arg(format!("{prefix}cert-file")).arg(&files.certificate);
+        command.arg(format!("{prefix}key-file")).arg(&files.key);
+    }
+    command.args([
+        "--listen-client-urls=https://127.0.0.1:0",
+        "--listen-peer-urls=https://127.0.0.1:0",
+    ]);
+    command.arg("--initial-advertise-peer-urls=https://127.0.0.1:2380");
+    command
+}
+
+/// Returns whether a client with this certificate gets an answer.
+fn is_served(address: &str, mut client: TlsConfig) -> bool {
+    client.check_servers = false;
+    client.handshake_timeout *= 10;
+    let tls = Tls::new(client).unwrap();
+    let get = async {
+        let mut socket = tls.connect(TcpStream::connect(address).await?, "127.0.0.1").await?;
+        socket.write_all(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n").await?;
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).await.map(|_| &status == b"HTTP/1.1 200")
+    };
+    wait(get).unwrap_or(false)
+}
+
+#[test]
+fn without_a_ca_file_certificates_must_come_from_the_system() {
+    let (dir, system, stranger) =
+        (tempfile::tempdir().unwrap(), Authority::new(), Authority::new());
+    let mut command = with_certificates(dir.path(), &stranger);
+    command.args(["--client-cert-auth", "--peer-client-cert-auth"]);
+    let started = Started::new(command.env("SSL_CERT_FILE", system.path("ca.crt")));
+    for address in [started.address(), started.logged_address("accepting members").unwrap()] {
+        assert!(is_served(&address, system.issue("known", &["127.0.0.1"])));
+        assert!(!is_served(&address, stranger.issue("unknown", &["127.0.0.1"])));
+    }
+    assert!(started.log().contains("trusts all CAs in"));
+}
+
+#[test]
+fn a_client_needs_an_allowed_host_name() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let mut command = with_certificates(dir.path(), &authority);
+    command.arg("--trusted-ca-file").arg(authority.path("ca.crt"));
+    let started = Started::new(command.env("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", "a"));
+    assert!(is_served(&started.address(), authority.issue("first", &["a"])));
+    assert!(!is_served(&started.address(), authority.issue("second", &["b"])));
+}
+
+#[test]
+fn protection_that_cannot_take_effect_stops_the_start() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    refused(
+        member(dir.path()).arg("--listen-peer-urls=https://127.0.0.1:0"),
+        "without --peer-cert-file",
+    );
+    let checks = ["client-crl-file=a", "client-cert-allowed-hostname=a"];
+    let peer_checks = ["peer-crl-file=a", "peer-cert-allowed-cn=a", "peer-cert-allowed-hostname=a"];
+    let cas = [
+        "client-cert-auth",
+        "trusted-ca-file=a",
+        "peer-client-cert-auth",
+        "peer-trusted-ca-file=a",
+    ];
+    let reason = |flag: &str| format!("cannot honour --{} without", flag.trim_end_matches("=a"));
+    for flag in checks.iter().chain(&peer_checks).chain(&cas) {
+        refused(member(dir.path()).arg(format!("--{flag}")), &reason(flag));
+    }
+    for flag in checks.iter().chain(&peer_checks) {
+        let log = refused(
+            with_certificates(dir.path(), &authority).arg(format!("--{flag}")),
+            &reason(flag),
+        );
+        assert!(log.contains("trusted-ca-file"), "{log}");
+    }
+    let both = ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"];
+    refused(with_certificates(dir.path(), &authority).args(both), "use only one of");
+}
