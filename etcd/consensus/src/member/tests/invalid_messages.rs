@@ -161,6 +161,6 @@ fn names_the_entries_that_the_log_lost() {
     let heartbeat = message(MessageType::HEARTBEAT, 1, 2, follower.raft.term());
     let error = follower.receive(Message { commit: last + 3, ..heartbeat }).unwrap_err();
     assert!(matches!(error, NodeError::EntriesLost { .. }), "{error}");
-    let lost = format!("the log lost the committed entries {} to {}: ", last + 1, last + 3);
-    assert!(error.to_string().starts_with(&lost), "{error}");
+    let lost = format!("the log lost the committed entries {} to {}", last + 1, last + 3);
+    assert_eq!(error.to_string(), lost);
 }

@@ -220,8 +220,8 @@ fn a_restart_without_the_state_names_the_missing_entries() {
     let error = try_open(&config).unwrap_err();
     assert!(matches!(error, NodeError::OpenState(_)));
     let error = error.to_string();
-    let lost = "cannot open the state: it ends at entry 0, but the newest snapshot is at 100. ";
-    assert!(error.starts_with(lost), "{error}");
+    let lost = "cannot open the state: it ends at entry 0, but the newest snapshot is at 100";
+    assert_eq!(error, lost);
 }
 
 #[test]

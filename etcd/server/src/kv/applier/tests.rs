@@ -128,9 +128,11 @@ fn a_member_that_sends_no_response_reads_no_values() {
     let put =
         |key: &'static str| PutRequest { key: key.into(), prev_kv: true, ..Default::default() };
     let value = Bytes::from(vec![7; 100_000]);
-    applier.store.put(&PutRequest { value, ..put("a") }).unwrap();
+    for key in ["a", "c", "d", "e", "f", "g", "h", "i"] {
+        applier.store.put(&PutRequest { value: value.clone(), ..put(key) }).unwrap();
+    }
     applier.commit().unwrap();
-    // Every read of the value fails from now on.
+    // Every read of a value fails from now on.
     std::fs::write(dir.path().join("db"), "").unwrap();
 
     let ops =
@@ -143,9 +145,9 @@ fn a_member_that_sends_no_response_reads_no_values() {
         field(6, &TxnRequest { success, ..Default::default() }.encode_to_vec())
     };
     assert!(apply(&applier, 1, &txn(0), false).unwrap().is_none());
-    assert_eq!(applier.store.revision(), 3);
+    assert_eq!(applier.store.revision(), 10);
     // The revision of a range still counts.
     assert!(apply(&applier, 2, &txn(99), false).unwrap().is_none());
-    assert_eq!(applier.store.revision(), 3);
+    assert_eq!(applier.store.revision(), 10);
     assert!(apply(&applier, 3, &txn(0), true).is_err());
 }
