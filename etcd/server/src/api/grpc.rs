@@ -1,6 +1,7 @@
 //! The messages of gRPC in HTTP bodies.
 
 use super::admission::ClientMetadata;
+use super::decode::FromClient;
 use super::gzip::{Encoding, unpacked_bytes_max};
 use super::{Api, ApiError};
 use bytes::{Buf, BufMut, Bytes};
@@ -125,7 +126,7 @@ fn encode(message: &impl Message, len: usize, out: &mut Vec<u8>) {
 }
 
 /// Decodes a message of a client, with its prefix. Each message of a call or a stream passes here.
-pub(super) fn decode<Q: Message + Default>(
+pub(super) fn decode<Q: FromClient>(
     mut body: Bytes,
     encoding: &Encoding,
     bytes_max: usize,
@@ -151,8 +152,7 @@ pub(super) fn decode<Q: Message + Default>(
             )));
         }
     };
-    let invalid = |error| Status::internal(format!("grpc: error unmarshalling request: {error}"));
-    Q::decode(body).map_err(invalid)
+    Q::from_client(body)
 }
 
 /// Returns how many bytes [`decode`] keeps at most after it has unpacked a message.
@@ -187,7 +187,7 @@ pub(super) fn streams<Q, A, S>(
     method: impl FnOnce(Arc<Api>, Requests<Q>) -> S,
 ) -> Response<Body>
 where
-    Q: Message + Default + 'static,
+    Q: FromClient + 'static,
     A: Message + 'static,
     S: Stream<Item = Result<A, Status>> + Send + 'static,
 {
@@ -220,7 +220,7 @@ struct Decoder<Q> {
     request: PhantomData<fn() -> Q>,
 }
 
-impl<Q: Message + Default> Stream for Decoder<Q> {
+impl<Q: FromClient> Stream for Decoder<Q> {
     type Item = Result<Q, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {

@@ -1,15 +1,16 @@
 //! The service `KV`, except what only reads.
 
+use super::decode::EncodedTxn;
 use super::grpc::Encoded;
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{CompactionRequest, CompactionResponse};
 use raftwire_consensus::ProposeError;
+use raftwire_mvcc::is_read_only;
 use raftwire_mvcc::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, Request,
     RequestOp, TxnRequest, TxnResponse,
 };
-use raftwire_mvcc::is_read_only;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Code;
@@ -44,16 +45,17 @@ impl Api {
     /// Answers a transaction of a client.
     pub(super) async fn encoded_txn(
         self: Arc<Self>,
-        request: TxnRequest,
+        request: EncodedTxn,
     ) -> Result<Encoded, ApiError> {
+        let (request, _permit) = self.decode_txn(request).await?;
         if !is_read_only(&request) {
-            return Encoded::whole(&self.txn(request).await?);
+            return Encoded::whole(&self.clone().txn(request).await?);
         }
         request.check(self.txn_ops_max)?;
         if !all_ranges(&request, |range| range.serializable) {
             self.read().await?;
         }
-        self.read_txn(request).await
+        self.clone().read_txn(request).await
     }
 
     /// Executes a transaction through the log.

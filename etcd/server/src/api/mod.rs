@@ -6,6 +6,7 @@
 //! admission  refuses requests to a learner, and those that require a missing leader
 //! grpc       encodes and decodes the messages
 //! gzip       unpacks them
+//! decode     counts the parts of a request before it is decoded
 //! kv, range, watch, lease, cluster, maintenance, election, http, health, metrics     the methods
 //! propose    passes requests to the log
 //! quorum     refuses changes of the members that would endanger the quorum
@@ -17,6 +18,7 @@
 
 mod admission;
 mod cluster;
+mod decode;
 mod election;
 mod error;
 mod grpc;
@@ -93,6 +95,8 @@ pub struct Api {
     message_bytes_max: usize,
     /// How many operations a transaction may have.
     pub(crate) txn_ops_max: usize,
+    /// A permit for each operation and condition of the transactions that may be open.
+    txn_parts: Semaphore,
     peers: PeerClient,
     /// A permit for each byte of the large requests that may be on their way.
     large_requests: Arc<Semaphore>,
@@ -125,6 +129,7 @@ impl Api {
             limits,
             message_bytes_max: message_bytes_max(config),
             txn_ops_max: raftwire_mvcc::TXN_OPS_MAX,
+            txn_parts: Semaphore::new(decode::PARTS_MAX as usize),
             peers: PeerClient::new(config.tls.clone()),
             large_requests: Arc::new(Semaphore::new(propose::LARGE_BYTES_MAX as usize)),
             stopping: CancellationToken::new(),

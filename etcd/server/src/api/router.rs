@@ -1,6 +1,7 @@
 //! Finds the method for a path.
 
 use super::admission::ClientMetadata;
+use super::decode::FromClient;
 use super::grpc::{Encoded, PREFIX_BYTES, abort, decode, response, streams, unpacked_bytes};
 use super::metrics::Answering;
 use super::{Api, ApiError, http};
@@ -185,7 +186,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
 /// Returns a method with one request and one response.
 fn call<Q, A, F>(method: impl FnOnce(Arc<Api>, Q) -> F + Send + 'static) -> Call
 where
-    Q: Message + Default + Send + 'static,
+    Q: FromClient + Send + 'static,
     A: Message,
     F: Future<Output = Result<A, ApiError>> + Send + 'static,
 {
@@ -198,7 +199,7 @@ where
 /// Returns a method that encodes its response itself.
 fn long_call<Q, F>(method: impl FnOnce(Arc<Api>, Q) -> F + Send + 'static) -> Call
 where
-    Q: Message + Default + Send + 'static,
+    Q: FromClient + Send + 'static,
     F: Future<Output = Result<Encoded, ApiError>> + Send + 'static,
 {
     Box::new(move |api, head, body| {

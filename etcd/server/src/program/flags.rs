@@ -131,6 +131,15 @@ pub(super) struct MoreFlags {
     /// How many operations a transaction may have
     #[arg(long, value_name = "COUNT", default_value_t = Self::DEFAULT.max_txn_ops, help_heading = None)]
     pub(super) max_txn_ops: usize,
+    /// How many requests may be open on a client's connection [default: 10000]
+    #[arg(long, value_name = "COUNT", help_heading = None)]
+    pub(super) max_concurrent_streams: Option<u32>,
+    /// How long a client may be silent before it gets a ping. 0 turns pings off [default: 2h]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = None)]
+    pub(super) grpc_keepalive_interval: Option<Duration>,
+    /// How long a client may stay silent after a ping. 0 turns pings off [default: 20s]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = None)]
+    pub(super) grpc_keepalive_timeout: Option<Duration>,
     /// Ask the others before starting an election
     #[arg(long, default_value_t = Self::DEFAULT.pre_vote, help_heading = None)]
     pub(super) pre_vote: bool,
@@ -145,6 +154,9 @@ pub(super) struct MoreFlags {
 impl MoreFlags {
     pub(super) const DEFAULT: Self = Self {
         max_txn_ops: TXN_OPS_MAX,
+        max_concurrent_streams: None,
+        grpc_keepalive_interval: None,
+        grpc_keepalive_timeout: None,
         pre_vote: true,
         client_cert_allowed_hostname: Vec::new(),
         peer_skip_client_san_verification: false,

@@ -118,6 +118,9 @@ fn serve(settings: &Settings) -> Result<(), StartError> {
     let server = Server::start(config, first, Arc::new(OsDisk::default()));
     let mut api = Api::new(server.map_err(|error| failed(&error))?);
     api.txn_ops_max = more.max_txn_ops;
+    api.streams_max = more.max_concurrent_streams.unwrap_or(api.streams_max);
+    api.keepalive_interval = more.grpc_keepalive_interval.unwrap_or(api.keepalive_interval);
+    api.keepalive_timeout = more.grpc_keepalive_timeout.unwrap_or(api.keepalive_timeout);
     api.learners_max = flags.max_learners;
     api.protects_quorum = flags.strict_reconfig_check;
     api.progress_period = match flags.watch_progress_notify_interval {

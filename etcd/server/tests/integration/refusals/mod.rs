@@ -7,6 +7,7 @@ mod data;
 mod entries;
 mod protection;
 mod settings;
+mod transactions;
 
 use crate::support::until;
 use rustix::process::{Pid, Signal, kill_process};
