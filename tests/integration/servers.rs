@@ -13,6 +13,7 @@ use raftwire::transport::{
 };
 use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::port::ReservedPort;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io;
@@ -104,19 +105,17 @@ async fn exchange_on(to: SocketAddr, tls: Option<&Tls>, request: &str) -> io::Re
 struct Etcd {
     child: Child,
     _data: TempDir,
+    _ports: [ReservedPort; 2],
     peers: SocketAddr,
     clients: SocketAddr,
-}
-
-fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
 impl Etcd {
     fn start(release: &str, scheme: &str, options: &[&str]) -> Self {
         let folder = std::env::var_os("RAFTWIRE_PEERS").expect("use .ci/run interop");
         let program = Path::new(&folder).join(format!("member-{release}"));
-        let (peers, clients) = (free_address(), free_address());
+        let ports = [(); 2].map(|()| ReservedPort::new());
+        let [peers, clients] = ports.each_ref().map(ReservedPort::address);
         let data = tempfile::tempdir().unwrap();
         let child = Command::new(&program)
             .args(["etcd", "--name", "a", "--data-dir"])
@@ -131,7 +130,7 @@ impl Etcd {
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("{}: {error}", program.display()));
-        let started = Self { child, _data: data, peers, clients };
+        let started = Self { child, _data: data, _ports: ports, peers, clients };
         let deadline = Instant::now() + Duration::from_secs(60);
         let is_ready =
             || exchange(clients, None, &get("/version")).body.contains(r#"etcdcluster":"3"#);

@@ -4,10 +4,12 @@
 //! |---|---|---|
 //! | [`FaultDisk`] | a disk in memory that simulates crashes and errors | |
 //! | [`CountingAllocator`] | counts the allocations of a process | |
+//! | [`alone`] | gives a test a process of its own | |
 //! | [`linearize`] | checks whether a history of reads and writes is linearizable | |
 //! | [`wal`] | records and options for tests of the log | |
 //! | `fuzzing` | the fuzz targets of the storage, which tests also run over the committed corpus | `fuzzing` |
 //! | `authority` | certificates | `net` |
+//! | `port` | reserves a port for a member that starts later | `net` |
 //! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
 //! | `group` | a raft group in one thread | `raft` |
 //! | `raft_script` | reads the test scripts of Go's raft | `raft` |
@@ -36,6 +38,9 @@ pub mod group;
 pub mod history;
 pub mod linearize;
 #[cfg(feature = "net")]
+pub mod port;
+mod process;
+#[cfg(feature = "net")]
 pub mod proxy;
 #[cfg(feature = "raft")]
 pub mod raft_script;
@@ -45,4 +50,5 @@ pub mod wal;
 
 pub use allocator::CountingAllocator;
 pub use disk::{FaultDisk, SECTOR_BYTES};
+pub use process::alone;
 pub use raftwire_storage::disk::Disk;

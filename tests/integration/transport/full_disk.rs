@@ -42,7 +42,8 @@ async fn a_snapshot_that_does_not_fit_leaves_the_old_file_and_is_reported() {
         let mut test = Command::new("sh");
         test.args(["-c", script, "sh"]).arg(env::current_exe().unwrap()).arg(name);
         let output = test.env(IS_LIMITED, "1").output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && stdout.contains(" 1 passed;"), "{stdout}");
         return;
     }
     let network = Network::default();

@@ -31,7 +31,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Streaming};
 
 struct Cluster {
     servers: Vec<Server>,

@@ -9,9 +9,10 @@ use raftwire_consensus::{Founder, MemberChange, NodeConfig, ProposeError, Role};
 use raftwire_etcd::Server;
 use raftwire_etcd::kv::Digest;
 use raftwire_storage::disk::OsDisk;
+use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::servers::{CLUSTER, until};
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -24,7 +25,7 @@ const VALUE_BYTES: usize = if cfg!(debug_assertions) { 100_000 } else { 1_000_00
 const BUDGET_BYTES: usize = 60 * VALUE_BYTES;
 /// How many bytes of entries a member keeps for slow followers.
 const CATCH_UP_BYTES: usize = 10 * VALUE_BYTES;
-/// The memory limit for the members of both tests together.
+/// The memory limit for the members of both cases together.
 #[cfg(target_os = "linux")]
 const RESIDENT_KIB_MAX: usize = 1 << 20;
 
@@ -32,7 +33,7 @@ struct Cluster {
     servers: BTreeMap<u64, Server>,
     founders: Vec<Founder>,
     pools: Vec<Pool>,
-    addresses: Vec<SocketAddr>,
+    ports: [ReservedPort; 4],
     dir: TempDir,
 }
 
@@ -41,21 +42,19 @@ impl Cluster {
     async fn start() -> Self {
         let mut settings = PoolConfig::default();
         settings.budget_bytes = BUDGET_BYTES;
-        let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let addresses: Vec<_> = listeners.iter().map(|it| it.local_addr().unwrap()).collect();
-        let founder = |(id, address): (u64, &SocketAddr)| Founder {
+        let ports = [(); 4].map(|()| ReservedPort::new());
+        let founder = |(id, port): (u64, &ReservedPort)| Founder {
             id: MemberId(id),
-            urls: vec![format!("http://{address}").parse().unwrap()],
+            urls: vec![format!("http://{}", port.address()).parse().unwrap()],
             is_learner: false,
         };
         let mut cluster = Self {
             servers: BTreeMap::new(),
-            founders: (1..=3).zip(&addresses).map(founder).collect(),
+            founders: (1..=3).zip(&ports).map(founder).collect(),
             pools: (0..4).map(|_| Pool::new(settings)).collect(),
-            addresses,
+            ports,
             dir: tempfile::tempdir().unwrap(),
         };
-        drop(listeners);
         for id in 1..=3 {
             cluster.start_member(id);
         }
@@ -71,7 +70,7 @@ impl Cluster {
         config.join = id > 3;
         config.pool = self.pools[at].clone();
         config.catch_up_bytes = CATCH_UP_BYTES as u64;
-        let listener = TcpListener::bind(self.addresses[at]).unwrap();
+        let listener = TcpListener::bind(self.ports[at].address()).unwrap();
         let server = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
         self.servers.insert(id, server);
     }
@@ -136,7 +135,18 @@ impl Cluster {
     }
 }
 
-#[tokio::test]
+/// The limit on memory is for the whole process, so both cases share one without other tests.
+#[test]
+fn members_stay_within_their_memory() {
+    raftwire_testkit::alone(|| {
+        std::thread::scope(|scope| {
+            scope.spawn(commits_more_than_fits_into_memory);
+            scope.spawn(members_catch_up_by_snapshots);
+        });
+    });
+}
+
+#[tokio::main(flavor = "current_thread")]
 async fn commits_more_than_fits_into_memory() {
     let count = std::env::var("RAFTWIRE_LARGE_PUTS").map_or(200, |count| count.parse().unwrap());
     let cluster = Cluster::start().await;
@@ -146,7 +156,7 @@ async fn commits_more_than_fits_into_memory() {
 
 /// The state is larger than the log in memory, so followers need snapshots. With values of 1 MB it
 /// is also larger than the transport's queue to a peer.
-#[tokio::test]
+#[tokio::main(flavor = "current_thread")]
 async fn members_catch_up_by_snapshots() {
     let mut cluster = Cluster::start().await;
     cluster.put(80, 80).await;
@@ -160,7 +170,7 @@ async fn members_catch_up_by_snapshots() {
     cluster.put(80, 10).await;
     cluster.check(80).await;
     // A new learner has no data.
-    let urls = vec![format!("http://{}", cluster.addresses[3]).parse().unwrap()];
+    let urls = vec![format!("http://{}", cluster.ports[3].address()).parse().unwrap()];
     let learner = MemberChange::AddLearner { id: MemberId(4), urls };
     cluster.leader().await.node.change(learner).await.unwrap();
     cluster.start_member(4);

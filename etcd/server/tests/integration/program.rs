@@ -2,6 +2,7 @@
 
 #![cfg(unix)]
 
+use raftwire_testkit::port::ReservedPort;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -74,13 +75,11 @@ fn serves_http_and_continues_after_a_restart() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs a loopback address of its own")]
 fn a_member_without_its_log_does_not_found_the_cluster_again() {
     let dir = tempfile::tempdir().unwrap();
-    // No other program uses this address, so its ports are free.
-    let host = format!("127.{}.{}.1", fastrand::u8(1..), fastrand::u8(..));
+    let ports = [(); 3].map(|()| ReservedPort::new());
     let names = ["a", "b", "c"];
-    let url = |at: usize| format!("http://{host}:{}", 2380 + at);
+    let url = |at: usize| format!("http://{}", ports[at].address());
     let cluster = [0, 1, 2].map(|at| format!("{}={}", names[at], url(at))).join(",");
     let start = |at: usize| {
         let mut command = member(&dir.path().join(names[at]));
@@ -98,7 +97,7 @@ fn a_member_without_its_log_does_not_found_the_cluster_again() {
         (child, log)
     });
     // The first member must know that all have started.
-    let peer = format!("{host}:2380");
+    let peer = ports[0].address().to_string();
     while get(&peer, "/members").matches("clientURLs").count() < 3 {
         std::thread::yield_now();
     }

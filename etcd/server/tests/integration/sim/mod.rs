@@ -60,6 +60,8 @@ type Verdict<T = ()> = Result<T, String>;
 const SIMS: u64 = 60;
 /// The number of seeds with disks that ignore syncs.
 const CANARY_SIMS: u64 = 20;
+/// Seeds that have found a fault. Add each new one.
+const FAILED_ONCE: [u64; 3] = [121, 91072, 91203];
 
 fn variable(name: &str) -> Option<u64> {
     let value = env::var(name).ok()?;
@@ -135,6 +137,13 @@ fn keeps_all_invariants_under_faults() {
         counts.check_that_all_happened();
     }
     assert!(failures.is_empty(), "{} of {sims} seeds failed: {failures:?}", failures.len());
+}
+
+#[test]
+fn passes_the_seeds_that_once_failed() {
+    for seed in FAILED_ONCE {
+        simulate(seed, false, false).unwrap();
+    }
 }
 
 #[test]
