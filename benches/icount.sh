@@ -12,6 +12,7 @@ set -euo pipefail
 percent_max=3
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
+. .ci/tools.sh
 tmp=$(mktemp -d)
 worktree=$tmp/worktree
 
@@ -42,14 +43,10 @@ require_valgrind() {
 
 # The library refuses a runner of another version.
 require_runner() {
-    export PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
     local version
     version=$(sed -n '/^name = "gungraun-runner"$/{n;s/^version = "\(.*\)"$/\1/p}' "$1/Cargo.lock")
     [ -n "$version" ] || fail "$1/Cargo.lock names no version of gungraun-runner"
-    if [ "$(gungraun-runner --version 2> /dev/null)" != "gungraun-runner $version" ]; then
-        say "installing gungraun-runner $version"
-        cargo install --quiet --locked --debug --version "$version" gungraun-runner
-    fi
+    cargo_tool gungraun-runner "$version"
 }
 
 # measure DIR OUT: writes a line `id instructions-per-message` for each bench of the checkout DIR.

@@ -9,9 +9,8 @@ export RUSTC_BOOTSTRAP=1
 SANITIZER=${SANITIZER:-none}
 CARGO_FUZZ_VERSION=0.13.2
 
-# Some cargo-fuzz is good enough to run; a missing one is installed.
-cargo fuzz --version >/dev/null 2>&1 ||
-    cargo install cargo-fuzz --debug --version "$CARGO_FUZZ_VERSION" --locked
+. .ci/tools.sh
+cargo_tool cargo-fuzz "$CARGO_FUZZ_VERSION"
 
 targets() {
     cargo fuzz list

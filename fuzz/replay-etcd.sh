@@ -11,5 +11,6 @@ if [ -z "$peers" ]; then
     trap 'rm -rf "$peers"' EXIT
     perf/peers/go/build.sh "$peers"
 fi
-cargo run --quiet --manifest-path fuzz/Cargo.toml --example replay -- \
+# With the variable of the other scripts, cargo reuses the procedural macros that they compiled.
+RUSTC_BOOTSTRAP=1 cargo run --quiet --manifest-path fuzz/Cargo.toml --example replay -- \
     "3.6=$peers/peer-3.6" "3.7=$peers/peer-3.7"

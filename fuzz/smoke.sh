@@ -6,7 +6,7 @@ set -eu
 
 seconds=${1:-10}
 if [ $# -lt 2 ]; then
-    cargo fuzz build -s "$SANITIZER"
+    fuzz/build.sh
     targets | xargs -P "$(nproc)" -n 1 fuzz/smoke.sh "$seconds"
     exit
 fi

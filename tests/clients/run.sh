@@ -2,15 +2,28 @@
 # Runs tests that others wrote, unchanged, against an etcd server: tests/clients/run.sh PROGRAM [WORK]
 #
 # - h2spec, for HTTP/2 and HPACK.
-# - The tests of the Rust library etcd-client. They connect to port 2379, which must be free.
+# - The tests of the Rust library etcd-client. They connect to port 2379, so all runs in a network namespace.
 #
-# Needs Go, jq and protoc. WORK keeps what is compiled.
+# Needs Go, jq, protoc, unshare and ip, and root or unprivileged user namespaces. WORK gets the logs. The folder BUILT
+# keeps what is compiled (default: that of CI, ~/.cache/raftwire-ci).
 set -euo pipefail
 program=$(realpath "$1")
 work=$(mkdir -p "${2:-target/clients}" && realpath "${2:-target/clients}")
 
-mkdir -p "$work/source"
-cat >"$work/source/Cargo.toml" <<'END'
+client_version=0.21.1
+h2spec_version=v2.2.1+incompatible
+built=$(realpath -m "${BUILT:-${XDG_CACHE_HOME:-$HOME/.cache}/raftwire-ci}")
+client=$built/etcd-client-$client_version
+h2spec=$built/h2spec-$h2spec_version/h2spec
+client_tests() {
+    (cd "$client" && CARGO_TARGET_DIR=$client/target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+        cargo test --quiet --test client --test namespace "$@")
+}
+
+if [ -z "${IN_NAMESPACE:-}" ]; then
+    if [ ! -d "$client" ]; then
+        mkdir -p "$work/source" "$built"
+        cat >"$work/source/Cargo.toml" <<END
 [package]
 name = "source"
 version = "0.0.0"
@@ -18,20 +31,24 @@ edition = "2024"
 [lib]
 path = "/dev/null"
 [dependencies]
-etcd-client = "=0.21.1"
+etcd-client = "=$client_version"
 [workspace]
 END
-manifest=$(cargo metadata --quiet --manifest-path "$work/source/Cargo.toml" --format-version 1 |
-    jq -r '.packages[] | select(.name == "etcd-client").manifest_path')
-rm -rf "$work/etcd-client"
-cp -r "$(dirname "$manifest")" "$work/etcd-client"
-# WORK may be inside of another workspace.
-printf '\n[workspace]\n' >>"$work/etcd-client/Cargo.toml"
-client_tests() {
-    (cd "$work/etcd-client" && CARGO_TARGET_DIR=$work/target cargo test --quiet --test client --test namespace "$@")
-}
-client_tests --no-run
-GOBIN=$work/bin go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
+        manifest=$(cargo metadata --quiet --manifest-path "$work/source/Cargo.toml" --format-version 1 |
+            jq -r '.packages[] | select(.name == "etcd-client").manifest_path')
+        cp -r "$(dirname "$manifest")" "$client.$$"
+        # BUILT may be inside of another workspace.
+        printf '\n[workspace]\n' >>"$client.$$/Cargo.toml"
+        mv -T "$client.$$" "$client"
+    fi
+    client_tests --no-run
+    [ -x "$h2spec" ] || GOBIN=${h2spec%/*} go install "github.com/summerwind/h2spec/cmd/h2spec@$h2spec_version"
+
+    namespaces=(--net)
+    [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
+    IN_NAMESPACE=1 exec unshare "${namespaces[@]}" "$0" "$program" "$work"
+fi
+ip link set lo up
 
 data=$(mktemp -d)
 # One test needs this limit, to get a response in parts.
@@ -44,10 +61,10 @@ until (exec 3<>/dev/tcp/127.0.0.1/2379) 2>/dev/null; do
 done
 
 # Authentication is missing. test_cluster starts other members in containers.
-client_tests -- --include-ignored --skip auth --skip test_role --skip test_user --skip test_cluster
+client_tests --offline -- --include-ignored --skip auth --skip test_role --skip test_user --skip test_cluster
 
 # The port also serves HTTP/1.1, so a client without the preface gets an answer in that version.
-"$work/bin/h2spec" --port 2379 --path /etcdserverpb.KV/Range --timeout 5 >"$work/h2spec.log" || true
+"$h2spec" --port 2379 --path /etcdserverpb.KV/Range --timeout 5 >"$work/h2spec.log" || true
 tail -n 1 "$work/h2spec.log"
 failed=$(sed '1,/^Failures:/d' "$work/h2spec.log" | grep '×' | xargs)
 if [ "$failed" != '× 2: Sends invalid connection preface' ]; then

@@ -1,0 +1,7 @@
+#!/bin/sh
+# Compiles all fuzz targets: fuzz/build.sh.
+set -eu
+# shellcheck source=fuzz/env.sh
+. "$(dirname "$0")/env.sh"
+
+cargo fuzz build -s "$SANITIZER"
