@@ -2,10 +2,16 @@
 
 set -euo pipefail
 
+root=$PWD
 # The steps write their own files to $scratch.
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 scratch=$target/ci
 mkdir -p "$scratch"
+
+. .ci/tools.sh
+
+# Programs and data of this commit must keep working.
+released=d55bb19
 
 say() { printf -- '--- %s\n' "$*"; }
 
@@ -14,9 +20,26 @@ run() {
     "$@"
 }
 
-# workspace_test OPTION...: runs tests. All steps use the same features, so that each dependency is compiled once for a
-# profile.
-workspace_test() { run cargo test --locked --quiet --workspace --all-features "$@"; }
+# Other packages select other features, and cargo then compiles the dependencies again. So all debug builds select the
+# workspace, like the README's test command. All release builds select `perf`, like its main command, and packages
+# that add no features to those of `perf`. The step `release` checks that.
+debug=(--locked --workspace --all-features)
+release=(--locked --release -p raftwire-perf -p raftwire-etcd)
+
+# tests OPTION...: runs `cargo test`, and fails if the options select no test. Pass at most one filter.
+tests() {
+    local log
+    log=$(mktemp -p "$scratch")
+    run cargo test --quiet "$@" | tee "$log"
+    grep -q '^test result: ok\. [1-9]' "$log" || fail "these options select no test: $*"
+    rm "$log"
+}
+
+# unstable_doc OPTION...: runs `cargo doc` with a rustdoc that accepts unstable options. If cargo itself saw
+# RUSTC_BOOTSTRAP, it would compile the procedural macros again, and all that uses them.
+unstable_doc() {
+    RUSTDOC=$root/.ci/unstable-rustdoc run cargo doc --quiet --no-deps "$@"
+}
 
 fail() {
     printf 'FAILED: %s\n' "$*"
@@ -50,8 +73,35 @@ apt_update() {
 # need_command COMMAND PACKAGE: installs Debian's PACKAGE if there is no COMMAND.
 need_command() {
     command -v "$1" >/dev/null && return
-    apt_update && run as_root apt-get install -y -qq --no-install-recommends "$2" >/dev/null ||
-        missing "'$1' (Debian's package $2)"
+    need_package "$2"
+}
+
+# need_package PACKAGE: installs Debian's PACKAGE. Steps that run at the same time take turns.
+need_package() (
+    exec 9>"$scratch/apt-lock"
+    flock 9
+    apt_update && run as_root apt-get install -y -qq --no-install-recommends "$1" >/dev/null ||
+        missing "Debian's package $1"
+)
+
+# go_key PATH...: prints a hash of the files that git knows below these paths, and of the version of Go.
+go_key() {
+    { go version && git ls-files -z --cached --others --exclude-standard "$@" | xargs -0 sha256sum; } | sha256sum | cut -c -16
+}
+
+# cached NAME COMMAND...: makes sure that the cache has the folder NAME. COMMAND gets an empty folder to fill.
+cached() {
+    local entry=$cache/$1 new
+    [ ! -d "$entry" ] || return 0
+    mkdir -p "$cache"
+    new=$(mktemp -d "$entry.XXXXXX")
+    # An interrupted run must not leave half an entry.
+    "${@:2}" "$new"
+    mv -T "$new" "$entry" 2>/dev/null || rm -rf "$new"
+}
+
+need_release() {
+    git cat-file -e "$released^{commit}" || fail "this clone lacks the commit $released; run git fetch --unshallow"
 }
 
 need_go() {
