@@ -127,9 +127,10 @@ fn check_commit(row: &Value) {
     }
     assert_eq!(metric(row, "p99").is_some(), samples >= 10_000.0);
     assert_eq!(metric(row, "p999").is_some(), samples >= 100_000.0);
-    // A single put needs an fsync of the leader and of at least one follower.
+    // A single put needs an fsync of two members. The third may fall behind, even the leader.
     if proposers == 1.0 {
-        assert!(of("leader_fsyncs") >= 0.95 && of("follower_fsyncs") >= 0.45, "{row}");
+        assert!(of("leader_fsyncs") + 2.0 * of("follower_fsyncs") >= 1.9, "{row}");
+        assert!(of("leader_fsyncs") > 0.0, "{row}");
     } else {
         assert!(of("leader_fsyncs") > 0.0 && of("leader_fsyncs") < 1.0, "{row}");
     }
