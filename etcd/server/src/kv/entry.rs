@@ -272,6 +272,24 @@ mod tests {
     }
 
     #[test]
+    fn reads_all_that_prost_reads_in_changed_entries() {
+        let mut random = fastrand::Rng::with_seed(7);
+        let original = [field(6, &nested(4)), field(100, b"\x08\x07")].concat();
+        for _ in 0..20_000 {
+            let mut data = original.clone();
+            data[random.usize(..original.len())] = random.u8(..);
+            let data = Bytes::from(data);
+            let meaning = read(&data, LEVELS_USUAL);
+            if let Ok(InternalRaftRequest { operation: Some(Operation::Txn(txn)), header }) =
+                InternalRaftRequest::decode(data.clone())
+            {
+                let id = header.map_or(0, |header| header.id);
+                assert_eq!(meaning, Ok(Meaning::Operation(id, Operation::Txn(txn))), "{data:?}");
+            }
+        }
+    }
+
+    #[test]
     fn reads_a_name_that_is_not_utf_8() {
         let read = read_field(1301, &field(2, &field(1, b"a\xff")));
         let Ok(Meaning::Operation(7, Operation::MemberAttributes(set))) = read else { panic!() };

@@ -147,8 +147,11 @@ impl Port<'_> {
     }
 
     /// Returns the file with the CAs of the system, if certificates are needed. etcd trusts them too.
+    ///
+    /// They do not count beside a generated certificate, because they would refuse those of the other members.
     fn system_cas(&self) -> Option<PathBuf> {
-        let file = self.needs_certificates.then(|| openssl_probe::probe().cert_file)??;
+        let file = (self.needs_certificates && self.files.is_some())
+            .then(|| openssl_probe::probe().cert_file)??;
         let prefix = self.prefix;
         warn!(
             "without --{prefix}trusted-ca-file, --{prefix}client-cert-auth trusts all CAs in {}",

@@ -89,6 +89,8 @@ fn protection_that_cannot_take_effect_stops_the_start() {
         );
         assert!(log.contains("trusted-ca-file"), "{log}");
     }
+    let generated = ["--peer-auto-tls", "--peer-client-cert-auth"];
+    refused(member(dir.path()).args(generated), "without --peer-trusted-ca-file");
     let both = ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"];
     refused(with_certificates(dir.path(), &authority).args(both), "use only one of");
 }
