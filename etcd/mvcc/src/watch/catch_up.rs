@@ -95,8 +95,9 @@ impl WatchStream {
                 watch.position = Position::Behind(next.max(*from));
                 continue;
             };
-            // A watch of the future can be behind only because the store was replaced.
-            let start = if *from > current { *from } else { 0 };
+            // A watch that has read the whole history waits for the next revision. One that starts
+            // later was behind only because it was interrupted.
+            let start = if *from > current + 1 { *from } else { 0 };
             watch.position = Position::Live(start);
             client.behind.remove(id);
             hub.add(&watch.range, Watcher { queue: self.queue.clone(), id: *id, start });

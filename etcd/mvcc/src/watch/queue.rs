@@ -16,6 +16,9 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// What an event takes in the queue, without the bytes that it refers to.
 const EVENT_BYTES: usize = size_of::<Item>();
 
+/// The id in responses that concern no watch, or all of them.
+pub(super) const NO_WATCH: i64 = -1;
+
 /// The watches of one client, and what it has not received yet.
 #[derive(Debug, Default)]
 pub(crate) struct Queue(Mutex<Client>);
@@ -30,6 +33,8 @@ pub(super) struct Client {
     pub(super) next_reader: i64,
     /// The id to try first for a watch whose client does not choose one.
     pub(super) next_id: i64,
+    /// Whether a request for progress waits for the watches that are behind.
+    pub(super) wants_progress: bool,
     items: VecDeque<Item>,
     /// The size of all items.
     bytes: usize,
@@ -173,6 +178,18 @@ impl Client {
             let item = Item::Response(Box::new(response));
             self.bytes += item.bytes();
             self.items.push_front(item);
+        }
+    }
+
+    /// Answers a request for progress, once no watch is behind.
+    pub(super) fn answer_progress(&mut self, revision: i64) {
+        if !self.wants_progress || !self.behind.is_empty() {
+            return;
+        }
+        self.wants_progress = false;
+        let mut watches = self.watches.values();
+        if watches.len() > 0 && watches.all(|watch| watch.is_current(revision)) {
+            self.respond_progress(NO_WATCH, revision);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::hub::{Hub, Watcher};
 use super::queue::{
-    Change, Client, LeavesOut, Popped, Position, Progress, Queue, RESPONSE_BYTES, Watch,
+    Change, Client, LeavesOut, NO_WATCH, Popped, Position, Progress, Queue, RESPONSE_BYTES, Watch,
 };
 use crate::error::Error;
 use crate::key_range::{End, KeyRange};
@@ -29,9 +29,6 @@ pub struct WatchStream {
     pub(super) store: Store,
     pub(super) queue: Arc<Queue>,
 }
-
-/// The id in responses that concern no watch, or all of them.
-const NO_WATCH: i64 = -1;
 
 impl Store {
     /// Creates a stream of watches.
@@ -84,14 +81,19 @@ impl WatchStream {
         });
     }
 
-    /// Tells the client the current revision, if it has got all events up to there.
+    /// Tells the client the current revision, after all events up to there.
+    ///
+    /// The answer waits for watches that read the history. As in etcd, there is no answer if the client
+    /// has no watch, or one that starts in the future.
     pub fn request_progress(&self) {
-        self.update(|state, _, client| {
-            let mut watches = client.watches.values();
-            if watches.len() > 0 && watches.all(|watch| watch.is_current(state.revision)) {
-                client.respond_progress(NO_WATCH, state.revision);
-            }
-        });
+        self.update(|_, _, client| client.wants_progress = true);
+    }
+
+    /// Answers a request for progress that has waited for the history.
+    fn answer_progress(&self) {
+        if self.queue.lock().wants_progress {
+            self.update(|_, _, _| {});
+        }
     }
 
     /// Tells the client the current revision for each watch that asked for it, and that had no event
@@ -119,6 +121,7 @@ impl WatchStream {
             let mut hub = self.shared().hub();
             let mut client = self.queue.lock();
             update(&state, &mut hub, &mut client);
+            client.answer_progress(state.revision);
             if client.is_idle() { None } else { client.waker.take() }
         };
         waker.into_iter().for_each(Waker::wake);
@@ -139,6 +142,7 @@ impl WatchStream {
         let mut response = self.take()?;
         // Other tasks get their turn after each part of the history.
         if response.is_none() && self.catch_up()? {
+            self.answer_progress();
             response = self.take()?;
         }
         if let Some(response) = response {
@@ -168,6 +172,7 @@ impl WatchStream {
             if response.is_some() || !self.catch_up()? {
                 return Ok(response);
             }
+            self.answer_progress();
         }
     }
 

@@ -9,3 +9,4 @@ mod model;
 mod support;
 mod threads;
 mod watch;
+mod watch_progress;

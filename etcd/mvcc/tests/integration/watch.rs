@@ -180,6 +180,7 @@ fn reports_progress_after_all_events() {
     stream.request_progress();
     assert!(next(&stream).created);
     assert_eq!(next(&stream).events.len(), 1, "the watch was behind");
+    assert_eq!(revision(&next(&stream)), 2);
     put(&store, "a", "y");
     put(&store, "b", "y");
     for _ in 0..9 {
