@@ -35,7 +35,7 @@ async fn keep_leases(api: &Api) {
         let Some(term) = term else { continue };
         // A new leader must have all leases of the one before.
         if led_term.is_none() && api.confirm_term(term).await.is_ok() {
-            store.start_leases(machine.now(), node.config().election_timeout());
+            store.start_leases_in(term, machine.now(), node.config().election_timeout());
             led_term = Some(term);
         }
         let expired = store.expired_leases(machine.now(), REVOKED_MAX);

@@ -1,5 +1,10 @@
 //! Sends HTTP requests to other members.
 
+mod pipeline;
+mod renewal_queue;
+
+pub(crate) use renewal_queue::{Pushed, RenewalQueue};
+
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -24,11 +29,16 @@ type Connection = SendRequest<Full<Bytes>>;
 pub(crate) struct PeerClient {
     tls: Option<Tls>,
     idle: Mutex<Vec<(PeerUrl, Connection)>>,
+    /// The last connections that carried several requests at once.
+    pipelines: pipeline::IdleSockets,
+    /// The renewals of leases that wait for a request to the leader.
+    pub(crate) renewals: RenewalQueue,
 }
 
 impl PeerClient {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
-        Self { tls, idle: Mutex::default() }
+        let (pipelines, renewals) = Default::default();
+        Self { tls, idle: Mutex::default(), pipelines, renewals }
     }
 
     /// Returns the first response from one of the addresses of a member.
@@ -64,14 +74,21 @@ impl PeerClient {
         Some(idle.remove(position))
     }
 
-    async fn connect(&self, url: &PeerUrl) -> Option<Connection> {
-        let socket =
-            timeout(CONNECT_TIME_MAX, TcpStream::connect(url.authority())).await.ok()?.ok()?;
-        socket.set_nodelay(true).ok()?;
-        let socket: BoxSocket = match self.tls.as_ref().filter(|_| url.is_tls()) {
-            Some(tls) => Box::new(tls.connect(socket, url.host()).await.ok()?),
-            None => Box::new(socket),
+    async fn open_socket(&self, url: &PeerUrl) -> Option<BoxSocket> {
+        let opened = async {
+            let socket = TcpStream::connect(url.authority()).await.ok()?;
+            socket.set_nodelay(true).ok()?;
+            let socket: BoxSocket = match self.tls.as_ref().filter(|_| url.is_tls()) {
+                Some(tls) => Box::new(tls.connect(socket, url.host()).await.ok()?),
+                None => Box::new(socket),
+            };
+            Some(socket)
         };
+        timeout(CONNECT_TIME_MAX, opened).await.ok()?
+    }
+
+    async fn connect(&self, url: &PeerUrl) -> Option<Connection> {
+        let socket = self.open_socket(url).await?;
         let (connection, task) = http1::handshake(TokioIo::new(socket)).await.ok()?;
         tokio::spawn(task);
         Some(connection)

@@ -14,6 +14,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(3);
 /// The times at which leases expire, each as the time since a fixed moment.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseClock {
+    /// The term in which this member leads.
+    pub(crate) term: u64,
+    /// Until this time no other member can lead.
+    confirmed_until: Duration,
+    /// The time at which a quorum must be asked again.
+    confirm_at: Duration,
     expiries: HashMap<i64, Expiry>,
     /// The leases in the order in which they must be looked at.
     queue: BTreeSet<(Duration, i64)>,
@@ -44,6 +50,25 @@ impl LeaseClock {
             earliest = at.saturating_add(Duration::from_secs(1) / EXPIRIES_PER_SECOND);
         }
         clock
+    }
+
+    /// Returns whether the caller must ask a quorum before it answers a client.
+    ///
+    /// One caller asks when half of a confirmation has passed, so that the others need not wait.
+    pub(crate) fn must_confirm(&mut self, now: Duration) -> bool {
+        let is_due = now >= self.confirm_at;
+        if is_due {
+            self.confirm_at = self.confirmed_until;
+        }
+        is_due
+    }
+
+    /// Records the confirmation of a quorum that was asked at the time `asked`.
+    pub(crate) fn confirm(&mut self, asked: Duration, valid_for: Duration) {
+        let until = asked.saturating_add(valid_for);
+        if until > self.confirmed_until {
+            (self.confirmed_until, self.confirm_at) = (until, until - valid_for / 2);
+        }
     }
 
     /// Sets when a lease expires.
@@ -99,6 +124,16 @@ mod tests {
         assert_eq!(clock.expired(15 * SECOND, 9), [8]);
         clock.set(8, 100 * SECOND);
         assert_eq!(clock.expired(99 * SECOND, 9), NONE);
+    }
+
+    #[test]
+    fn one_caller_extends_a_confirmation_before_it_ends() {
+        let mut clock = LeaseClock::default();
+        assert!(clock.must_confirm(Duration::ZERO) && clock.must_confirm(Duration::ZERO));
+        clock.confirm(10 * SECOND, 4 * SECOND);
+        clock.confirm(SECOND, 4 * SECOND);
+        let asks = [11, 12, 13, 14, 14].map(|second| clock.must_confirm(second * SECOND));
+        assert_eq!(asks, [false, true, false, true, true]);
     }
 
     #[test]

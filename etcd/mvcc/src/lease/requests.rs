@@ -78,9 +78,42 @@ impl Store {
     ///
     /// Each lease lives `extension` longer, because its client could not renew it during the election.
     pub fn start_leases(&self, now: Duration, extension: Duration) {
+        self.start_leases_in(0, now, extension);
+    }
+
+    /// Does what [`start_leases`](Self::start_leases) does, and records the term of the leader.
+    pub fn start_leases_in(&self, term: u64, now: Duration, extension: Duration) {
         let state = self.shared.read();
         let leases = state.leases.iter().map(|(id, lease)| (id, lease.seconds()));
-        *self.shared.clock() = Some(LeaseClock::start(leases, now, extension));
+        let mut clock = LeaseClock::start(leases, now, extension);
+        clock.term = term;
+        *self.shared.clock() = Some(clock);
+    }
+
+    /// Returns the term in which the time of the leases runs, if it does.
+    #[must_use]
+    pub fn lease_term(&self) -> Option<u64> {
+        self.shared.clock().as_ref().map(|clock| clock.term)
+    }
+
+    /// Returns whether a quorum must confirm the leader of `term` before it answers a renewal.
+    ///
+    /// # Errors
+    ///
+    /// The time of the leases does not run in this term.
+    pub fn must_confirm_leases(&self, term: u64, now: Duration) -> Result<bool, Error> {
+        let mut clock = self.shared.clock();
+        let clock = clock.as_mut().filter(|clock| clock.term == term).ok_or(Error::NotPrimary)?;
+        Ok(clock.must_confirm(now))
+    }
+
+    /// Records that a quorum has confirmed the leader of `term`, who asked at the time `asked`.
+    ///
+    /// `valid_for` must be shorter than the time in which the others can elect another leader.
+    pub fn confirm_leases(&self, term: u64, asked: Duration, valid_for: Duration) {
+        if let Some(clock) = self.shared.clock().as_mut().filter(|clock| clock.term == term) {
+            clock.confirm(asked, valid_for);
+        }
     }
 
     /// Stops the time of all leases, because another member is the leader.

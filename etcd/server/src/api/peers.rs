@@ -2,11 +2,11 @@
 
 use super::cluster::PROMOTE;
 use super::leader::PROTOBUF;
-use super::lease::{KEEP_ALIVE, TIME_TO_LIVE};
+use super::lease::{KEEP_ALIVE, RENEW_MANY, Renewals, TIME_TO_LIVE};
 use super::{Api, ApiError, http};
 use crate::messages::{
     ClusterMember, HashKvRequest, HashKvResponse, LeaseInternalRequest, LeaseInternalResponse,
-    LeaseKeepAliveRequest,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse,
 };
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
@@ -20,6 +20,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
+const DOWNGRADE: &str = "/downgrade/enabled";
+const HASH: &str = "/members/hashkv";
 /// The path of a running hash, without its revision. Members of etcd do not have it.
 const RUNNING_HASH: &str = "/raftwire/running-hash/";
 
@@ -55,27 +57,42 @@ impl HttpHandler for PeerHandler {
 impl Api {
     async fn answer_member(self: Arc<Self>, request: &HttpRequest) -> HttpResponse {
         let cluster_id = format!("{:x}", self.cluster_id);
-        let response = match (request.head.method.as_str(), request.head.target.as_str()) {
+        let HttpRequest { head, body, .. } = request;
+        let path = head.target.split('?').next().unwrap_or_default();
+        let response = match (head.method.as_str(), path) {
             ("GET", "/version") => json_response(http::version(&self)),
             ("GET", "/members") => self.members_json(),
-            ("POST", KEEP_ALIVE) => self.answer_keep_alive(&request.body).await,
-            ("POST", TIME_TO_LIVE) => self.answer_time_to_live(&request.body).await,
-            ("POST", target) if target.starts_with(PROMOTE) => {
-                self.answer_promotion(&target[PROMOTE.len()..]).await
-            }
-            ("GET", "/members/hashkv") => match request.head.headers.get(CLUSTER_ID) {
+            ("GET", DOWNGRADE) => self.answer_downgrade().await,
+            ("GET", HASH) => match head.headers.get(CLUSTER_ID).filter(|id| !id.is_empty()) {
                 Some(other) if other != cluster_id.as_bytes() => {
                     HttpResponse::error(412, "cluster ID mismatch")
                 }
-                _ => self.answer_hash(&request.body).await,
+                _ => self.answer_hash(body).await,
             },
-            ("GET", target) => match target.strip_prefix(RUNNING_HASH) {
-                Some(revision) => self.answer_running_hash(revision).await,
-                None => HttpResponse::error(404, "404 page not found"),
-            },
-            _ => HttpResponse::error(404, "404 page not found"),
+            ("POST", KEEP_ALIVE) => self.answer_keep_alive(body).await,
+            ("POST", RENEW_MANY) => self.answer_renewals(body).await,
+            ("POST", TIME_TO_LIVE) => self.answer_time_to_live(body).await,
+            (_, "/version" | "/members" | DOWNGRADE | HASH) => only("GET"),
+            (_, KEEP_ALIVE | RENEW_MANY | TIME_TO_LIVE) => only("POST"),
+            (method, _) => {
+                match (method, path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH)) {
+                    ("POST", Some(id), _) => self.answer_promotion(id).await,
+                    (_, Some(_), _) => only("POST"),
+                    ("GET", _, Some(revision)) => self.answer_running_hash(revision).await,
+                    _ => HttpResponse::error(404, "404 page not found"),
+                }
+            }
         };
         response.with(CLUSTER_ID, &cluster_id)
+    }
+
+    /// Tells a joining member of etcd that there is no downgrade. This member takes part in none.
+    async fn answer_downgrade(&self) -> HttpResponse {
+        match self.read().await {
+            // etcd cannot parse a line break after the word.
+            Ok(()) => HttpResponse::new(200, "false").with("Content-Type", "text/plain"),
+            Err(error) => HttpResponse::error(500, &error.to_string()),
+        }
     }
 
     async fn answer_hash(self: Arc<Self>, body: &[u8]) -> HttpResponse {
@@ -150,12 +167,23 @@ impl Api {
     }
 
     async fn answer_keep_alive(&self, body: &Bytes) -> HttpResponse {
-        let Ok(request) = LeaseKeepAliveRequest::decode(body.clone()) else {
+        let Ok(LeaseKeepAliveRequest { id }) = LeaseKeepAliveRequest::decode(body.clone()) else {
             return HttpResponse::error(400, "error unmarshalling request");
         };
-        match self.renew_here(request.id).await {
-            Ok(response) if response.ttl == 0 => HttpResponse::error(404, "lease not found"),
-            Ok(response) => protobuf(&response),
+        match self.renew_here(&[id]).await.as_deref() {
+            Ok([0]) => HttpResponse::error(404, "lease not found"),
+            Ok(&[ttl]) if ttl > 0 => protobuf(&LeaseKeepAliveResponse { header: None, id, ttl }),
+            Ok(_) => HttpResponse::error(400, "the lease has expired, and is not revoked yet"),
+            Err(error) => HttpResponse::error(400, &error.to_string()),
+        }
+    }
+
+    async fn answer_renewals(&self, body: &Bytes) -> HttpResponse {
+        let Ok(Renewals { numbers: ids }) = Renewals::decode(body.clone()) else {
+            return HttpResponse::error(400, "error unmarshalling request");
+        };
+        match self.renew_here(&ids).await {
+            Ok(ttls) => protobuf(&Renewals { numbers: ttls }),
             Err(error) => HttpResponse::error(400, &error.to_string()),
         }
     }
@@ -166,7 +194,8 @@ impl Api {
             return HttpResponse::error(400, "error unmarshalling request");
         };
         match self.time_to_live_here(request).await {
-            Ok(response) => protobuf(&LeaseInternalResponse { time_to_live: Some(response) }),
+            Ok(None) => HttpResponse::error(404, "lease not found"),
+            Ok(time_to_live) => protobuf(&LeaseInternalResponse { time_to_live }),
             Err(error) => HttpResponse::error(400, &error.to_string()),
         }
     }
@@ -185,6 +214,11 @@ impl Api {
             Err(error) => HttpResponse::error(500, &error.to_string()),
         }
     }
+}
+
+/// Refuses a request with another method than this one.
+fn only(method: &str) -> HttpResponse {
+    HttpResponse::error(405, "Method Not Allowed").with("Allow", method)
 }
 
 fn json_response(text: String) -> HttpResponse {

@@ -8,6 +8,7 @@ mod hostile;
 mod interop;
 mod kills;
 mod large_values;
+mod leases;
 mod node;
 mod program;
 mod refusals;
