@@ -14,6 +14,7 @@
 //! | `group` | a raft group in one thread | `raft` |
 //! | `raft_script` | reads the test scripts of Go's raft | `raft` |
 //! | `servers` | members in the process of the test | `member` |
+//! | `released` | the data that earlier commits wrote | `member` |
 //! | `client` | a client of etcd's API | `member` |
 //!
 //! With the features, a crate's tests compile only the crates that they use.
@@ -44,6 +45,8 @@ mod process;
 pub mod proxy;
 #[cfg(feature = "raft")]
 pub mod raft_script;
+#[cfg(feature = "member")]
+pub mod released;
 #[cfg(feature = "member")]
 pub mod servers;
 pub mod wal;

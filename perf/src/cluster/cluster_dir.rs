@@ -6,6 +6,7 @@
 //! DIR/member-1/       the data of member 1
 //! ```
 
+use super::format_0;
 use crate::member::Addresses;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+/// The name of the file with the [`Description`].
+pub(super) const DESCRIPTION: &str = "cluster.json";
 /// The default size of a new cluster.
 const MEMBERS_DEFAULT: u64 = 3;
 /// The largest size of a cluster.
@@ -23,6 +26,8 @@ pub(super) struct ClusterDir {
     dir: PathBuf,
     pub(super) description: Description,
     pub(super) is_new: bool,
+    /// Whether this command has migrated the cluster from [format 0](format_0).
+    pub(super) is_migrated: bool,
     /// The file stays locked while it is open.
     _lock: File,
 }
@@ -56,6 +61,8 @@ pub(super) enum ClusterDirError {
     Ports(io::Error),
     #[error("{}: {reason}", path.display())]
     Malformed { path: PathBuf, reason: String },
+    #[error("cannot migrate {} from format 0: {reason}; no key is lost, mend that and start again", dir.display())]
+    Migration { dir: PathBuf, reason: String },
 }
 
 impl ClusterDir {
@@ -75,10 +82,16 @@ impl ClusterDir {
         // A relative path would be wrong in a process with another working directory.
         let dir = dir.canonicalize().map_err(about(&dir))?;
         let lock = lock(&dir)?;
-        let path = dir.join("cluster.json");
+        let failed = |reason| ClusterDirError::Migration { dir: dir.clone(), reason };
+        format_0::finish(&dir).map_err(|error| failed(error.to_string()))?;
+        let path = dir.join(DESCRIPTION);
         match fs::read(&path) {
             Ok(bytes) => {
-                let description = describe(&path, &bytes)?;
+                let old_size = format_0::members(&bytes);
+                let description = match old_size {
+                    Some(size) => Description::new(check_size(&path, size)? as u64, false)?,
+                    None => describe(&path, &bytes)?,
+                };
                 let size = description.members.len();
                 if members.is_some_and(|members| members != size as u64) {
                     return Err(ClusterDirError::OtherSize { dir, members: size });
@@ -86,7 +99,11 @@ impl ClusterDir {
                 if peer_auto_tls && !description.peer_auto_tls {
                     return Err(ClusterDirError::WithoutTls { dir });
                 }
-                return Ok(Self { dir, description, is_new: false, _lock: lock });
+                let is_migrated = old_size.is_some();
+                if is_migrated {
+                    format_0::migrate(&dir, &description).map_err(|it| failed(it.to_string()))?;
+                }
+                return Ok(Self { dir, description, is_new: false, is_migrated, _lock: lock });
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(about(&path)(error)),
@@ -97,18 +114,39 @@ impl ClusterDir {
                 return Err(ClusterDirError::NoCluster { dir });
             }
         }
-        let members = Addresses::find(members.unwrap_or(MEMBERS_DEFAULT));
-        let members = members.map_err(ClusterDirError::Ports)?;
-        let token = format!("{:x}", fastrand::u64(..));
-        let description = Description { members, peer_auto_tls, token };
-        write(&path, &description).map_err(about(&path))?;
-        Ok(Self { dir, description, is_new: true, _lock: lock })
+        let description = Description::new(members.unwrap_or(MEMBERS_DEFAULT), peer_auto_tls)?;
+        description.write(&path).map_err(about(&path))?;
+        Ok(Self { dir, description, is_new: true, is_migrated: false, _lock: lock })
     }
 
     /// Returns the data directory of a member.
     pub(super) fn of_member(&self, number: u64) -> PathBuf {
-        self.dir.join(format!("member-{number}"))
+        self.dir.join(member_name(number))
     }
+}
+
+impl Description {
+    /// Describes a new cluster on free ports.
+    fn new(members: u64, peer_auto_tls: bool) -> Result<Self, ClusterDirError> {
+        let members = Addresses::find(members).map_err(ClusterDirError::Ports)?;
+        Ok(Self { members, peer_auto_tls, token: format!("{:x}", fastrand::u64(..)) })
+    }
+
+    /// Writes the file atomically and durably. With an incomplete file the cluster could not start again.
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+        let new = path.with_extension("json.tmp");
+        let mut file = File::create(&new)?;
+        serde_json::to_writer(&mut file, self)?;
+        file.write_all(b"\n")?;
+        file.sync_all()?;
+        fs::rename(&new, path)?;
+        path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    }
+}
+
+/// Returns the name of the data directory of a member.
+pub(super) fn member_name(number: u64) -> String {
+    format!("member-{number}")
 }
 
 fn lock(dir: &Path) -> Result<File, ClusterDirError> {
@@ -126,21 +164,16 @@ fn describe(path: &Path, bytes: &[u8]) -> Result<Description, ClusterDirError> {
     let malformed = |reason| ClusterDirError::Malformed { path: path.to_owned(), reason };
     let described: Description =
         serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))?;
-    let members = described.members.len();
-    if !(1..=MEMBERS_MAX).contains(&members) {
-        return Err(malformed(format!("{members} members, but 1 to {MEMBERS_MAX} are possible")));
-    }
+    check_size(path, described.members.len())?;
     Ok(described)
 }
 
-/// Writes the file atomically. With an incomplete file the cluster could not start again.
-fn write(path: &Path, description: &Description) -> io::Result<()> {
-    let new = path.with_extension("json.tmp");
-    let mut file = File::create(&new)?;
-    serde_json::to_writer(&mut file, description)?;
-    file.write_all(b"\n")?;
-    file.sync_all()?;
-    fs::rename(&new, path)
+fn check_size(path: &Path, members: usize) -> Result<usize, ClusterDirError> {
+    if !(1..=MEMBERS_MAX).contains(&members) {
+        let reason = format!("{members} members, but 1 to {MEMBERS_MAX} are possible");
+        return Err(ClusterDirError::Malformed { path: path.to_owned(), reason });
+    }
+    Ok(members)
 }
 
 /// Adds the path to an I/O error.
@@ -181,6 +214,8 @@ mod tests {
         for description in [
             "",
             "{}",
+            r#"{"members":0,"cluster":"1"}"#,
+            r#"{"members":99999999999,"cluster":"1"}"#,
             r#"{"members":[],"peer_auto_tls":false,"token":""}"#,
             r#"{"members":["a"],"peer_auto_tls":false,"token":""}"#,
             r#"{"members":[],"peer_auto_tls":false,"token":"","more":1}"#,

@@ -6,6 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `cluster_dir.rs` | the directory of a cluster |
+//! | `format_0.rs` | migrates a directory whose members have no database |
 //! | `command.rs` | parses commands |
 //! | `member.rs` | the process of a member |
 //! | `group.rs` | all members, and the current leader |
@@ -13,6 +14,7 @@
 
 mod cluster_dir;
 mod command;
+mod format_0;
 mod group;
 mod member;
 mod screen;
@@ -100,6 +102,13 @@ async fn serve(args: &Args, screen: &Arc<Screen>) -> Result<Stopped, ClusterErro
     let mut signals = Signals::new().map_err(ClusterError::Io)?;
     let dir = ClusterDir::open(&args.dir, args.members, args.peer_auto_tls);
     let dir = dir.map_err(ClusterError::Dir)?;
+    if dir.is_migrated {
+        let old = args.dir.join(format_0::OLD);
+        screen.say(format_args!(
+            "migrated all keys from format 0; {} has the old files",
+            old.display()
+        ));
+    }
     let mut group = Group::new(&dir, screen);
     screen.say(format_args!(
         "{} of {} members in {}",

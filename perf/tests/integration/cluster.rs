@@ -2,6 +2,8 @@
 
 #![cfg(unix)]
 
+mod released;
+
 use crate::support::command;
 use raftwire::transport::Driver;
 use raftwire_mvcc::KeyValue;

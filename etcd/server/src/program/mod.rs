@@ -6,6 +6,7 @@
 //! lacking     etcd's other flags, which stop the start or get a warning
 //! protection  TLS for both ports
 //! data_dir    refuses a directory that the member cannot honour
+//! format_0    refuses a directory that `raftwire cluster` must migrate
 //! cluster     finds out which cluster this member belongs to
 //! ids         the ids of members and clusters
 //! start       starts the member, publishes it, and serves clients
@@ -17,6 +18,7 @@ mod advice;
 mod cluster;
 mod data_dir;
 mod flags;
+mod format_0;
 mod ids;
 mod lacking;
 mod listen_url;

@@ -85,6 +85,7 @@ fn serve(settings: &Settings) -> Result<(), StartError> {
     if flags.election_timeout < 5 * flags.heartbeat_interval {
         return Err(StartError::ElectionTimeout);
     }
+    super::format_0::refuse(&flags.data_dir()).map_err(StartError::Node)?;
     // Go raises this limit for etcd. It is often 1024, and each client takes a file.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

@@ -12,6 +12,7 @@ mod leases;
 mod node;
 mod program;
 mod refusals;
+mod released;
 mod scale;
 mod sim;
 mod stolen_ids;

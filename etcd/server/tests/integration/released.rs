@@ -1,0 +1,108 @@
+//! Opens the data directories that earlier commits wrote.
+
+use crate::support::process::{Process, wait};
+use crate::support::until;
+use raftwire::{ClusterId, MemberId};
+use raftwire_consensus::{Founder, MemberChange, NodeConfig};
+use raftwire_etcd::api::{Api, PeerHandler, serve};
+use raftwire_etcd::{Server, lead};
+use raftwire_mvcc::messages::{PutRequest, PutResponse};
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::wal;
+use raftwire_testkit::client::Client;
+use raftwire_testkit::released::{contents, recorded_contents, unpack};
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Compares each member with the recorded contents, and then writes through each.
+fn check(sample: &str, clients: &[Client]) {
+    for client in clients {
+        let found = until("the contents", || wait(contents(client)).ok());
+        assert_eq!(found, recorded_contents(sample));
+    }
+    for client in clients {
+        let put = PutRequest { key: "new".into(), lease: 18, ..Default::default() };
+        let put = || wait(client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put.clone())).ok();
+        assert!(until("a put", put).header.unwrap().revision > 29);
+    }
+}
+
+/// Starts the members in this process, because the program cannot give its peers new addresses.
+fn check_three_members(sample: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    unpack(sample, dir.path());
+    let members = ["a", "b", "c"].map(|name| {
+        let (dir, listener) = (dir.path().join(name), TcpListener::bind("127.0.0.1:0").unwrap());
+        let owner = wal::owner(&OsDisk::new(), &dir.join("member/wal")).unwrap().unwrap();
+        (NodeConfig::new(MemberId(owner.member), ClusterId(owner.cluster), dir), listener)
+    });
+    let founders = members.each_ref().map(|(config, listener)| {
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        Founder { id: config.id, urls: vec![url.parse().unwrap()], is_learner: false }
+    });
+    let apis = members.map(|(mut config, listener)| {
+        let handler = PeerHandler::default();
+        config.members = founders.to_vec();
+        config.http_handler = Some(Arc::new(handler.clone()));
+        let api =
+            Arc::new(Api::new(Server::start(config, listener, Arc::new(OsDisk::new())).unwrap()));
+        handler.set(&api);
+        api
+    });
+    // Members forward requests to the addresses in their databases.
+    for Founder { id, urls, .. } in founders {
+        let change = MemberChange::Update { id, urls };
+        until("a new address", || wait(apis[0].server.node.change(change.clone())).ok());
+    }
+    let clients = apis.clone().map(|api| {
+        until("a read", || wait(api.server.node.read()).ok());
+        wait(async {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let client = Client::new(&listener.local_addr().unwrap().to_string());
+            tokio::spawn(lead(api.clone()));
+            tokio::spawn(serve(api, listener, None));
+            client
+        })
+    });
+    check(sample, &clients);
+    apis.iter().for_each(|api| wait(api.server.node.stop()));
+}
+
+fn start_program(dir: &Path, member: &str) -> Result<Process, String> {
+    let flags = [
+        "--name=a".to_owned(),
+        format!("--data-dir={}", dir.join(member).display()),
+        "--listen-peer-urls=http://127.0.0.1:0".to_owned(),
+    ];
+    Process::start(&flags, &dir.join("log"))
+}
+
+#[test]
+fn opens_three_members_that_were_stopped() {
+    check_three_members("d55bb19/stopped");
+}
+
+#[test]
+fn opens_three_members_that_were_killed() {
+    check_three_members("d55bb19/killed");
+}
+
+#[test]
+fn the_program_opens_a_member_that_was_killed() {
+    let dir = tempfile::tempdir().unwrap();
+    unpack("d55bb19/alone", dir.path());
+    let member = start_program(dir.path(), "a").unwrap();
+    check("d55bb19/alone", &[until("the member serves", || member.client())]);
+}
+
+#[test]
+fn the_program_says_how_to_migrate_format_0() {
+    for sample in ["477c7e9/stopped", "477c7e9/killed"] {
+        let dir = tempfile::tempdir().unwrap();
+        unpack(sample, dir.path());
+        let error = start_program(dir.path(), "member-2").err().unwrap();
+        assert!(error.contains("format 0") && error.contains("raftwire cluster --dir"), "{error}");
+        assert!(!dir.path().join("member-2/member/snap/db").exists());
+    }
+}
