@@ -2,7 +2,7 @@
 //!
 //! A connection has one timer, which only moves if something is due earlier. So a request sets no timer.
 
-use super::{Connection, SETTINGS_MAX};
+use super::{Connection, SETTINGS_MAX, UNREAD_RESPONSES_MAX};
 use crate::frame::{self, Head, Reason};
 use crate::stream::{Incoming, Stream};
 use crate::{Error, Handler, Limits};
@@ -199,18 +199,25 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     fn end_stalled_requests(&mut self) {
         // The connection does not poll its calls meanwhile, and any of them may hold what other clients need.
         let is_blocked = !self.may_collect() || !self.may_answer_calls();
-        let are_calls_stalled = self.pace.tick(is_blocked, CONNECTION_BYTES_MIN);
+        let mut are_calls_stalled = self.pace.tick(is_blocked, CONNECTION_BYTES_MIN);
         let lacks_memory = !self.account.has_room_for_response();
         let mut stalled = Vec::new();
-        let mut is_sender_stalled = false;
+        let (mut is_sender_stalled, mut is_reader_stalled, mut unread) = (false, false, 0);
         for (id, stream) in &mut self.streams {
             let must_send = stream.awaits_request();
             let must_read = !stream.data.is_empty() && (lacks_memory || !stream.may_wait());
             let is_stalled = stream.pace.tick(must_send || must_read, STREAM_BYTES_MIN);
             is_sender_stalled |= is_stalled && must_send;
-            if is_stalled || (are_calls_stalled && !stream.may_wait()) {
-                stalled.push(*id);
+            if must_read && !stream.may_wait() {
+                is_reader_stalled |= is_stalled;
+                unread += usize::from(stream.pace.ticks > TICKS / 2);
             }
+            stalled.extend(is_stalled.then_some(*id));
+        }
+        // The other calls may wait for what these responses hold, and would stall in turn.
+        are_calls_stalled |= is_reader_stalled && unread >= UNREAD_RESPONSES_MAX;
+        if are_calls_stalled {
+            stalled.extend(self.streams.iter().filter(|(_, it)| !it.may_wait()).map(|(id, _)| id));
         }
         // The requests in line would take the memory next, and stall in turn.
         if !std::mem::take(&mut self.has_received_data) && is_sender_stalled {

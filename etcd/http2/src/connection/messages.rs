@@ -2,9 +2,10 @@
 //!
 //! The handler gets only complete messages. So the connection counts each byte of an incomplete one.
 
-use super::flow::TIGHT_STREAM_WINDOW;
+use super::flow::{STREAM_WINDOW, TIGHT_STREAM_WINDOW, signed};
 use super::receive::Violation;
 use super::{Connection, Pace};
+use crate::frame::{self, Head};
 use crate::inflow::is_compressed;
 use crate::stream::Incoming;
 use crate::{Handler, Reason};
@@ -19,17 +20,27 @@ const UNPACKED_PER_BYTE: usize = 1032;
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Adds the payload of a DATA frame to its request.
-    pub(super) fn add_to_request(
-        &mut self,
-        id: u32,
-        payload: &[u8],
-        is_last: bool,
-    ) -> Result<(), Violation> {
-        let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
+    pub(super) fn add_to_request(&mut self, head: Head, payload: &[u8]) -> Result<(), Violation> {
+        let (id, is_last) = (head.stream, head.has(frame::END_STREAM));
+        let error = |reason| Violation::Stream(id, reason);
+        let Some(stream) = self.streams.get_mut(&id) else {
+            self.check_not_idle(id)?;
+            let is_expected = self.ended_early.contains(&id);
+            return if is_expected { Ok(()) } else { Err(error(Reason::StreamClosed)) };
+        };
+        // The client may not know yet that the windows have shrunk.
+        stream.inflow.credit -= signed(head.len);
+        if stream.inflow.credit + signed(STREAM_WINDOW) < 0 {
+            return Err(error(Reason::FlowControl));
+        }
+        if let Some(left) = &mut stream.length_left {
+            let rest = left.checked_sub(payload.len() as u64);
+            *left = rest.ok_or_else(|| error(Reason::Protocol))?;
+        }
         let (inflow, bytes_max) = (&mut stream.inflow, self.handler.call_bytes_max());
         match stream.request {
-            Incoming::Over => return Err(Violation::Stream(id, Reason::StreamClosed)),
-            Incoming::Ignored if is_last => return self.end_request(id),
+            Incoming::Over => return Err(error(Reason::StreamClosed)),
+            Incoming::Ignored if is_last => return self.end_request(id, Incoming::Over),
             Incoming::Ignored => return Ok(()),
             Incoming::Call(_) | Incoming::Body(_) => {}
         }
@@ -55,36 +66,31 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         }
         inflow.count(&mut self.account.unreserved);
         if inflow.reservation.is_none() && self.account.is_overdrawn() {
-            return Err(Violation::Stream(id, stream.refusal()));
+            return Err(error(stream.refusal()));
         }
         if is_last {
-            return self.end_request(id);
+            return self.end_request(id, Incoming::Over);
         }
         let announced = inflow.announced_bytes().unwrap_or(bytes_max);
         if announced > bytes_max || inflow.buffer.len() > announced {
-            self.pass_rest(id, Incoming::Ignored);
-        } else {
-            self.open_window(id);
+            return self.end_request(id, Incoming::Ignored);
         }
-        Ok(())
-    }
-
-    /// Processes the end of a request.
-    pub(super) fn end_request(&mut self, id: u32) -> Result<(), Violation> {
-        let Some(stream) = self.streams.get(&id) else { return Ok(()) };
-        if stream.length_left.is_some_and(|left| left > 0) {
-            return Err(Violation::Stream(id, Reason::Protocol));
-        }
-        if matches!(stream.request, Incoming::Over) {
-            return Err(Violation::Stream(id, Reason::StreamClosed));
-        }
-        self.pass_rest(id, Incoming::Over);
+        self.open_window(id);
         Ok(())
     }
 
     /// Passes all that has arrived to the handler, which gets nothing after that.
-    fn pass_rest(&mut self, id: u32, next: Incoming<H::Method>) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
+    ///
+    /// `next` tells whether the request is over, or whether its rest is ignored.
+    pub(super) fn end_request(
+        &mut self,
+        id: u32,
+        next: Incoming<H::Method>,
+    ) -> Result<(), Violation> {
+        let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
+        if matches!(next, Incoming::Over) && stream.length_left.is_some_and(|left| left > 0) {
+            return Err(Violation::Stream(id, Reason::Protocol));
+        }
         let inflow = &mut stream.inflow;
         let rest = take(&mut inflow.buffer).freeze();
         inflow.passed_bytes += rest.len();
@@ -114,8 +120,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     let _ = sender.send(None);
                 }
             }
-            Incoming::Ignored | Incoming::Over => {}
+            Incoming::Ignored => {}
+            Incoming::Over => return Err(Violation::Stream(id, Reason::StreamClosed)),
         }
+        Ok(())
     }
 
     /// Lets the client send as many further bytes as the handler of a stream has read.

@@ -1,6 +1,5 @@
 //! Processes the frames of the client.
 
-use super::flow::{STREAM_WINDOW, signed};
 use super::{CONNECTION_WINDOW, Clock, Connection, Pace, SETTINGS_MAX};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{self, Field, FieldsError};
@@ -139,7 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Fails if the client has never opened the stream.
-    fn check_not_idle(&self, stream: u32) -> Result<(), Violation> {
+    pub(super) fn check_not_idle(&self, stream: u32) -> Result<(), Violation> {
         if stream > self.last_stream || stream.is_multiple_of(2) {
             return Err(protocol("a frame for a stream that is not open"));
         }
@@ -183,7 +182,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             if !head.has(frame::END_STREAM) || !are_valid {
                 return Err(malformed());
             }
-            return self.end_request(id);
+            return self.end_request(id, Incoming::Over);
         }
         if id.is_multiple_of(2) {
             return Err(protocol("a request on a stream of the server"));
@@ -252,33 +251,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         if let Some(answer) = answer {
             self.wait_for_part(id, answer);
         }
-        if head.has(frame::END_STREAM) { self.end_request(id) } else { Ok(()) }
+        if head.has(frame::END_STREAM) { self.end_request(id, Incoming::Over) } else { Ok(()) }
     }
 
     fn data(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Violation> {
-        let frame_bytes = payload.len();
-        self.received_bytes += frame_bytes;
+        self.received_bytes += head.len;
         if self.received_bytes >= CONNECTION_WINDOW / 2 {
             let received_bytes = std::mem::take(&mut self.received_bytes);
             self.write_window(0, received_bytes);
         }
         remove_padding(head, &mut payload)?;
-        let error = |reason| Violation::Stream(head.stream, reason);
-        let Some(stream) = self.streams.get_mut(&head.stream) else {
-            self.check_not_idle(head.stream)?;
-            let is_expected = self.ended_early.contains(&head.stream);
-            return if is_expected { Ok(()) } else { Err(error(Reason::StreamClosed)) };
-        };
-        // The client may not know yet that the windows have shrunk.
-        stream.inflow.credit -= signed(frame_bytes);
-        if stream.inflow.credit + signed(STREAM_WINDOW) < 0 {
-            return Err(error(Reason::FlowControl));
-        }
-        if let Some(left) = &mut stream.length_left {
-            let rest = left.checked_sub(payload.len() as u64);
-            *left = rest.ok_or_else(|| error(Reason::Protocol))?;
-        }
-        self.add_to_request(head.stream, &payload, head.has(frame::END_STREAM))
+        self.add_to_request(head, &payload)
     }
 
     fn settings(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Violation> {

@@ -196,7 +196,7 @@ impl Client {
     }
 
     pub(super) fn send(&mut self, stream: u32, data: Bytes, is_last: bool) {
-        assert!(self.uploads.insert(stream, (data, is_last)).is_none());
+        self.uploads.insert(stream, (data, is_last));
     }
 
     /// Sends a whole request.

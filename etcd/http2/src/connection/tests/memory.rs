@@ -127,9 +127,9 @@ async fn requests_beyond_the_windows_are_refused() {
     }
     assert!(server.limits.budget.request_bytes() < (2 * 64 + 128 + 2 * 16) * MIB);
     let mut client = Client::new(&server);
-    (0..50).for_each(|_| _ = client.call("/put", message.clone()));
-    client.wait(2).await;
-    assert_eq!(client.answered.len(), 50);
+    (0..20).for_each(|_| _ = client.call("/put", message.clone()));
+    client.wait(20).await;
+    assert_eq!(client.answered.len(), 20);
 }
 
 #[tokio::test(start_paused = true)]

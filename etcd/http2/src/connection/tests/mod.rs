@@ -1,5 +1,6 @@
 //! Clients of `hyper`, and clients that send frames one by one.
 
+mod chance;
 mod client;
 mod memory;
 mod time;

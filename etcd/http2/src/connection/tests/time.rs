@@ -81,12 +81,12 @@ async fn a_slow_client_stays_unless_it_only_trickles() {
 #[tokio::test(start_paused = true)]
 async fn a_frozen_client_loses_all_its_calls() {
     // Either the socket is full, or the windows are.
-    for window in [1 << 30, 1] {
+    for (window, last) in [(1 << 30, "/large"), (1, "/large"), (1, "/list")] {
         let server = Server::default();
         let mut client = Client::with_buffer(&server, 64 << 10);
         client.set(4, window);
         client.allow(0, 1 << 30);
-        for path in ["/wait", "/list", "/large"] {
+        for path in ["/wait", "/list", last] {
             (0..100).for_each(|_| _ = client.call(path, message(0)));
         }
         client.flush().await;
