@@ -2,6 +2,7 @@
 
 use super::decode::EncodedTxn;
 use super::grpc::Encoded;
+use super::range::Share;
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{CompactionRequest, CompactionResponse};
@@ -46,6 +47,7 @@ impl Api {
     pub(super) async fn encoded_txn(
         self: Arc<Self>,
         request: EncodedTxn,
+        share: Share,
     ) -> Result<Encoded, ApiError> {
         let (request, _permit) = self.decode_txn(request).await?;
         if !is_read_only(&request) {
@@ -55,7 +57,7 @@ impl Api {
         if !all_ranges(&request, |range| range.serializable) {
             self.read().await?;
         }
-        self.clone().read_txn(request).await
+        self.clone().read_txn(request, share).await
     }
 
     /// Executes a transaction through the log.

@@ -101,7 +101,7 @@ async fn serve_client(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let received = read_preface(&mut socket).await?;
     if received.starts_with(PREFACE) {
-        let (router, stop) = (Router(api.clone()), api.stopping.cancelled());
+        let (router, stop) = (Router::new(api.clone()), api.stopping.cancelled());
         return Ok(serve_within(socket, received, router, stop, &api.connection_limits()).await?);
     }
     let answer = move |request: Request<Incoming>| {

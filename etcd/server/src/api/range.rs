@@ -15,7 +15,7 @@ use raftwire_mvcc::{Error, Hold, RangeReader};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -39,11 +39,31 @@ static MEMORY: Semaphore = Semaphore::const_new(4 * WHOLE_MIB_MAX as usize);
 /// How many other responses are read in parts. Each takes 256 KiB, and one more value.
 static PARTS: Semaphore = Semaphore::const_new(256);
 
+/// How many long responses a connection may have. So one client cannot take all of [`PARTS`].
+const SHARE: usize = 32;
+
 /// How long a response may delay compactions.
 const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// The field `kvs` of a response.
 const PAIRS: u32 = 2;
+
+/// The long responses of one connection.
+#[derive(Clone)]
+pub(super) struct Share(Arc<Semaphore>);
+
+impl Default for Share {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(SHARE)))
+    }
+}
+
+impl Share {
+    /// Waits until the connection may have a further response.
+    pub(super) async fn place(self) -> Option<OwnedSemaphorePermit> {
+        self.0.acquire_owned().await.ok()
+    }
+}
 
 /// The pairs of a long range.
 struct LongRange {
@@ -52,6 +72,8 @@ struct LongRange {
     len: Option<usize>,
     /// A permit of [`MEMORY`] or [`PARTS`].
     _permit: Option<SemaphorePermit<'static>>,
+    /// A permit of the connection's [`Share`].
+    _place: Option<OwnedSemaphorePermit>,
     /// Compactions may go on when this is dropped.
     _end: Option<oneshot::Sender<Infallible>>,
 }
@@ -74,6 +96,7 @@ impl Api {
     pub(super) async fn encoded_range(
         self: Arc<Self>,
         request: RangeRequest,
+        share: Share,
     ) -> Result<Encoded, ApiError> {
         if !request.serializable {
             self.check_not_learner()?;
@@ -81,7 +104,7 @@ impl Api {
         match self.short_range(&request).await? {
             Some(response) => Encoded::whole(&response),
             None => {
-                let (range, response) = self.long_range(request).await?;
+                let (range, response) = self.long_range(request, share).await?;
                 range.encode(&response).await
             }
         }
@@ -90,6 +113,7 @@ impl Api {
     pub(super) async fn range_stream(
         self: Arc<Self>,
         request: RangeRequest,
+        share: Share,
     ) -> Result<Encoded, ApiError> {
         let unsupported = |text| ApiError::Other(Code::Unimplemented, text);
         if request.has_custom_order() {
@@ -102,7 +126,7 @@ impl Api {
         if let Some(response) = self.short_range(&request).await? {
             return Encoded::whole(&part(response));
         }
-        let range = self.long_range(request).await?;
+        let range = self.long_range(request, share).await?;
         let parts = stream::try_unfold(Some(range), move |rest| async move {
             let Some((range, last)) = rest else { return Ok(None) };
             let (kvs, range) = range.next_part().await?;
@@ -119,6 +143,7 @@ impl Api {
     pub(super) async fn read_txn(
         self: Arc<Self>,
         request: TxnRequest,
+        share: Share,
     ) -> Result<Encoded, ApiError> {
         match self.store().read_txn_if_short(&request) {
             Err(Error::TooLong | Error::Replaced) => {}
@@ -128,6 +153,7 @@ impl Api {
                 return Encoded::whole(&response);
             }
         }
+        let place = Arc::new(share.place().await);
         read_long(move || {
             // With less room, a smaller response is still possible.
             let mut sizes = (0..=TXN_MIB_MAX.ilog2()).map(|halvings| TXN_MIB_MAX >> halvings);
@@ -140,7 +166,7 @@ impl Api {
             };
             self.complete(&mut response.header);
             let permit = memory.split(((response.encoded_len() >> 20) + 1).min(mib));
-            Ok(Encoded::holding(&response, permit))
+            Ok(Encoded::holding(&response, (permit, place.clone())))
         })
         .await?
     }
@@ -165,7 +191,9 @@ impl Api {
     async fn long_range(
         &self,
         request: RangeRequest,
+        share: Share,
     ) -> Result<(LongRange, RangeResponse), ApiError> {
+        let place = share.place().await;
         let store = self.store().clone();
         let open = move || {
             let mut memory = MEMORY.try_acquire_many(WHOLE_MIB_MAX).ok();
@@ -179,9 +207,9 @@ impl Api {
                     memory.as_mut().and_then(|all| all.split(mib.min(WHOLE_MIB_MAX as usize)))
                 }
             };
-            Ok(LongRange { reader, len, _permit, _end: hold.map(limit) })
+            Ok(LongRange { reader, len, _permit, _place: None, _end: hold.map(limit) })
         };
-        let range = read_long(open).await?;
+        let range = LongRange { _place: place, ..read_long(open).await? };
         let mut response = range.reader.response().clone();
         self.complete(&mut response.header);
         Ok((range, response))

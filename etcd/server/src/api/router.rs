@@ -4,8 +4,9 @@ use super::admission::ClientMetadata;
 use super::decode::FromClient;
 use super::grpc::{Encoded, PREFIX_BYTES, abort, decode, response, streams, unpacked_bytes};
 use super::metrics::Answering;
+use super::range::Share;
 use super::{Api, ApiError, http};
-use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
+use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus, SnapshotRequest};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryFutureExt, stream};
@@ -19,8 +20,11 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-/// Answers the requests of clients that speak HTTP/2.
-pub(super) struct Router(pub(super) Arc<Api>);
+/// Answers the requests on one connection of HTTP/2.
+pub(super) struct Router {
+    api: Arc<Api>,
+    share: Share,
+}
 
 type Reply = raftwire_http2::Reply<Body>;
 
@@ -34,7 +38,7 @@ pub(super) struct CallHead {
 }
 
 /// Calls a method with the body of a request.
-type Call = Box<dyn FnOnce(Arc<Api>, CallHead, Bytes) -> BoxFuture<'static, Reply>>;
+type Call = Box<dyn FnOnce(&Router, CallHead, Bytes) -> BoxFuture<'static, Reply>>;
 
 /// The service, the name, and the function.
 type Method = (&'static str, &'static str, fn() -> Call);
@@ -46,10 +50,10 @@ type AnswerStream = fn(Arc<Api>, ClientMetadata, Body) -> Response<Body>;
 /// The methods with one request and one response.
 #[rustfmt::skip]
 const CALLS: &[Method] = &[
-    ("etcdserverpb.KV", "Range", || long_call(Api::encoded_range)),
+    ("etcdserverpb.KV", "Range", || reading_call(Api::encoded_range)),
     ("etcdserverpb.KV", "Put", || call(Api::put)),
     ("etcdserverpb.KV", "DeleteRange", || call(Api::delete_range)),
-    ("etcdserverpb.KV", "Txn", || long_call(Api::encoded_txn)),
+    ("etcdserverpb.KV", "Txn", || reading_call(Api::encoded_txn)),
     ("etcdserverpb.KV", "Compact", || call(Api::compact)),
 
     ("etcdserverpb.Lease", "LeaseGrant", || call(Api::grant_lease)),
@@ -86,8 +90,8 @@ const CALLS: &[Method] = &[
 /// They are calls for the connection, which then counts the request until the last response.
 #[rustfmt::skip]
 const SERVER_STREAMS: &[Method] = &[
-    ("etcdserverpb.KV", "RangeStream", || long_call(Api::range_stream)),
-    ("etcdserverpb.Maintenance", "Snapshot", || long_call(|api, it| api.snapshot(it).map_ok(Encoded::stream))),
+    ("etcdserverpb.KV", "RangeStream", || reading_call(Api::range_stream)),
+    ("etcdserverpb.Maintenance", "Snapshot", || reading_call(snapshot)),
     ("v3electionpb.Election", "Observe", || long_call(|api, it| api.observe(it).map_ok(Encoded::subscription))),
     ("grpc.health.v1.Health", "Watch", || long_call(watch_health)),
 ];
@@ -118,16 +122,22 @@ fn split(path: &str) -> Option<(&str, &str)> {
     path.strip_prefix('/')?.split_once('/')
 }
 
+impl Router {
+    pub(super) fn new(api: Arc<Api>) -> Self {
+        Self { api, share: Share::default() }
+    }
+}
+
 impl Handler for Router {
     type Method = CallHead;
     type Body = Body;
 
     fn call_bytes_max(&self) -> usize {
-        self.0.message_bytes_max.saturating_add(PREFIX_BYTES)
+        self.api.message_bytes_max.saturating_add(PREFIX_BYTES)
     }
 
     fn unpacked_bytes(&self, body: &[u8]) -> usize {
-        unpacked_bytes(body, self.0.message_bytes_max)
+        unpacked_bytes(body, self.api.message_bytes_max)
     }
 
     fn method(&self, path: &[u8], fields: &[Field]) -> Option<CallHead> {
@@ -140,17 +150,17 @@ impl Handler for Router {
         Some(CallHead {
             method,
             metadata,
-            open: (method < CALLS.len()).then(|| self.0.calls.token()),
+            open: (method < CALLS.len()).then(|| self.api.calls.token()),
         })
     }
 
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply> {
         let (_, _, call) = method_at(head.method);
-        call()(self.0.clone(), head, body)
+        call()(self, head, body)
     }
 
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Body>> {
-        let (api, request) = (self.0.clone(), request.map(Body::new));
+        let (api, request) = (self.api.clone(), request.map(Body::new));
         if is_grpc(&request) {
             return Box::pin(ready(open_stream(api, request)));
         }
@@ -202,35 +212,70 @@ where
     Q: FromClient + Send + 'static,
     F: Future<Output = Result<Encoded, ApiError>> + Send + 'static,
 {
-    Box::new(move |api, head, body| {
-        let mut answering = Answering::begin(&api.grpc, head.method);
-        answering.received(body.len());
-        let CallHead { method: position, metadata, open } = head;
-        let admitted = api.admit(method_at(position).1, &metadata);
-        let request =
-            admitted.and_then(|()| decode(body, &metadata.encoding, api.message_bytes_max));
-        let needs_leader = (metadata.requires_leader && open.is_none()).then(|| api.clone());
-        Box::pin(async move {
-            let _open = open;
-            let answer = match request {
-                Ok(request) => method(api, request).await.map_err(Status::from),
-                Err(status) => Err(status),
-            };
-            answering.ended(answer.as_ref().map_or_else(Status::code, |_| Code::Ok));
-            match answer {
-                Ok(Encoded::Whole(message)) => {
-                    answering.sent(message.len());
-                    Ok(message)
-                }
-                Ok(Encoded::Parts { bytes, body }) => {
-                    answering.sent(bytes);
-                    Err(response(body))
-                }
-                Ok(Encoded::Stream(respond)) => Err(answering.stream(respond(abort(needs_leader)))),
-                Err(status) => Err(status.into_http()),
-            }
-        })
+    Box::new(move |router, head, body| begin(router.api.clone(), head, body, method))
+}
+
+/// Returns such a method that may read long ranges.
+fn reading_call<Q, F>(method: impl FnOnce(Arc<Api>, Q, Share) -> F + Send + 'static) -> Call
+where
+    Q: FromClient + Send + 'static,
+    F: Future<Output = Result<Encoded, ApiError>> + Send + 'static,
+{
+    Box::new(move |router, head, body| {
+        let share = router.share.clone();
+        begin(router.api.clone(), head, body, |api, request| method(api, request, share))
     })
+}
+
+/// Decodes a request, and returns the future of its reply.
+fn begin<Q, F>(
+    api: Arc<Api>,
+    head: CallHead,
+    body: Bytes,
+    method: impl FnOnce(Arc<Api>, Q) -> F + Send + 'static,
+) -> BoxFuture<'static, Reply>
+where
+    Q: FromClient + Send + 'static,
+    F: Future<Output = Result<Encoded, ApiError>> + Send + 'static,
+{
+    let mut answering = Answering::begin(&api.grpc, head.method);
+    answering.received(body.len());
+    let CallHead { method: position, metadata, open } = head;
+    let admitted = api.admit(method_at(position).1, &metadata);
+    let request = admitted.and_then(|()| decode(body, &metadata.encoding, api.message_bytes_max));
+    let needs_leader = (metadata.requires_leader && open.is_none()).then(|| api.clone());
+    Box::pin(async move {
+        let _open = open;
+        let answer = match request {
+            Ok(request) => method(api, request).await.map_err(Status::from),
+            Err(status) => Err(status),
+        };
+        answering.ended(answer.as_ref().map_or_else(Status::code, |_| Code::Ok));
+        match answer {
+            Ok(Encoded::Whole(message)) => {
+                answering.sent(message.len());
+                Ok(message)
+            }
+            Ok(Encoded::Parts { bytes, body }) => {
+                answering.sent(bytes);
+                Err(response(body))
+            }
+            Ok(Encoded::Stream(respond)) => Err(answering.stream(respond(abort(needs_leader)))),
+            Err(status) => Err(status.into_http()),
+        }
+    })
+}
+
+/// Streams the database, as one of the long responses of the connection.
+async fn snapshot(
+    api: Arc<Api>,
+    request: SnapshotRequest,
+    share: Share,
+) -> Result<Encoded, ApiError> {
+    let place = share.place().await;
+    Ok(Encoded::stream(api.snapshot(request).await?.inspect(move |_| {
+        let _place = &place;
+    })))
 }
 
 /// Returns the health of the whole server. As in etcd, a single service has no health.
