@@ -9,6 +9,7 @@ mod interop;
 mod kills;
 mod large_values;
 mod leases;
+mod limits;
 mod node;
 mod program;
 mod refusals;

@@ -1,0 +1,152 @@
+//! What clients can make a member hold.
+
+use super::frames::{Answer, Connection, PUT, RANGE, WATCH, prefixed};
+use super::start;
+use crate::support::cluster::Cluster;
+use crate::support::process::wait;
+use prost::Message;
+use raftwire_mvcc::messages::{
+    PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
+};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+use tonic::{Code, Status};
+
+fn txn(cluster: &Cluster, requests: impl Iterator<Item = Request>) -> Result<TxnResponse, Status> {
+    let success = requests.map(|request| RequestOp { request: Some(request) }).collect();
+    let client = cluster.process(1).unwrap().client().unwrap();
+    wait(client.call("/etcdserverpb.KV/Txn", TxnRequest { success, ..Default::default() }))
+}
+
+fn put(key: usize, bytes: usize) -> Request {
+    let (key, value) = (format!("k{key}").into(), vec![7; bytes].into());
+    Request::Put(PutRequest { key, value, ..Default::default() })
+}
+
+fn all() -> RangeRequest {
+    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+}
+
+fn memory_mib(cluster: &Cluster) -> usize {
+    cluster.process(1).unwrap().anonymous_bytes() >> 20
+}
+
+#[test]
+fn a_message_that_is_too_long_is_refused_before_it_arrives() {
+    let (_cluster, address) = start();
+    let mut connection = Connection::new(&address, 65_535);
+    for path in [PUT, WATCH, "/v3electionpb.Election/Observe"] {
+        let stream = connection.open(path, &[]);
+        connection.send(stream, &[0, 0, 0x20, 0, 1]);
+        assert!(connection.answer(stream).is_status(8, "larger than max (2097153 vs. 2097152)"));
+    }
+    assert!(connection.call(WATCH, &[], &[0, 0, 0, 0, 9, 1]).is_status(13, "length"));
+}
+
+/// The client sends 360 MB, which ignores that the windows shrink.
+#[test]
+fn incomplete_messages_of_watches_take_limited_memory() {
+    let (cluster, address) = start();
+    let mut connection = Connection::new(&address, 65_535);
+    let beginning = &prefixed(0, &vec![0; 2 << 20])[..120_000];
+    let mut last = 0;
+    for _ in 0..3000 {
+        last = connection.open(WATCH, &[]);
+        connection.send(last, beginning);
+    }
+    assert!(matches!(connection.answer(last), Answer::Reset(7 | 11)));
+    assert!(memory_mib(&cluster) < 256, "{} MiB", memory_mib(&cluster));
+    txn(&cluster, [put(0, 1 << 20)].into_iter()).unwrap();
+}
+
+#[test]
+fn a_watch_ends_at_its_deadline() {
+    let (_cluster, address) = start();
+    let mut connection = Connection::new(&address, 65_535);
+    assert_eq!(connection.call(WATCH, &[("grpc-timeout", "10m")], &[]), Answer::Reset(8));
+}
+
+#[test]
+fn a_transaction_reads_a_limited_number_of_bytes() {
+    let (cluster, _) = start();
+    (0..4).for_each(|key| drop(txn(&cluster, [put(key, 1 << 20)].into_iter()).unwrap()));
+    let ranges = |count| txn(&cluster, std::iter::repeat_n(Request::Range(all()), count));
+    let found = ranges(3).unwrap();
+    assert!(found.header.unwrap().member_id != 0 && found.encoded_len() > 12 << 20);
+    let refused = ranges(128).unwrap_err();
+    assert_eq!(refused.code(), Code::ResourceExhausted);
+    assert!(refused.message().contains("reads more than 256 MiB"), "{refused}");
+    assert!(memory_mib(&cluster) < 400);
+}
+
+#[test]
+fn long_ranges_that_are_not_read_have_a_limit() {
+    let (cluster, address) = start();
+    // A range is long if it has more than 2000 keys.
+    for first in (0..2048).step_by(128) {
+        txn(&cluster, (first..first + 128).map(|key| put(key, 0))).unwrap();
+    }
+    // The member looks at all keys, and each response takes the least that is counted: 1 MiB.
+    let range = prefixed(0, &RangeRequest { limit: 1, ..all() }.encode_to_vec());
+    let mut stalled = vec![Connection::new(&address, 0)];
+    // A connection gets 32 responses, and its other requests wait.
+    (0..200).for_each(|_| _ = stalled[0].begin(RANGE, &[], &range));
+    let refused = (0..2000).find(|number| {
+        if number % 32 == 0 {
+            stalled.push(Connection::new(&address, 0));
+        }
+        let connection = stalled.last_mut().unwrap();
+        let stream = connection.begin(RANGE, &[], &range);
+        let mut frames = std::iter::repeat_with(|| connection.next());
+        let (_, answer) = frames.find(|(id, _)| *id == stream).unwrap();
+        answer.is_some_and(|answer| answer.is_status(8, "etcdserver: too many requests"))
+    });
+    assert!(refused.is_some_and(|number| number > 550), "{refused:?}");
+    assert!(memory_mib(&cluster) < 128);
+    drop(stalled);
+    let client = cluster.process(1).unwrap().client().unwrap();
+    let list = || wait(client.call::<_, RangeResponse>(RANGE, all())).ok();
+    assert_eq!(crate::support::until("there is room again", list).kvs.len(), 2048);
+}
+
+struct Killed(Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+#[test]
+fn connections_beyond_the_open_files_wait() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", r#"ulimit -n 160 && exec "$@""#, "sh", env!("CARGO_BIN_EXE_raftwire-etcd")])
+        .args(["--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"])
+        .arg("--data-dir")
+        .arg(dir.path())
+        .stderr(Stdio::piped());
+    let mut member = Killed(command.spawn().unwrap());
+    let mut log = BufReader::new(member.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let line = log.find(|line| line.contains("serving client traffic")).unwrap();
+    let line: serde_json::Value = serde_json::from_str(&line).unwrap();
+    let address = line["address"].as_str().unwrap();
+
+    let mut open: Vec<_> = (0..10).map(|_| Connection::new(address, 65_535)).collect();
+    let mut waiting = TcpStream::connect(address).unwrap();
+    waiting.write_all(b"GET /version HTTP/1.1\r\nHost: member\r\n\r\n").unwrap();
+    for connection in &mut open {
+        connection
+            .call(RANGE, &[], &prefixed(0, &all().encode_to_vec()))
+            .message::<RangeResponse>();
+    }
+    waiting.set_nonblocking(true).unwrap();
+    assert_eq!(waiting.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    open.pop();
+    waiting.set_nonblocking(false).unwrap();
+    waiting.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    waiting.read_exact(&mut [0]).unwrap();
+}
