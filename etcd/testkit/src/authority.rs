@@ -84,3 +84,9 @@ impl Authority {
         path
     }
 }
+
+impl Default for Authority {
+    fn default() -> Self {
+        Self::new()
+    }
+}
