@@ -1,6 +1,5 @@
 //! Sends HTTP requests to other members.
 
-mod pipeline;
 mod renewal_queue;
 
 pub(crate) use renewal_queue::{Pushed, RenewalQueue};
@@ -29,16 +28,13 @@ type Connection = SendRequest<Full<Bytes>>;
 pub(crate) struct PeerClient {
     tls: Option<Tls>,
     idle: Mutex<Vec<(PeerUrl, Connection)>>,
-    /// The last connections that carried several requests at once.
-    pipelines: pipeline::IdleSockets,
     /// The renewals of leases that wait for a request to the leader.
     pub(crate) renewals: RenewalQueue,
 }
 
 impl PeerClient {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
-        let (pipelines, renewals) = Default::default();
-        Self { tls, idle: Mutex::default(), pipelines, renewals }
+        Self { tls, idle: Mutex::default(), renewals: RenewalQueue::default() }
     }
 
     /// Returns the first response from one of the addresses of a member.

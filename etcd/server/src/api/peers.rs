@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
+pub(super) const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
 const DOWNGRADE: &str = "/downgrade/enabled";
 const HASH: &str = "/members/hashkv";
 /// The path of a running hash, without its revision. Members of etcd do not have it.

@@ -1,11 +1,10 @@
 //! Collects the renewals of leases into batches.
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// How many batches are on their way at a time. Each takes a connection to the leader.
+/// How many batches are on their way at a time.
 const SENDERS_MAX: usize = 4;
 /// How many ids a batch has. They take 32 KiB, and a member accepts 64 KiB in a request.
 const BATCH_IDS_MAX: usize = 4096;
@@ -18,8 +17,6 @@ const CALLER_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub(crate) struct RenewalQueue {
     state: Mutex<State>,
-    /// The last term whose leader takes only one lease in a request.
-    pub(crate) plain_term: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -27,6 +24,8 @@ struct State {
     callers: VecDeque<Caller>,
     bytes: usize,
     senders: usize,
+    /// The last term whose leader takes one lease in a request, and how many connections a sender may use.
+    single_requests: Option<(u64, usize)>,
 }
 
 #[derive(Debug)]
@@ -79,6 +78,15 @@ impl RenewalQueue {
         }
         state.senders -= usize::from(callers.is_empty());
         (!callers.is_empty()).then_some(Batch(callers))
+    }
+
+    /// Returns how many connections a sender may use, if the leader of `term` takes one lease in a request.
+    pub(crate) fn single_requests(&self, term: u64) -> Option<usize> {
+        self.state().single_requests.filter(|(other, _)| *other == term).map(|(_, count)| count)
+    }
+
+    pub(crate) fn set_single_requests(&self, term: u64, connections: usize) {
+        self.state().single_requests = Some((term, connections));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -1,24 +1,33 @@
 //! Forwards the renewals of all clients to the leader, many in one round trip.
 //!
-//! | the leader | gets |
-//! |---|---|
-//! | knows [`RENEW_MANY`] | one request with all ids |
-//! | answers it with 404, as etcd does | one request to [`KEEP_ALIVE`] for each lease, all at once on one connection |
+//! A batch is one request to [`RENEW_MANY`]. A leader that answers 404 gets a request to [`KEEP_ALIVE`] for
+//! each lease, on several connections. They cannot share one, because etcd stalls for up to 5 s if it receives
+//! several requests at once.
 
 use crate::api::Api;
 use crate::api::leader::{Leader, post};
+use crate::api::peers::CLUSTER_ID;
 use crate::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::peer_client::Pushed;
-use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use hyper::StatusCode;
 use prost::Message;
+use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The path at which the leader renews one lease.
 pub(in crate::api) const KEEP_ALIVE: &str = "/leases";
 /// The path at which the leader renews several leases. Members of etcd do not have it.
 pub(in crate::api) const RENEW_MANY: &str = "/raftwire/leases";
+
+/// How many connections to a leader of etcd a batch may use. etcd's followers have no limit.
+const ETCD_CONNECTIONS: usize = 64;
+/// The same for a leader of raftwire 0.1.0, which keeps 32 connections from one address.
+const RAFTWIRE_CONNECTIONS: usize = 4;
+/// After this time a batch begins no further request, so that its clients get the first answers.
+const SINGLE_REQUESTS_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Stands for the time to live of a lease that the leader has neither renewed nor revoked.
 pub(super) const ASK_AGAIN: i64 = -1;
@@ -51,30 +60,36 @@ impl Api {
     }
 
     async fn renew_at(&self, leader: &Leader, ids: Vec<i64>) -> Option<Vec<i64>> {
-        let plain_term = &self.peers.renewals.plain_term;
+        let queue = &self.peers.renewals;
         let ids = Renewals { numbers: ids };
-        if plain_term.load(Ordering::Relaxed) != leader.term {
+        if queue.single_requests(leader.term).is_none() {
             let request = post(RENEW_MANY, ids.encode_to_vec().into())?;
             let response = self.peers.ask_any(&leader.urls, &request).await?;
-            match response.status() {
-                StatusCode::OK => {
-                    return Some(Renewals::decode(response.into_body()).ok()?.numbers);
-                }
-                StatusCode::NOT_FOUND => plain_term.store(leader.term, Ordering::Relaxed),
-                _ => return None,
+            if response.status() == StatusCode::OK {
+                return Some(Renewals::decode(response.into_body()).ok()?.numbers);
+            }
+            if response.status() == StatusCode::NOT_FOUND {
+                // etcd does not name its cluster in this response.
+                let is_etcd = !response.headers().contains_key(CLUSTER_ID);
+                let connections = if is_etcd { ETCD_CONNECTIONS } else { RAFTWIRE_CONNECTIONS };
+                queue.set_single_requests(leader.term, connections);
             }
         }
-        let bodies = ids.numbers.iter().map(|&id| LeaseKeepAliveRequest { id }.encode_to_vec());
-        let responses = self.peers.post_all(&leader.urls, KEEP_ALIVE, bodies).await;
-        Some(responses.into_iter().zip(ids.numbers).map(|(it, id)| time_to_live(id, it)).collect())
+        let (connections, begin) = (queue.single_requests(leader.term)?, Instant::now());
+        let ids =
+            ids.numbers.into_iter().take_while(|_| begin.elapsed() < SINGLE_REQUESTS_TIME_MAX);
+        let ttls = stream::iter(ids).map(|id| self.renew_one_at(leader, id)).buffered(connections);
+        Some(ttls.scan((), |(), ttl| ready(ttl)).collect().await)
     }
-}
 
-/// Reads a response from [`KEEP_ALIVE`].
-fn time_to_live(id: i64, (status, body): (u16, Bytes)) -> i64 {
-    match (status, LeaseKeepAliveResponse::decode(body)) {
-        (200, Ok(response)) if response.id == id => response.ttl,
-        (404, _) => 0,
-        _ => ASK_AGAIN,
+    /// Returns `None` if the leader does not answer.
+    async fn renew_one_at(&self, leader: &Leader, id: i64) -> Option<i64> {
+        let request = post(KEEP_ALIVE, LeaseKeepAliveRequest { id }.encode_to_vec().into())?;
+        let response = self.peers.ask_any(&leader.urls, &request).await?;
+        Some(match (response.status(), LeaseKeepAliveResponse::decode(response.into_body())) {
+            (StatusCode::OK, Ok(renewed)) if renewed.id == id => renewed.ttl,
+            (StatusCode::NOT_FOUND, _) => 0,
+            _ => ASK_AGAIN,
+        })
     }
 }
