@@ -56,6 +56,13 @@ impl Files {
         self.0.get(path).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns a file in PEM. The parser would skip a block that follows a byte order mark, or the
+    /// end of another block on the same line. Both happen when files are joined.
+    fn pem(&self, path: &Path) -> Vec<u8> {
+        let text = String::from_utf8_lossy(self.contents(path)).replace('\u{feff}', "");
+        text.replace("----------BEGIN", "-----\n-----BEGIN").into_bytes()
+    }
+
     pub(super) fn parse(&self, config: &TlsConfig) -> Result<Sides, TlsError> {
         let provider = Arc::new(provider(config)?);
         let versions: Vec<_> =
@@ -127,8 +134,7 @@ impl Files {
     }
 
     fn certificates(&self, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        let found: Result<Vec<_>, _> =
-            CertificateDer::pem_slice_iter(self.contents(path)).collect();
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.pem(path)).collect();
         let found = found.ok().filter(|found| !found.is_empty());
         found.ok_or_else(|| TlsError::Content(path.to_owned(), "certificate"))
     }
@@ -137,8 +143,12 @@ impl Files {
         &self,
         pair: &KeyPairFiles,
     ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
-        let key = PrivateKeyDer::from_pem_slice(self.contents(&pair.key));
-        let key = key.map_err(|_| TlsError::Content(pair.key.clone(), "private key"))?;
+        let pem = self.pem(&pair.key);
+        let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
+            let is_encrypted = String::from_utf8_lossy(&pem).contains("ENCRYPTED");
+            let what = if is_encrypted { "unencrypted private key" } else { "private key" };
+            TlsError::Content(pair.key.clone(), what)
+        })?;
         Ok((self.certificates(&pair.certificate)?, key))
     }
 
@@ -159,7 +169,7 @@ impl Files {
         };
         let contents = self.contents(path);
         let found: Result<Vec<_>, _> =
-            CertificateRevocationListDer::pem_slice_iter(contents).collect();
+            CertificateRevocationListDer::pem_slice_iter(&self.pem(path)).collect();
         match found {
             // etcd expects DER.
             Ok(found) if found.is_empty() => Ok(vec![contents.to_vec().into()]),

@@ -16,7 +16,10 @@ use thiserror::Error;
 /// Why the member must not go on. Each text says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Unsupported {
-    #[error("authentication is enabled, and this member has none. Run etcd instead")]
+    #[error(
+        "authentication is enabled, and this member has none. Run etcd instead, unless the cluster \
+        can do without it (`etcdctl auth disable`)"
+    )]
     Authentication,
     #[error("it changes the authentication ({0}), and this member has none. Run etcd instead")]
     AuthChange(&'static str),
@@ -31,7 +34,7 @@ pub(crate) enum Unsupported {
     )]
     Downgrade,
     #[error(
-        "it has keys or users of the v2 API, which this member would lose. Run etcd instead, until \
+        "it has keys, directories or users of the v2 API, which this member would lose. Run etcd instead, until \
         they are deleted and etcd has taken a snapshot (--snapshot-count)"
     )]
     V2,

@@ -65,6 +65,11 @@ pub(super) enum ClusterError {
         the data is lost, remove the member from the cluster, and add a new one"
     )]
     HasStarted(MemberId),
+    #[error(
+        "the cluster exists, and has removed the founder {0}. To join it as a new member, run `etcdctl \
+        member add`, and start with --initial-cluster-state existing"
+    )]
+    WasRemoved(MemberId),
     #[error("cannot answer the other founders: {0}")]
     Listen(#[from] io::Error),
     #[error("cannot read the log: {0}")]
@@ -84,6 +89,11 @@ struct ListedMember {
 }
 
 impl ListedMember {
+    /// A member publishes its addresses before it serves clients.
+    fn has_started(&self) -> bool {
+        !self.client_urls.is_empty()
+    }
+
     fn urls(&self) -> Vec<PeerUrl> {
         self.peer_urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
     }
@@ -145,9 +155,10 @@ async fn found(
     let members: Vec<_> = founders.into_values().map(founder).collect();
     let cluster = cluster_id(members.iter().map(|founder| founder.id));
     let id = member_id(own, token);
+    info!("the data directory has no log, so this member founds a cluster");
     let _introduction = introduce(listeners, tls, cluster, &members)?;
     let mut is_logged = false;
-    while !is_first_start(id, &members, tls).await? {
+    while !is_first_start(id, cluster, &members, tls).await? {
         if !std::mem::replace(&mut is_logged, true) {
             info!("waiting until most members of --initial-cluster answer");
         }
@@ -162,6 +173,7 @@ async fn found(
 /// Without this check, a majority without data would found the cluster again, and lose all keys.
 async fn is_first_start(
     id: MemberId,
+    cluster: ClusterId,
     founders: &[Founder],
     tls: Option<&Tls>,
 ) -> Result<bool, ClusterError> {
@@ -169,15 +181,24 @@ async fn is_first_start(
     let answers = others.map(|other| list(&other.urls, tls, FOUNDER_ANSWER_TIME_MAX));
     let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
     check_not_started(id, answers.iter().flat_map(|(_, members)| members))?;
+    // A member that lists another one as started has applied the entries of all founders.
+    let lacks_this = |(other, members): &(ClusterId, Vec<ListedMember>)| {
+        *other == cluster
+            && members.iter().any(ListedMember::has_started)
+            && members.iter().all(|member| member.id != id.0)
+    };
+    if answers.iter().any(lacks_this) {
+        return Err(ClusterError::WasRemoved(id));
+    }
     Ok(2 * (answers.len() + 1) > founders.len())
 }
 
-/// Fails if the member `id` is listed as started. A member publishes its addresses before it serves.
+/// Fails if the member `id` is listed as started.
 fn check_not_started<'a>(
     id: MemberId,
     mut listed: impl Iterator<Item = &'a ListedMember>,
 ) -> Result<(), ClusterError> {
-    match listed.any(|member| member.id == id.0 && !member.client_urls.is_empty()) {
+    match listed.any(|member| member.id == id.0 && member.has_started()) {
         true => Err(ClusterError::HasStarted(id)),
         false => Ok(()),
     }

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 /// A data directory, and what the check has found out about it.
 #[derive(Debug)]
 pub(super) struct DataDir {
+    dir: PathBuf,
     wal: PathBuf,
     snap: PathBuf,
     /// Whether the cluster has no other voter, if that is known.
@@ -47,7 +48,12 @@ struct Checked {
 
 impl DataDir {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { wal: dir.join("member/wal"), snap: dir.join("member/snap"), is_alone: None }
+        Self {
+            dir: dir.to_owned(),
+            wal: dir.join("member/wal"),
+            snap: dir.join("member/snap"),
+            is_alone: None,
+        }
     }
 
     /// Fails if the directory is in use, is damaged, or has something that the member cannot honour.
@@ -61,7 +67,7 @@ impl DataDir {
         let index = database.as_ref().map_or(0, |database| database.index);
         self.is_alone = database.as_ref().filter(|it| it.members > 0).map(|it| it.members == 1);
         if !has_log {
-            return if index == 0 { Ok(()) } else { Err(self.lost_log()) };
+            return self.check_new(index);
         }
 
         let log = self.read_log(database.as_ref())?;
@@ -74,9 +80,16 @@ impl DataDir {
         let refuse = |why: &Unsupported, what: String| NodeError::OpenState(why.refuse(what));
         check_v2_store(snapshot.data.as_deref().unwrap_or_default())
             .map_err(|why| refuse(&why, format!("the snapshot at index {from}")))?;
-        if index < from {
-            // The member stopped before it had installed the database that a leader sent.
-            check_file(&snap::state_path(&self.snap, from)).map_err(NodeError::OpenState)?;
+        let newest = log.snapshots.last().map_or(0, |record| record.index);
+        if index < newest {
+            // The member may have stopped before it had installed the database that a leader sent.
+            let received = check_file(&snap::state_path(&self.snap, newest));
+            // The log cannot replace the database, because a restored backup is not in it.
+            received.map_err(NodeError::OpenState)?.ok_or_else(|| {
+                lost(format!(
+                    "the database ends at entry {index}, but the log has a snapshot at {newest}"
+                ))
+            })?;
         }
         match log.refused.iter().find(|(index, _)| *index > from) {
             Some((index, why)) => Err(refuse(why, format!("entry {index} of the log"))),
@@ -84,13 +97,21 @@ impl DataDir {
         }
     }
 
-    fn lost_log(&self) -> NodeError {
-        let text = format!(
+    /// Checks a directory without a log. `index` is the last entry in its database.
+    fn check_new(&self, index: u64) -> Result<(), NodeError> {
+        if self.dir.join("wal").is_dir() && self.dir.join("snap").is_dir() {
+            return Err(NodeError::Config(
+                "--data-dir names the folder `member`: name the one above it",
+            ));
+        }
+        if index == 0 {
+            return Ok(());
+        }
+        Err(lost(format!(
             "the member has already been bootstrapped, but {} has no log. If etcd kept the log \
             elsewhere (--wal-dir), move it there",
             self.wal.display()
-        );
-        NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
+        )))
     }
 
     /// Reads the log. A malformed record is skipped, because opening the log reports it.
@@ -174,6 +195,11 @@ impl Log {
         }
         Some(voters.iter().eq([&self.owner]))
     }
+}
+
+/// Returns the error for data that is lost.
+fn lost(text: String) -> NodeError {
+    NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
 }
 
 /// Checks the database in a file. Returns `None` if there is none yet.

@@ -100,7 +100,7 @@ pub struct Flags {
     #[arg(long, value_name = "NAME=BOOL,...", value_delimiter = ',')]
     pub feature_gates: Vec<String>,
     /// Lowest level of log lines: debug, info, warn or error
-    #[arg(long, value_name = "LEVEL", default_value = "info")]
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level)]
     pub log_level: Level,
     /// The flags for TLS.
     #[command(flatten)]
@@ -167,6 +167,11 @@ impl MoreFlags {
 fn duration(text: &str) -> Result<Duration, jiff::Error> {
     let text = if text == "0" { "0s" } else { text };
     text.parse::<SignedDuration>()?.try_into()
+}
+
+/// Parses a level of the log. etcd has two more above `error`, for the lines with which it ends.
+fn level(text: &str) -> Result<Level, tracing::metadata::ParseLevelError> {
+    if matches!(text, "panic" | "fatal") { Ok(Level::ERROR) } else { text.parse() }
 }
 
 fn founder(text: &str) -> Result<(String, PeerUrl), String> {

@@ -38,7 +38,8 @@ const fn group(
 #[rustfmt::skip]
 const REFUSED: &[Group] = &[
     group("config-file", &[], "reads no configuration file. Pass its settings as flags or variables"),
-    group("wal-dir", &[], "keeps its log in DATA-DIR/member/wal. Stop etcd, and move the log there"),
+    group("wal-dir", &[],
+        "keeps its log in DATA-DIR/member/wal. Move the log there only if that folder has none"),
     group("auto-compaction-retention", &["0", "0s", "0m", "0h", "0h0m0s"],
         "never compacts by itself. Run `etcdctl compact` regularly"),
     group("force-new-cluster?", OFF, "cannot drop the other members. Do that with etcd, or restore a backup"),
@@ -49,7 +50,8 @@ const REFUSED: &[Group] = &[
     group("proxy", &["off"], "is no proxy"),
     group("enable-v2?", OFF, "has no v2 API"),
     group("experimental-enable-v2v3", &[], "has no v2 API"),
-    group("listen-metrics-urls", &[], "serves /metrics and /health only at its addresses for clients"),
+    group("listen-metrics-urls", &[],
+        "serves metrics and probes only at its addresses for clients. Point Prometheus and probes there"),
     group("cors host-whitelist", &["*"], "does not check the origin or the host of a request"),
     group("auth-token", &["simple"], "has no authentication"),
     group("auth-token-ttl", &["300"], "has no authentication"),

@@ -12,10 +12,20 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Logs to standard error from now on.
 pub(super) fn start(max_level: Level) {
-    let log = tracing_subscriber::fmt().with_max_level(max_level).with_writer(io::stderr);
-    let log = log.with_ansi(false).log_internal_errors(false).event_format(Json).finish();
     // This fails if the process has a subscriber already, which then gets the events.
-    let _ = tracing::subscriber::set_global_default(log);
+    let _ = tracing::subscriber::set_global_default(subscriber(max_level));
+}
+
+/// Logs warnings, whatever the level of the log is.
+pub(super) fn warn_always(warnings: &[String]) {
+    for warning in warnings {
+        tracing::subscriber::with_default(subscriber(Level::WARN), || tracing::warn!("{warning}"));
+    }
+}
+
+fn subscriber(max_level: Level) -> impl Subscriber + Send + Sync {
+    let log = tracing_subscriber::fmt().with_max_level(max_level).with_writer(io::stderr);
+    log.with_ansi(false).log_internal_errors(false).event_format(Json).finish()
 }
 
 struct Json;

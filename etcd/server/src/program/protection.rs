@@ -4,6 +4,7 @@
 
 use super::{ListenUrl, Settings, TlsFlags};
 use raftwire::tls::{AllowedNames, KeyPairFiles, Tls, TlsConfig, TlsError};
+use raftwire::transport::PeerUrl;
 use std::path::PathBuf;
 use thiserror::Error;
 use tracing::warn;
@@ -17,6 +18,8 @@ pub(super) enum ProtectionError {
     NoTls { flag: &'static str, prefix: &'static str },
     #[error("cannot honour --{flag} without --{prefix}trusted-ca-file")]
     NoCa { flag: &'static str, prefix: &'static str },
+    #[error("with a certificate for members, --initial-advertise-peer-urls must begin with https")]
+    PlainPeers,
     #[error("use only one of --peer-cert-allowed-cn and --peer-cert-allowed-hostname")]
     BothNames,
     #[error("cannot use TLS: {0}")]
@@ -104,6 +107,9 @@ pub(super) fn members(
         let no_tls = ProtectionError::NoTls { flag: "peer-client-cert-file", prefix: port.prefix };
         return client_certificate.map_or(Ok(None), |_| Err(no_tls));
     };
+    if !flags.initial_advertise_peer_urls.iter().all(PeerUrl::is_tls) {
+        return Err(ProtectionError::PlainPeers);
+    }
     for url in port.urls.iter().filter(|url| !url.is_tls) {
         warn!(
             "members need TLS at {url} although it begins with http, because there is a certificate"

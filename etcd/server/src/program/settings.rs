@@ -6,6 +6,7 @@ use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use raftwire::tls::TlsVersion;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
@@ -17,8 +18,8 @@ type Variables = BTreeMap<String, OsString>;
 pub struct Settings {
     pub(super) flags: Flags,
     pub(super) more: MoreFlags,
-    /// A line for each setting without effect.
-    pub(super) warnings: Vec<String>,
+    /// A line for each setting that has no field here.
+    warnings: Vec<String>,
 }
 
 impl From<Flags> for Settings {
@@ -42,7 +43,9 @@ impl Settings {
         });
         let mut variables: Variables = variables.collect();
         let command = command(&variables);
-        let matches = command.clone().try_get_matches_from(args.map(with_two_dashes));
+        let args: Vec<_> = args.map(with_two_dashes).collect();
+        check_line_ends(&args, &variables)?;
+        let matches = command.clone().try_get_matches_from(args);
         let matches = matches.map_err(|error| with_variable(error, &command))?;
 
         let (refusals, mut warnings) = judge_lacking(&matches, &mut variables);
@@ -67,6 +70,32 @@ impl Settings {
         let (flags, more) =
             (Flags::from_arg_matches(&matches)?, MoreFlags::from_arg_matches(&matches)?);
         Ok(Self { flags, more, warnings })
+    }
+
+    /// Returns a line for each setting without effect.
+    pub(super) fn all_warnings(&self) -> Vec<String> {
+        let (mut warnings, tls) = (self.warnings.clone(), &self.flags.tls);
+        for gate in self.flags.feature_gates.iter().filter(|gate| !gate.is_empty()) {
+            warnings.push(format!(
+                "ignored {gate} in --feature-gates: this member has no feature gates"
+            ));
+        }
+        if tls.cert_file.is_none()
+            && tls.peer_cert_file.is_none()
+            && !tls.auto_tls
+            && !tls.peer_auto_tls
+        {
+            let unused = [
+                ("cipher-suites", !tls.cipher_suites.is_empty()),
+                ("tls-min-version", tls.tls_min_version != TlsVersion::V1_2),
+                ("tls-max-version", tls.tls_max_version != TlsVersion::V1_3),
+            ];
+            let unused = unused.into_iter().filter(|(_, is_set)| *is_set);
+            warnings.extend(
+                unused.map(|(flag, _)| format!("ignored --{flag}: there is no certificate")),
+            );
+        }
+        warnings
     }
 }
 
@@ -106,6 +135,18 @@ fn command(variables: &Variables) -> Command {
             other flags too. Those that concern data, access or limits stop the start. The others get \
             a warning.",
         )
+}
+
+/// Refuses a value from a file with the line ends of Windows. As a path it would name another directory.
+fn check_line_ends(args: &[OsString], variables: &Variables) -> Result<(), clap::Error> {
+    let has_return = |value: &OsString| value.as_encoded_bytes().ends_with(b"\r");
+    let arg = args.iter().position(has_return).map(|position| format!("argument {position}"));
+    let variable =
+        variables.iter().find(|(_, value)| has_return(value)).map(|(name, _)| name.clone());
+    let Some(source) = arg.or(variable) else { return Ok(()) };
+    let text =
+        format!("{source} ends with a carriage return. Save its file with the line ends of Unix\n");
+    Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }
 
 /// Returns a line for each lacking setting that stops the start, and one for each that is ignored.

@@ -21,7 +21,7 @@ use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 /// The shortest time between two progress notifications of a watch, as in etcd.
 const PROGRESS_PERIOD_MIN: Duration = Duration::from_millis(100);
@@ -60,11 +60,8 @@ impl Settings {
     /// Runs a member until it ends or gets a signal.
     #[must_use]
     pub fn run(&self) -> ExitCode {
+        log::warn_always(&self.all_warnings());
         log::start(self.flags.log_level);
-        self.warnings.iter().for_each(|warning| warn!("{warning}"));
-        for gate in self.flags.feature_gates.iter().filter(|gate| !gate.is_empty()) {
-            warn!("ignored {gate} in --feature-gates: this member has no feature gates");
-        }
         match serve(self) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
@@ -80,6 +77,7 @@ fn serve(settings: &Settings) -> Result<(), StartError> {
     info!(
         "snapshot-catchup-entries" = flags.snapshot_catchup_entries,
         "snapshot-count" = flags.snapshot_count,
+        "data-dir" = %flags.data_dir().display(),
         "starting a member"
     );
     if flags.election_timeout < 5 * flags.heartbeat_interval {

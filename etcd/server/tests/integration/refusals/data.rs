@@ -122,6 +122,22 @@ fn a_database_without_a_log_is_no_new_member() {
 }
 
 #[test]
+fn the_log_does_not_replace_a_lost_database() {
+    // A restored backup has such a log, with a snapshot and all entries before it.
+    let dir = Data { snapshot: Some("{}"), applied: 1, ..Default::default() }.write();
+    fs::remove_dir_all(dir.path().join("member/snap")).unwrap();
+    let before = contents(dir.path());
+    refused(&mut member(dir.path()), "the database ends at entry 0");
+    assert!(contents(dir.path()) == before);
+}
+
+#[test]
+fn the_folder_member_is_no_data_directory() {
+    let dir = Data::default().write();
+    refused(&mut member(&dir.path().join("member")), "name the one above it");
+}
+
+#[test]
 fn keeps_users_while_the_authentication_is_off() {
     let dir = tempfile::tempdir().unwrap();
     Started::new(&mut member(dir.path())).stop();

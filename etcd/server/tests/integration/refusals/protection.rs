@@ -64,6 +64,22 @@ fn a_client_needs_an_allowed_host_name() {
 }
 
 #[test]
+fn every_ca_of_joined_files_counts() {
+    let (dir, authorities) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| Authority::new()));
+    let [a, b, c] =
+        authorities.each_ref().map(|it| std::fs::read_to_string(it.path("ca.crt")).unwrap());
+    let bundle = authorities[0].path("bundle");
+    std::fs::write(&bundle, format!("\u{feff}{}\u{feff}{}{c}", a.replace('\n', "\r\n"), b.trim()))
+        .unwrap();
+    let started = Started::new(
+        with_certificates(dir.path(), &authorities[0]).arg("--trusted-ca-file").arg(bundle),
+    );
+    for authority in &authorities {
+        assert!(is_served(&started.address(), authority.issue("client", &["a"])));
+    }
+}
+
+#[test]
 fn protection_that_cannot_take_effect_stops_the_start() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     refused(
@@ -91,6 +107,10 @@ fn protection_that_cannot_take_effect_stops_the_start() {
     }
     let generated = ["--peer-auto-tls", "--peer-client-cert-auth"];
     refused(member(dir.path()).args(generated), "without --peer-trusted-ca-file");
+    refused(
+        member(dir.path()).arg("--peer-auto-tls"),
+        "--initial-advertise-peer-urls must begin with https",
+    );
     let both = ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"];
     refused(with_certificates(dir.path(), &authority).args(both), "use only one of");
 }

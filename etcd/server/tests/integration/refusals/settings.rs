@@ -15,8 +15,9 @@ fn a_variable_about_data_access_or_limits_stops_the_start() {
         ("ETCD_FORCE_NEW_CLUSTER", "true"),
         ("ETCD_DISCOVERY_SRV", "example.com"),
         ("ETCD_HOST_WHITELIST", "localhost"),
-        // The member honours these two, but not these values.
+        // The member honours these, but not these values.
         ("ETCD_MAX_TXN_OPS", "many"),
+        ("ETCD_NAME", "a\r"),
         ("ETCD_CLIENT_CERT_AUTH", "sure"),
     ] {
         refused(member(&dir).env(variable, value), variable);
@@ -48,6 +49,18 @@ fn any_other_setting_gets_one_warning() {
     assert_eq!(warnings.len(), names.len(), "{log}");
     assert!(log.contains(r#""snapshot-catchup-entries":77"#) && !log.contains("secret"), "{log}");
     started.stop();
+}
+
+#[test]
+fn the_level_of_the_log_hides_no_warning_about_a_setting() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = member(dir.path());
+    command.args(["--log-level=fatal", "--cipher-suites=a", "--election-timeout=1"]);
+    let log = refused(command.env("ETCD_CLIENT_CERT_AUHT", "true"), "at least 5 times");
+    assert!(
+        log.contains("ignored ETCD_CLIENT_CERT_AUHT") && log.contains("ignored --cipher-suites"),
+        "{log}"
+    );
 }
 
 #[test]
