@@ -60,6 +60,15 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether a follower can apply a request that was in the files before the start.
+    ///
+    /// Another program may have applied it. A follower that needs an entry for which this is false
+    /// gets a snapshot instead.
+    fn can_replay(&self, request: &Bytes) -> bool {
+        let _ = request;
+        true
+    }
+
     /// Returns the last entry in the files. A restarted member applies only the entries after it.
     ///
     /// # Errors

@@ -84,6 +84,8 @@ pub struct Member<S: StateMachine> {
     durable_index: u64,
     /// The log had the entries up to this index when the member started.
     replayed: u64,
+    /// The last applied entry that a follower could not apply. See [`StateMachine::can_replay`].
+    unreplayable: u64,
 
     /// Messages that leave in this step. Its memory is used again.
     outgoing: Vec<Message>,

@@ -9,6 +9,7 @@
 //! Source: etcd `server/etcdserver/bootstrap.go`.
 
 use super::commit_notices::CommitNotices;
+use super::job::committed;
 use super::reads::Reads;
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
@@ -87,6 +88,11 @@ impl<S: StateMachine> Member<S> {
         if durable_index > replayed {
             return Err(NodeError::EntriesLost { first: replayed + 1, last: durable_index });
         }
+        let cannot_replay =
+            |entry: &&Entry| committed(entry).request.is_some_and(|it| !machine.can_replay(it));
+        let mut applied =
+            (snapshot.index + 1..=durable_index).rev().filter_map(|it| raft.log().entry(it));
+        let unreplayable = applied.find(cannot_replay).map_or(0, |entry| entry.index);
         let known: Vec<_> = members.iter().map(|(id, known)| (id, known.urls.clone())).collect();
         let mut member = Self {
             raft,
@@ -101,6 +107,7 @@ impl<S: StateMachine> Member<S> {
             is_committing: false,
             commit_is_due: false,
             replayed,
+            unreplayable,
             outgoing: Vec::new(),
             payloads: PayloadCopier::default(),
             notices: CommitNotices::default(),

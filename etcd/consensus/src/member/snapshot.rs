@@ -185,7 +185,8 @@ impl<S: StateMachine> Member<S> {
             index = active.map(|member| member.matched).fold(index, u64::min);
         }
         // The limit in bytes holds even if a follower needs the entries.
-        let index_min = self.raft.log().index_within(self.config.catch_up_bytes);
+        let index_min =
+            self.raft.log().index_within(self.config.catch_up_bytes).max(self.unreplayable);
         self.raft.compact(index.max(index_min).min(self.applied.index));
     }
 

@@ -345,6 +345,11 @@ impl StateMachine for Applier {
         self.must_wait() || reads_range(request)
     }
 
+    fn can_replay(&self, request: &Bytes) -> bool {
+        // Whether a change of users is harmless depends on the users of that time.
+        matches!(entry::check(request), Ok(None))
+    }
+
     fn durable_index(&self) -> io::Result<u64> {
         Ok(self.store.saved_index().map_err(io::Error::other)?.0)
     }

@@ -16,7 +16,7 @@ use crate::messages::{AlarmAction, AlarmRequest, AlarmType};
 use bytes::Bytes;
 
 /// How deep the transactions of an entry may be. etcd 3.7 decodes only half as many levels.
-pub(crate) const LEVELS_MAX: usize = 10_000;
+pub(super) const LEVELS_MAX: usize = 10_000;
 
 const V2: u64 = 2;
 const HEADER: u64 = 100;
@@ -35,7 +35,7 @@ pub(crate) enum Meaning {
     Auth(AuthChange),
 }
 
-/// A change of users or roles. It is unsupported, unless it fails in etcd.
+/// A change of users or roles. It is unsupported, unless etcd refuses its name as missing or taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AuthChange {
     what: &'static str,
@@ -83,6 +83,16 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
             let tags = fields(data).flatten().map(|field| field.tag);
             Err(Unsupported::Operation(tags.filter(|tag| *tag != HEADER).take(8).collect()))
         }
+    }
+}
+
+/// Checks an entry without applying it. Returns its change of users, for the caller to check.
+pub(crate) fn check(data: &Bytes) -> Result<Option<AuthChange>, Unsupported> {
+    // A transaction is only measured, because a deep one needs a large stack.
+    match read(data, 0) {
+        Ok(Meaning::Auth(change)) => Ok(Some(change)),
+        Ok(_) | Err(Unsupported::Depth(..=LEVELS_MAX)) => Ok(None),
+        Err(why) => Err(why),
     }
 }
 

@@ -1,11 +1,12 @@
 //! The requests in the log, in etcd's format.
 
+use super::txn::{RANGE_END, TxnSize};
+use super::wire::{Field, fields, has_bytes};
 use crate::messages::{
     CompactionRequest, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
 };
-use bytes::Bytes;
 use prost::{Message, Oneof};
-use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
+use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, TxnRequest};
 use serde::{Deserialize, Serialize};
 
 /// The data of a log entry.
@@ -92,33 +93,22 @@ pub struct MemberAttributes {
 }
 
 /// Returns whether a request reads or deletes a range of keys, which may be large.
-pub(super) fn reads_range(request: &Bytes) -> bool {
-    // The first byte is the protobuf tag of the operation, so a put is not decoded twice.
-    const DELETE_RANGE: u8 = 5 << 3 | 2;
-    const TXN: u8 = 6 << 3 | 2;
-    if !matches!(request.first(), Some(&(DELETE_RANGE | TXN))) {
+pub(super) fn reads_range(request: &[u8]) -> bool {
+    // The operation is the first field, so this does not look at a put.
+    let Some(Ok(Field { tag, bytes: Some(operation), .. })) = fields(request).next() else {
         return false;
+    };
+    match tag {
+        5 => has_bytes(operation, RANGE_END),
+        6 => TxnSize::of(operation).is_ok_and(|size| size.has_range),
+        _ => false,
     }
-    match InternalRaftRequest::decode(request.clone()).map(|it| it.operation) {
-        Ok(Some(Operation::DeleteRange(range))) => !range.range_end.is_empty(),
-        Ok(Some(Operation::Txn(txn))) => txn_reads_range(&txn),
-        // The request is too unusual for prost, so it may do anything.
-        _ => true,
-    }
-}
-
-fn txn_reads_range(txn: &TxnRequest) -> bool {
-    txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
-        Some(Request::Range(range)) => !range.range_end.is_empty(),
-        Some(Request::DeleteRange(range)) => !range.range_end.is_empty(),
-        Some(Request::Txn(txn)) => txn_reads_range(txn),
-        Some(Request::Put(_)) | None => false,
-    }) || txn.compare.iter().any(|condition| !condition.range_end.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     #[test]
     fn requests_are_those_of_etcd() {

@@ -1,6 +1,6 @@
 //! Measures and decodes transactions. prost stops at 50 levels, and etcd allows 128 by default.
 
-use super::wire::{Malformed, decode_flat, fields};
+use super::wire::{Malformed, decode_flat, fields, has_bytes};
 use bytes::Bytes;
 use raftwire_mvcc::messages::{Request, RequestOp, TxnRequest};
 
@@ -13,6 +13,9 @@ const RANGE: u64 = 1;
 const PUT: u64 = 2;
 const DELETE_RANGE: u64 = 3;
 const TXN: u64 = 4;
+/// The tags of the end of a range: in an operation, and in a condition.
+pub(super) const RANGE_END: u64 = 2;
+const COMPARE_RANGE_END: u64 = 64;
 
 /// How many levels fit on the stack of any thread. etcd allows as many by default.
 pub(crate) const LEVELS_USUAL: usize = 129;
@@ -26,6 +29,8 @@ pub(crate) struct TxnSize {
     pub(crate) levels: usize,
     /// The length of the longest list of conditions or operations.
     pub(crate) list_max: usize,
+    /// Whether it compares, reads or deletes a range of keys.
+    pub(crate) has_range: bool,
 }
 
 impl TxnSize {
@@ -39,7 +44,11 @@ impl TxnSize {
             for field in fields(txn) {
                 let field = field?;
                 let (list, bytes) = match (field.tag, field.bytes) {
-                    (COMPARE, Some(_)) => (&mut lists[0], &[][..]),
+                    (COMPARE, Some(condition)) => {
+                        size.has_range |= has_bytes(condition, COMPARE_RANGE_END);
+                        lists[0] += 1;
+                        continue;
+                    }
                     (SUCCESS, Some(op)) => (&mut lists[1], op),
                     (FAILURE, Some(op)) => (&mut lists[2], op),
                     _ => continue,
@@ -47,8 +56,13 @@ impl TxnSize {
                 *list += 1;
                 for request in fields(bytes) {
                     let request = request?;
-                    let inner = request.bytes.filter(|it| request.tag == TXN && !it.is_empty());
-                    nested.extend(inner.map(|inner| (inner, level + 1)));
+                    match (request.tag, request.bytes) {
+                        (RANGE | DELETE_RANGE, Some(range)) => {
+                            size.has_range |= has_bytes(range, RANGE_END)
+                        }
+                        (TXN, Some(inner)) if !inner.is_empty() => nested.push((inner, level + 1)),
+                        _ => {}
+                    }
                 }
             }
             size.parts += lists.iter().sum::<usize>();
@@ -142,7 +156,10 @@ pub(super) mod tests {
         };
         let txn = TxnRequest { failure: vec![op(Request::Txn(inner.clone()))], ..inner };
         let encoded = Bytes::from(txn.encode_to_vec());
-        assert_eq!(TxnSize::of(&encoded), Ok(TxnSize { parts: 8, levels: 2, list_max: 3 }));
+        assert_eq!(
+            TxnSize::of(&encoded),
+            Ok(TxnSize { parts: 8, levels: 2, list_max: 3, has_range: true })
+        );
         assert_eq!(decode_txn(&encoded, &encoded), Ok(txn));
         for end in 0..encoded.len() {
             let cut = &encoded[..end];
@@ -151,10 +168,21 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn tells_ranges_from_single_keys() {
+        for (tag, is_range) in [(RANGE, true), (PUT, false), (DELETE_RANGE, true)] {
+            for end in [&b""[..], b"z"] {
+                let op = field(tag.try_into().unwrap(), &[field(1, b"a"), field(2, end)].concat());
+                let size = TxnSize::of(&field(3, &field(4, &field(2, &op)))).unwrap();
+                assert_eq!(size.has_range, is_range && !end.is_empty(), "{tag}");
+            }
+        }
+    }
+
+    #[test]
     fn measures_any_depth() {
         assert_eq!(
             TxnSize::of(&nested(5000)),
-            Ok(TxnSize { parts: 5000, levels: 5000, list_max: 1 })
+            Ok(TxnSize { parts: 5000, levels: 5000, list_max: 1, has_range: false })
         );
     }
 }

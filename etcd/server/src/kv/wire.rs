@@ -42,6 +42,13 @@ pub(crate) fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_
     })
 }
 
+/// Returns whether a message has bytes with this tag, which are not empty.
+pub(super) fn has_bytes(message: &[u8], tag: u64) -> bool {
+    fields(message)
+        .flatten()
+        .any(|field| field.tag == tag && field.bytes.is_some_and(|it| !it.is_empty()))
+}
+
 /// Decodes a message that has no messages in it. `message` must be a part of `whole`.
 pub(crate) fn decode_flat<M: Message + Default>(
     whole: &Bytes,

@@ -2,7 +2,7 @@
 //!
 //! Opening repairs the log and removes old files. So a directory that etcd must get back is refused here.
 
-use crate::kv::entry::{self, Meaning};
+use crate::kv::entry;
 use crate::kv::unsupported::{Unsupported, check_v2_store, value};
 use crate::kv::{check_database, io_error};
 use raftwire::MemberId;
@@ -165,15 +165,11 @@ impl Log {
         }
         let checked = match database {
             Some(database) if index <= database.index => entry::check_applied(data),
-            _ => match entry::read(data, 0) {
-                Ok(Meaning::Auth(change)) => {
-                    let found = database.map(|it| value(&it.records, change.bucket, &change.name));
-                    change.check(matches!(found, Some(Ok(Some(_)))))
-                }
-                // A transaction is only measured, because a deep one needs a large stack.
-                Ok(_) | Err(Unsupported::Depth(..=entry::LEVELS_MAX)) => Ok(()),
-                Err(why) => Err(why),
-            },
+            _ => entry::check(data).and_then(|change| {
+                let Some(change) = change else { return Ok(()) };
+                let found = database.map(|it| value(&it.records, change.bucket, &change.name));
+                change.check(matches!(found, Some(Ok(Some(_)))))
+            }),
         };
         self.refused.extend(checked.err().map(|why| (index, why)));
     }

@@ -52,7 +52,7 @@ impl Data {
             prepare: PrepareSpares::Inline,
             ..Default::default()
         };
-        let (disk, owner) = (Arc::new(OsDisk::new()), Metadata { member: 1, cluster: 1 });
+        let (disk, owner) = (Arc::new(OsDisk::new()), Metadata { member: 0xa1, cluster: 1 });
         let mut wal =
             Wal::create(disk.clone(), &dir.path().join("member/wal"), owner, options).unwrap();
         for (index, data) in [(1, &[][..]), (2, self.entry)] {

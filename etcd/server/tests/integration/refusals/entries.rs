@@ -1,7 +1,8 @@
 //! A member ends at an entry or a snapshot that it cannot honour.
 
 use bytes::BytesMut;
-use raftwire_consensus::{NodeConfig, NodeError, ProposeError, Role};
+use raftwire::MemberId;
+use raftwire_consensus::{Founder, MemberChange, NodeConfig, NodeError, ProposeError, Role};
 use raftwire_etcd::Server;
 use raftwire_storage::disk::OsDisk;
 use raftwire_testkit::servers::{start_all, until};
@@ -61,9 +62,45 @@ async fn ends_at_a_snapshot_with_authentication() {
     // Another test may have taken the old port.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let urls = vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()];
-    let moved = raftwire_consensus::MemberChange::Update { id: config.id, urls };
+    let moved = MemberChange::Update { id: config.id, urls };
     while until(leader).await.node.change(moved.clone()).await.is_err() {}
     let late = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
     assert_refuses(&late, "authentication is enabled").await;
     assert_eq!(late.node.machine().value("a".into()).unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_new_member_gets_a_snapshot_instead_of_entries_that_only_etcd_could_apply() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let server = start(&dirs[..1]).remove(0);
+    server.node.campaign();
+    until(|| server.node.status().leader).await;
+    let last = server.put("a".into(), "b".into()).await.unwrap().index;
+    let raise = |_, out: &mut BytesMut| out.extend_from_slice(b"\x52\x04\x08\x01\x18\x01");
+    server.node.propose(6, raise).await.unwrap_err();
+    assert_refuses(&server, "NOSPACE").await;
+    // etcd applies the entry, and the alarm is disarmed later.
+    let store = server.node.machine().store();
+    drop(store.begin_entry(last + 1, server.node.status().term));
+    store.commit().unwrap();
+    let mut config = server.node.config().clone();
+    drop(server);
+
+    let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let urls = |at: usize| {
+        vec![format!("http://{}", listeners[at].local_addr().unwrap()).parse().unwrap()]
+    };
+    let (own, new) = (urls(0), Founder { id: MemberId(2), urls: urls(1), is_learner: true });
+    (config.members[0].urls, config.catch_up_entries) = (own, 5000);
+    let [first, second] = listeners;
+    let leader = Server::start(config.clone(), first, Arc::new(OsDisk::new())).unwrap();
+    let add = MemberChange::AddLearner { id: new.id, urls: new.urls.clone() };
+    until(|| leader.node.status().leader).await;
+    leader.read().await.unwrap();
+    leader.node.change(add).await.unwrap();
+    (config.id, config.dir, config.join) = (new.id, dirs[1].path().into(), true);
+    config.members.push(new);
+    let joined = Server::start(config, second, Arc::new(OsDisk::new())).unwrap();
+    until(|| (joined.node.status().applied > last + 1).then_some(())).await;
+    assert_eq!(joined.node.machine().value("a".into()).unwrap().unwrap().value, "b");
 }
