@@ -3,13 +3,21 @@
 use super::gzip::Encoding;
 use super::{Api, ApiError};
 use hyper::HeaderMap;
-use raftwire_consensus::Status;
+use raftwire_consensus::{ProposeError, Status};
 use std::sync::Arc;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 use tonic::Code;
 
 /// The methods that a learner serves. A range must also be serializable.
 const LEARNER_METHODS: [&str; 3] = ["Range", "Status", "Snapshot"];
+
+/// The methods that may keep their request for any time. `Watch` is that of the health.
+const LASTING_METHODS: [&str; 4] = ["Lock", "Campaign", "Observe", "Watch"];
+/// The size from which such a request counts. A smaller one never reserves memory of its connection.
+const LASTING_BYTES_MIN: usize = 2 << 10;
+/// How many bytes such requests may have together. They must leave room for those that end soon.
+pub(super) const LASTING_BYTES_MAX: usize = 32 << 20;
 
 /// After so many election timeouts without a leader, streams that require one end, as in etcd.
 const LEADERLESS_ELECTIONS: u32 = 3;
@@ -64,6 +72,21 @@ impl Api {
             return Err(NO_LEADER.into());
         }
         Ok(())
+    }
+
+    /// Counts a request of `bytes` if its method may keep it for any time. Keep the permit as long.
+    pub(super) fn admit_lasting(
+        &self,
+        method: &str,
+        bytes: impl FnOnce() -> usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, ApiError> {
+        let bytes = LASTING_METHODS.contains(&method).then(bytes);
+        let Some(bytes) = bytes.filter(|bytes| *bytes >= LASTING_BYTES_MIN) else {
+            return Ok(None);
+        };
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let permit = self.lasting_bytes.clone().try_acquire_many_owned(bytes);
+        Ok(Some(permit.map_err(|_| ProposeError::TooManyRequests)?))
     }
 
     pub(super) fn check_not_learner(&self) -> Result<(), ApiError> {

@@ -3,6 +3,7 @@
 //! An empty element of a list has 2 bytes on the wire, and up to a hundred times as many once it is
 //! decoded. So the elements are counted first.
 
+use super::share::Share;
 use super::{Api, ApiError};
 use crate::kv::txn::{LEVELS_USUAL, TxnSize, decode_txn};
 use crate::kv::wire::fields;
@@ -11,7 +12,7 @@ use prost::Message;
 use raftwire_consensus::ProposeError;
 use raftwire_mvcc::Error;
 use raftwire_mvcc::messages::TxnRequest;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Code, Status};
 
 /// How many fields a request may have, unless it is a transaction. Only addresses are repeated there.
@@ -54,22 +55,26 @@ impl FromClient for EncodedTxn {
 }
 
 impl Api {
-    /// Decodes a transaction once there is room for it. Keep the permit as long as the transaction.
+    /// Decodes a transaction once there is room for it. Keep the permits as long as the transaction.
     pub(super) async fn decode_txn(
         &self,
         EncodedTxn(message): EncodedTxn,
-    ) -> Result<(TxnRequest, Option<SemaphorePermit<'_>>), ApiError> {
-        let TxnSize { parts, levels, list_max } = TxnSize::of(&message).map_err(|_| MALFORMED)?;
+        share: &Share,
+    ) -> Result<(TxnRequest, [Option<OwnedSemaphorePermit>; 2]), ApiError> {
+        let TxnSize { parts, levels, list_max, .. } =
+            TxnSize::of(&message).map_err(|_| MALFORMED)?;
         let parts_max = self.txn_ops_max.saturating_mul(PARTS_PER_OP);
         if list_max > self.txn_ops_max || parts > parts_max || levels > LEVELS_USUAL {
             return Err(Error::TooManyOperations.into());
         }
-        let mut permit = None;
+        let mut permits = [None, None];
         if parts > PARTS_FREE {
             let parts = u32::try_from(parts).unwrap_or(u32::MAX).min(PARTS_MAX);
-            let acquired = self.in_time(self.txn_parts.acquire_many(parts)).await;
-            permit = acquired.map_err(|_| ProposeError::TooManyRequests)?.ok();
+            let (share, all) = (share.clone(), self.txn_parts.clone());
+            let acquired =
+                async { [share.txn_parts(parts).await, all.acquire_many_owned(parts).await.ok()] };
+            permits = self.in_time(acquired).await.map_err(|_| ProposeError::TooManyRequests)?;
         }
-        Ok((decode_txn(&message, &message).map_err(|_| MALFORMED)?, permit))
+        Ok((decode_txn(&message, &message).map_err(|_| MALFORMED)?, permits))
     }
 }

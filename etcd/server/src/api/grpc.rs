@@ -158,7 +158,7 @@ pub(super) fn decode<Q: FromClient>(
 /// Returns how many bytes [`decode`] keeps at most after it has unpacked a message.
 pub(super) fn unpacked_bytes(body: &[u8], bytes_max: usize) -> usize {
     match body.get(PREFIX_BYTES..) {
-        Some(packed) if announced_bytes(body) == Some(body.len()) => {
+        Some(packed) if body.starts_with(&[1]) && announced_bytes(body) == Some(body.len()) => {
             unpacked_bytes_max(packed, bytes_max)
         }
         _ => 0,

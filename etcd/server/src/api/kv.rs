@@ -2,7 +2,7 @@
 
 use super::decode::EncodedTxn;
 use super::grpc::Encoded;
-use super::range::Share;
+use super::share::Share;
 use super::{Api, ApiError};
 use crate::kv::{Operation, Reply};
 use crate::messages::{CompactionRequest, CompactionResponse};
@@ -49,7 +49,7 @@ impl Api {
         request: EncodedTxn,
         share: Share,
     ) -> Result<Encoded, ApiError> {
-        let (request, _permit) = self.decode_txn(request).await?;
+        let (request, _permits) = self.decode_txn(request, &share).await?;
         if !is_read_only(&request) {
             return Encoded::whole(&self.clone().txn(request).await?);
         }

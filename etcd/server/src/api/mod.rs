@@ -7,6 +7,7 @@
 //! grpc       encodes and decodes the messages
 //! gzip       unpacks them
 //! decode     counts the parts of a request before it is decoded
+//! share      what one connection may take of the budgets
 //! kv, range, watch, lease, cluster, maintenance, election, http, health, metrics     the methods
 //! propose    passes requests to the log
 //! quorum     refuses changes of the members that would endanger the quorum
@@ -36,6 +37,7 @@ mod propose;
 mod quorum;
 mod range;
 mod router;
+mod share;
 mod stop;
 mod watch;
 
@@ -96,7 +98,9 @@ pub struct Api {
     /// How many operations a transaction may have.
     pub(crate) txn_ops_max: usize,
     /// A permit for each operation and condition of the transactions that may be open.
-    txn_parts: Semaphore,
+    txn_parts: Arc<Semaphore>,
+    /// A permit for each byte of the large requests that may stay open for any time.
+    lasting_bytes: Arc<Semaphore>,
     peers: PeerClient,
     /// A permit for each byte of the large requests that may be on their way.
     large_requests: Arc<Semaphore>,
@@ -129,7 +133,8 @@ impl Api {
             limits,
             message_bytes_max: message_bytes_max(config),
             txn_ops_max: raftwire_mvcc::TXN_OPS_MAX,
-            txn_parts: Semaphore::new(decode::PARTS_MAX as usize),
+            txn_parts: Arc::new(Semaphore::new(decode::PARTS_MAX as usize)),
+            lasting_bytes: Arc::new(Semaphore::new(admission::LASTING_BYTES_MAX)),
             peers: PeerClient::new(config.tls.clone()),
             large_requests: Arc::new(Semaphore::new(propose::LARGE_BYTES_MAX as usize)),
             stopping: CancellationToken::new(),

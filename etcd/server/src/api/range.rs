@@ -4,6 +4,7 @@
 //! requests. If it has more than 128 MiB, it is read while it is sent.
 
 use super::grpc::Encoded;
+use super::share::Share;
 use super::{Api, ApiError};
 use crate::messages::RangeStreamResponse;
 use bytes::Bytes;
@@ -39,31 +40,11 @@ static MEMORY: Semaphore = Semaphore::const_new(4 * WHOLE_MIB_MAX as usize);
 /// How many other responses are read in parts. Each takes 256 KiB, and one more value.
 static PARTS: Semaphore = Semaphore::const_new(256);
 
-/// How many long responses a connection may have. So one client cannot take all of [`PARTS`].
-const SHARE: usize = 32;
-
 /// How long a response may delay compactions.
 const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// The field `kvs` of a response.
 const PAIRS: u32 = 2;
-
-/// The long responses of one connection.
-#[derive(Clone)]
-pub(super) struct Share(Arc<Semaphore>);
-
-impl Default for Share {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(SHARE)))
-    }
-}
-
-impl Share {
-    /// Waits until the connection may have a further response.
-    pub(super) async fn place(self) -> Option<OwnedSemaphorePermit> {
-        self.0.acquire_owned().await.ok()
-    }
-}
 
 /// The pairs of a long range.
 struct LongRange {

@@ -4,12 +4,12 @@ use super::admission::ClientMetadata;
 use super::decode::FromClient;
 use super::grpc::{Encoded, PREFIX_BYTES, abort, decode, response, streams, unpacked_bytes};
 use super::metrics::Answering;
-use super::range::Share;
+use super::share::Share;
 use super::{Api, ApiError, http};
 use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus, SnapshotRequest};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, TryFutureExt, stream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use http_body_util::BodyExt;
 use hyper::{Request, Response};
 use prost::Message;
@@ -241,8 +241,11 @@ where
     let mut answering = Answering::begin(&api.grpc, head.method);
     answering.received(body.len());
     let CallHead { method: position, metadata, open } = head;
-    let admitted = api.admit(method_at(position).1, &metadata);
-    let request = admitted.and_then(|()| decode(body, &metadata.encoding, api.message_bytes_max));
+    let (name, bytes_max, mut lasting) = (method_at(position).1, api.message_bytes_max, None);
+    let request = api.admit(name, &metadata).and_then(|()| {
+        lasting = api.admit_lasting(name, || body.len() + unpacked_bytes(&body, bytes_max))?;
+        decode(body, &metadata.encoding, bytes_max)
+    });
     let needs_leader = (metadata.requires_leader && open.is_none()).then(|| api.clone());
     Box::pin(async move {
         let _open = open;
@@ -260,7 +263,11 @@ where
                 answering.sent(bytes);
                 Err(response(body))
             }
-            Ok(Encoded::Stream(respond)) => Err(answering.stream(respond(abort(needs_leader)))),
+            Ok(Encoded::Stream(respond)) => {
+                // The body keeps this future, and so the permit, until its end.
+                let abort = abort(needs_leader).inspect(move |_| drop(lasting));
+                Err(answering.stream(respond(abort.boxed())))
+            }
             Err(status) => Err(status.into_http()),
         }
     })

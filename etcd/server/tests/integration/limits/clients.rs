@@ -5,14 +5,16 @@ use super::start;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait;
 use prost::Message;
+use raftwire_etcd::messages::HealthCheckRequest;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
 };
+use raftwire_testkit::client::Client;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming};
 
 fn txn(cluster: &Cluster, requests: impl Iterator<Item = Request>) -> Result<TxnResponse, Status> {
     let success = requests.map(|request| RequestOp { request: Some(request) }).collect();
@@ -149,4 +151,26 @@ fn connections_beyond_the_open_files_wait() {
     waiting.set_nonblocking(false).unwrap();
     waiting.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     waiting.read_exact(&mut [0]).unwrap();
+}
+
+#[test]
+fn requests_that_stay_open_leave_room_for_others() {
+    let (cluster, address) = start();
+    let (path, service) = ("/grpc.health.v1.Health/Watch", "s".repeat(1 << 20));
+    wait(async {
+        let client = Client::new(&address);
+        let mut open: Vec<Streaming<()>> = Vec::new();
+        for _ in 0..31 {
+            open.push(
+                client.open_with_one(path, HealthCheckRequest { service: service.clone() }).await,
+            );
+        }
+        let refused =
+            client.call::<_, ()>(path, HealthCheckRequest { service: service.clone() }).await;
+        assert_eq!(refused.unwrap_err().message(), "etcdserver: too many requests");
+        client.open_with_one::<_, ()>(path, HealthCheckRequest::default()).await;
+        let put = PutRequest { key: "a".into(), value: service.into(), ..Default::default() };
+        client.put(put).await.unwrap();
+    });
+    drop(cluster);
 }
