@@ -124,11 +124,12 @@ fn newest_log(disk: &Arc<dyn Disk>, dir: &Path, members: usize) -> Result<Option
             Err(error) => failure = Some(format!("cannot read {name}: {error}")),
         }
     }
-    match failure {
-        // Each majority has a member with all acknowledged writes.
-        Some(failure) if 2 * logs.len() <= members => Err(failure.into()),
-        _ => Ok(logs.into_iter().max_by_key(|log| log.last)),
+    // Each majority has a member with all acknowledged writes.
+    if 2 * logs.len() <= members {
+        let missing = || "most members have no log: put their folders back".to_owned();
+        return Err(failure.unwrap_or_else(missing).into());
     }
+    Ok(logs.into_iter().max_by_key(|log| log.last))
 }
 
 /// Reads the snapshot and the log of a member. Returns `None` if the member has never started.
