@@ -11,6 +11,10 @@ use std::io::ErrorKind;
 /// voter, if that is known.
 pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
     let advice = match cause(error) {
+        // All members have this entry, so a new member would end too.
+        None if matches!(error, NodeError::Change { .. }) => {
+            "Keep the data directory, and run the program that wrote the entry"
+        }
         // The text of a refusal has its own advice.
         None | Some(ErrorKind::Unsupported) => return error.to_string(),
         Some(ErrorKind::WouldBlock) => {
@@ -57,11 +61,11 @@ fn cause(error: &NodeError) -> Option<ErrorKind> {
         | NodeError::NoSnapshot
         | NodeError::EntriesLost { .. }
         | NodeError::Conflict { .. }
-        | NodeError::Change { .. }
         | NodeError::Raft(_) => ErrorKind::InvalidData,
         NodeError::Config(_)
         | NodeError::OtherMember { .. }
         | NodeError::Gap { .. }
+        | NodeError::Change { .. }
         | NodeError::Panicked(_)
         | NodeError::Transport(_)
         | NodeError::Thread(_)

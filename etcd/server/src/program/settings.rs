@@ -45,6 +45,7 @@ impl Settings {
         let command = command(&variables);
         let args: Vec<_> = args.map(with_two_dashes).collect();
         check_line_ends(&args, &variables)?;
+        let (args, empty) = without_empty(args);
         let matches = command.clone().try_get_matches_from(args);
         let matches = matches.map_err(|error| with_variable(error, &command))?;
 
@@ -55,6 +56,7 @@ impl Settings {
             let text = format!("{}\n{advice}\n", refusals.join("\nerror: "));
             return Err(clap::Error::raw(ErrorKind::InvalidValue, text));
         }
+        warnings.extend(empty.iter().map(|flag| format!("ignored --{flag}: its value is empty")));
         for arg in command.get_arguments() {
             let Some(variable) = arg.get_env().and_then(|name| name.to_str()) else { continue };
             variables.remove(variable);
@@ -135,6 +137,32 @@ fn command(variables: &Variables) -> Command {
             other flags too. Those that concern data, access or limits stop the start. The others get \
             a warning.",
         )
+}
+
+/// Takes out the flags with an empty value for which that means none, as templates write them. Returns
+/// their names too.
+fn without_empty(args: Vec<OsString>) -> (Vec<OsString>, Vec<String>) {
+    let may_be_empty = |flag: &&str| {
+        let endings =
+            ["-file", "-allowed-cn", "-allowed-hostname", "-version", "-suites", "-http-urls"];
+        matches!(*flag, "data-dir" | "initial-cluster")
+            || endings.iter().any(|it| flag.ends_with(it))
+    };
+    let (mut args, mut kept, mut empty) = (args.into_iter().peekable(), Vec::new(), Vec::new());
+    while let Some(arg) = args.next() {
+        let flag = arg.to_str().and_then(|arg| arg.strip_prefix("--"));
+        let flag =
+            flag.map(|flag| flag.strip_suffix('=').unwrap_or(flag)).filter(|it| !it.contains('='));
+        match flag.filter(may_be_empty) {
+            Some(flag)
+                if arg.as_encoded_bytes().ends_with(b"=") || args.next_if_eq("").is_some() =>
+            {
+                empty.push(flag.to_owned());
+            }
+            _ => kept.push(arg),
+        }
+    }
+    (kept, empty)
 }
 
 /// Refuses a value from a file with the line ends of Windows. As a path it would name another directory.
@@ -261,6 +289,22 @@ mod tests {
     fn a_value_that_asks_for_nothing_new_is_accepted() {
         let args = ["--force-new-cluster=false", "--proxy", "off", "--wal-dir=", "-logger=zap"];
         assert_eq!(parse(&args).unwrap().warnings, parse(&[]).unwrap().warnings);
+    }
+
+    #[test]
+    fn an_empty_file_or_list_of_names_is_none() {
+        let args = [
+            "--peer-cert-allowed-cn=",
+            "--cert-file",
+            "",
+            "--tls-max-version=",
+            "--name",
+            "a-file",
+        ];
+        let Settings { flags, warnings, .. } = parse(&args).unwrap();
+        assert!(flags.tls.peer_cert_allowed_cn.is_empty() && flags.tls.cert_file.is_none());
+        assert_eq!(flags.name, "a-file");
+        assert_eq!(warnings.iter().filter(|it| it.ends_with("its value is empty")).count(), 3);
     }
 
     #[test]
