@@ -72,7 +72,8 @@ fn knows_each_flag_of_real_etcd() {
         let output = Command::new(program).args(["etcd", "--help"]).output().unwrap();
         let help = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let flags = help.lines().filter_map(|line| line.split_whitespace().next());
-        let flags: Vec<_> = flags.filter(|word| word.starts_with("--")).collect();
+        let flags: Vec<_> =
+            flags.filter(|word| word.starts_with("--") && !word.ends_with(')')).collect();
         assert!(flags.len() >= 80, "{help}");
         for flag in flags {
             let args = ["raftwire-etcd", flag].into_iter().map(Into::into);
