@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 export RUSTC_BOOTSTRAP=1
 SANITIZER=${SANITIZER:-none}
 # cargo-fuzz ignores this variable, with which CI saves time.
-[ "${CARGO_PROFILE_RELEASE_DEBUG:-}" != false ] || export RUSTFLAGS="${RUSTFLAGS:-} -Cdebuginfo=0"
+[ "${CARGO_PROFILE_RELEASE_DEBUG:-}" != false ] || export RUSTFLAGS="${RUSTFLAGS:--Cdebuginfo=0}"
 CARGO_FUZZ_VERSION=0.13.2
 
 . .ci/tools.sh
