@@ -9,7 +9,7 @@ use crate::scan::scan;
 use crate::shrink::Sweep;
 use crate::snapshot::{BUCKET_BYTES, Version, open_bucket};
 use crate::space::Space;
-use crate::store::Store;
+use crate::store::{OnMiss, Store};
 use crate::tree::Tree;
 use crate::{Batch, Error, File, Snapshot};
 use std::collections::VecDeque;
@@ -299,7 +299,7 @@ fn change_buckets(
                 let problem = "a value outside of all buckets";
                 return Err(Error::InvalidPage { page: buckets.root.id, problem });
             }
-            None => (Tree { root: Page::empty(), levels: 0, end }, 0),
+            None => (Tree { root: Page::empty(), levels: 0, end, on_miss: OnMiss::Wait }, 0),
         };
         let root = editor.change_tree(&tree, changes)?;
         let header = [root.to_le_bytes(), sequence.to_le_bytes()].concat();

@@ -36,4 +36,8 @@ pub enum Error {
     /// An earlier commit failed, so it is unknown what the file contains. Open the database again.
     #[error("an earlier commit failed; open the database again")]
     Failed,
+    /// A [cached-only](crate::Bucket::cached_only) bucket would have to wait for the disk. Read again
+    /// on a thread that may wait.
+    #[error("the page is not in memory; read it on a thread that may wait")]
+    NotCached,
 }

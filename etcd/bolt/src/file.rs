@@ -28,6 +28,19 @@ pub trait File: Send + Sync + fmt::Debug {
     /// An I/O error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// Reads bytes at `offset` without waiting for the disk. Returns their number.
+    ///
+    /// The read ends at the first byte that is not in memory.
+    ///
+    /// # Errors
+    ///
+    /// `Unsupported` if the file cannot tell what is in memory, which is the default. The database
+    /// then uses [`read_at`](Self::read_at), and does not ask again. Any other error counts as a read
+    /// of no bytes.
+    fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Writes all of `bytes`. They are durable after [`sync`](Self::sync).
     ///
     /// # Errors
@@ -105,6 +118,22 @@ impl File for std::fs::File {
             }
         }
         Ok(read)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        use rustix::io::{Errno, ReadWriteFlags, preadv2};
+        // To `preadv2`, this offset means the current position.
+        if offset == u64::MAX {
+            return Ok(0);
+        }
+        match preadv2(self, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+            // The file system lacks the flag, the kernel lacks the call, or seccomp forbids it.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::PERM) => {
+                Err(io::ErrorKind::Unsupported.into())
+            }
+            read => Ok(read?),
+        }
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

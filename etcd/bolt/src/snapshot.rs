@@ -4,7 +4,7 @@ use crate::Error;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
 use crate::page::{Content, HEADER_BYTES, Item, Page, u64_at};
 use crate::scan::scan;
-use crate::store::Store;
+use crate::store::{OnMiss, Store};
 use crate::tree::{Cursor, Tree};
 use bytes::Bytes;
 use std::io::{self, Read};
@@ -96,6 +96,17 @@ impl Bucket {
     /// An I/O error, or the damage that was found.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         Ok(self.tree.get(&self.version.store, key)?.and_then(Content::into_value))
+    }
+
+    /// Returns the same bucket for a thread that must not wait for the disk.
+    ///
+    /// Its [`get`](Self::get), its ranges and its lookups return [`Error::NotCached`] if a page is
+    /// neither in the cache of the database nor in that of the system. They still wait if the file
+    /// [cannot tell](crate::File::read_cached_at). Opening a bucket inside it may wait too.
+    #[must_use]
+    pub fn cached_only(mut self) -> Self {
+        self.tree.on_miss = OnMiss::Fail;
+        self
     }
 
     /// Returns a [`Lookup`] for several keys.

@@ -3,9 +3,9 @@
 use crate::page::{HEADER_BYTES, Header, LEAF, Page};
 use crate::{Error, File};
 use bytes::Bytes;
-use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
 
 /// The file and its cache.
 pub(crate) struct Store {
@@ -20,6 +20,17 @@ pub(crate) struct Store {
     /// In a damaged file, the pages of a node may overlap with other nodes. Reading them all would
     /// take much more memory than the file.
     old_nodes: Vec<AtomicU64>,
+    /// False once the file has refused [`File::read_cached_at`].
+    has_cached_reads: AtomicBool,
+}
+
+/// What a read does if a page is not in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnMiss {
+    /// It waits for the disk.
+    Wait,
+    /// It returns [`Error::NotCached`].
+    Fail,
 }
 
 impl Store {
@@ -32,15 +43,20 @@ impl Store {
         let slots = (cache_bytes / page_bytes).max(1);
         let slots = (0..slots).map(|_| Mutex::default()).collect();
         let old_nodes = (0..page_count.div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
-        Self { file, page_bytes, slots, old_nodes }
+        Self { file, page_bytes, slots, old_nodes, has_cached_reads: AtomicBool::new(true) }
     }
 
     /// Returns the page `id` of a tree. `end` is the first page after those that the tree may use.
     pub(crate) fn page(&self, id: u64, end: u64) -> Result<Page, Error> {
+        self.page_or(id, end, OnMiss::Wait)
+    }
+
+    /// Returns the same as [`page`](Self::page), or does what `on_miss` says.
+    pub(crate) fn page_or(&self, id: u64, end: u64, on_miss: OnMiss) -> Result<Page, Error> {
         if let Some(page) = self.cached(id) {
             return Ok(page);
         }
-        let page = self.load(id, end)?;
+        let page = self.load(id, end, on_miss)?;
         if page.pages == 1 {
             let mut slot = self.slot(id);
             if !page.is_leaf || slot.as_ref().is_none_or(|cached| cached.is_leaf) {
@@ -94,7 +110,7 @@ impl Store {
 
     /// Reads the header of a page, and checks that the node is inside the file.
     pub(crate) fn header(&self, id: u64, end: u64) -> Result<Header, Error> {
-        self.checked_header(id, end, &self.read(id, HEADER_BYTES)?)
+        self.checked_header(id, end, &self.read(id, HEADER_BYTES, OnMiss::Wait)?)
     }
 
     fn checked_header(&self, id: u64, end: u64, bytes: &[u8]) -> Result<Header, Error> {
@@ -112,8 +128,8 @@ impl Store {
         Ok(header)
     }
 
-    fn load(&self, id: u64, end: u64) -> Result<Page, Error> {
-        let mut bytes = self.read(id, self.page_bytes)?;
+    fn load(&self, id: u64, end: u64, on_miss: OnMiss) -> Result<Page, Error> {
+        let mut bytes = self.read(id, self.page_bytes, on_miss)?;
         let header = self.checked_header(id, end, &bytes)?;
         let pages = header.overflow.saturating_add(1);
         let node_bytes = self.page_bytes.saturating_mul(pages as usize);
@@ -121,7 +137,7 @@ impl Store {
             if (id + 1..id + u64::from(pages)).any(|page| self.is_old_node(page)) {
                 return Err(Error::InvalidPage { page: id, problem: "overlaps with another page" });
             }
-            bytes = self.read(id, node_bytes)?;
+            bytes = self.read(id, node_bytes, on_miss)?;
         }
         if bytes.len() < node_bytes {
             return Err(Error::InvalidPage { page: id, problem: "the file ends inside the page" });
@@ -130,9 +146,20 @@ impl Store {
     }
 
     /// Reads `count` bytes from the start of a page, or fewer at the end of the file.
-    fn read(&self, id: u64, count: usize) -> Result<Vec<u8>, Error> {
+    fn read(&self, id: u64, count: usize, on_miss: OnMiss) -> Result<Vec<u8>, Error> {
         let mut bytes = vec![0; count];
-        let read = self.file.read_at(&mut bytes, id.saturating_mul(self.page_bytes as u64))?;
+        let offset = id.saturating_mul(self.page_bytes as u64);
+        if on_miss == OnMiss::Fail && self.has_cached_reads.load(Relaxed) {
+            match self.file.read_cached_at(&mut bytes, offset) {
+                Ok(read) if read == count => return Ok(bytes),
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                    self.has_cached_reads.store(false, Relaxed);
+                }
+                // If the file has ended or failed, the read that waits reports it.
+                Ok(_) | Err(_) => return Err(Error::NotCached),
+            }
+        }
+        let read = self.file.read_at(&mut bytes, offset)?;
         bytes.truncate(read);
         Ok(bytes)
     }

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::page::{Content, Page};
-use crate::store::Store;
+use crate::store::{OnMiss, Store};
 use bytes::Bytes;
 
 /// No valid tree is higher, because a branch has at least two children.
@@ -16,6 +16,8 @@ pub(crate) struct Tree {
     pub(crate) levels: usize,
     /// The first page after those that the tree may use.
     pub(crate) end: u64,
+    /// What a cursor does if a node is not in memory.
+    pub(crate) on_miss: OnMiss,
 }
 
 impl Tree {
@@ -46,7 +48,7 @@ impl Tree {
             }
             page = store.page(child, end)?;
         }
-        Ok(Self { root, levels, end })
+        Ok(Self { root, levels, end, on_miss: OnMiss::Wait })
     }
 
     /// Returns the leaf that has a key or would have it.
@@ -88,7 +90,7 @@ impl Cursor {
     /// Reads the node.
     pub(crate) fn node(&self, store: &Store, tree: &Tree) -> Result<Page, Error> {
         let Some((parent, index)) = self.path.last() else { return Ok(tree.root.clone()) };
-        let page = store.page(parent.child(*index), tree.end)?;
+        let page = store.page_or(parent.child(*index), tree.end, tree.on_miss)?;
         let is_leaf = self.path.len() == tree.levels;
         if page.is_leaf != is_leaf || (page.count == 0 && !is_leaf) {
             return Err(Error::InvalidPage { page: page.id, problem: "at the wrong level" });
