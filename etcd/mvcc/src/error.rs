@@ -79,3 +79,18 @@ pub enum Error {
         reason: &'static str,
     },
 }
+
+impl Error {
+    /// Returns whether a reader gave up because it must not wait for the disk.
+    pub(crate) fn is_miss(&self) -> bool {
+        matches!(self, Self::Database(raftwire_bolt::Error::NotCached))
+    }
+}
+
+/// Turns a [miss](Error::is_miss) into `None`. No caller of the store sees it as an error.
+pub(crate) fn unless_missed<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_miss() => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -50,6 +50,15 @@
 //! | compaction, revoking a large lease | takes effect at once. [`Store::clean_up`] does the rest in steps |
 //! | watches of slow clients | read the history themselves |
 //! | commits | only take the changes from the store |
+//!
+//! # What never waits for the disk
+//!
+//! A thread that serves many clients calls [`Store::range_if_cached`], [`Store::read_txn_if_cached`]
+//! and [`WatchStream::poll_cached`]. They return `None` instead of waiting. The calls that create or
+//! cancel watches, look at leases or check the quota do not read the file.
+//!
+//! No reader locks the store while it reads the file. A transaction that writes does, if it also
+//! needs stored pairs: for a range, a previous pair, or a value or lease to keep.
 
 #![forbid(unsafe_code)]
 

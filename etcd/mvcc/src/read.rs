@@ -7,7 +7,7 @@ use crate::messages::{
     KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget,
 };
 use crate::schema;
-use crate::state::{Saved, State};
+use crate::state::{OnMiss, Saved, State};
 use bytes::Bytes;
 use prost::Message;
 use std::cmp::Ordering;
@@ -33,6 +33,11 @@ pub(crate) trait Source {
     /// Counts what a request reads. Fails if that is more than it may.
     fn spend(&self, _keys: usize, _bytes: usize) -> Result<(), Error> {
         Ok(())
+    }
+
+    /// Returns what the requests do if a pair is not in memory.
+    fn on_miss(&self) -> OnMiss {
+        OnMiss::Wait
     }
 }
 
@@ -89,7 +94,7 @@ pub(crate) fn find(
                 });
                 bytes += PAIR_BYTES + found.pairs.last().map_or(0, Bytes::len);
             }
-            saved = (!in_file.is_empty()).then(|| state.saved.clone());
+            saved = (!in_file.is_empty()).then(|| state.saved.reading(source.on_miss()));
             keys.next().and(last).map(Key::to_vec)
         })?;
         source.spend(mem::take(&mut keys_seen), mem::take(&mut bytes))?;

@@ -2,8 +2,9 @@
 //!
 //! Each range of a transaction may return the whole store. So its response may be many times as large.
 
-use crate::error::Error;
+use crate::error::{Error, unless_missed};
 use crate::messages::{TxnRequest, TxnResponse};
+use crate::state::OnMiss;
 use crate::store::{Limits, SHORT, Store};
 use crate::txn::Branch;
 
@@ -14,7 +15,18 @@ impl Store {
     ///
     /// As for [`txn`](Self::txn). Beyond this limit, [`Error::TooLong`].
     pub fn read_txn_if_short(&self, request: &TxnRequest) -> Result<TxnResponse, Error> {
-        self.read_txn_within(request, SHORT)
+        self.read_txn_within(request, SHORT, OnMiss::Wait)
+    }
+
+    /// Does what [`read_txn_if_short`](Self::read_txn_if_short) does, but never waits for the disk.
+    ///
+    /// Returns `None` if a pair is not in memory, as [`range_if_cached`](Self::range_if_cached) does.
+    ///
+    /// # Errors
+    ///
+    /// As for [`read_txn_if_short`](Self::read_txn_if_short).
+    pub fn read_txn_if_cached(&self, request: &TxnRequest) -> Result<Option<TxnResponse>, Error> {
+        unless_missed(self.read_txn_within(request, SHORT, OnMiss::Fail))
     }
 
     /// Executes a transaction that [only reads](crate::is_read_only), unless it reads more than `bytes_max`.
@@ -25,11 +37,16 @@ impl Store {
     ///
     /// As for [`txn`](Self::txn). Beyond this limit, [`Error::TooLong`].
     pub fn read_txn(&self, request: &TxnRequest, bytes_max: usize) -> Result<TxnResponse, Error> {
-        self.read_txn_within(request, Limits { keys: usize::MAX, bytes: bytes_max })
+        self.read_txn_within(request, Limits { keys: usize::MAX, bytes: bytes_max }, OnMiss::Wait)
     }
 
-    fn read_txn_within(&self, request: &TxnRequest, limits: Limits) -> Result<TxnResponse, Error> {
-        let mut view = self.view().limited(limits);
+    fn read_txn_within(
+        &self,
+        request: &TxnRequest,
+        limits: Limits,
+        on_miss: OnMiss,
+    ) -> Result<TxnResponse, Error> {
+        let mut view = self.view().limited(limits).reading(on_miss);
         Branch::new(&view, request)?.read(&mut view, request)
     }
 }

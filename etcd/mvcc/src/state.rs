@@ -11,7 +11,6 @@ use crate::schema;
 use crate::unsaved::Unsaved;
 use bytes::{Bytes, BytesMut};
 use raftwire_bolt::{Bucket, Database, Lookup, Snapshot};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The state of a store.
@@ -75,10 +74,28 @@ impl Saved {
         Ok(Self { snapshot, records, revision })
     }
 
+    /// Returns a clone that reads its records in this way.
+    pub(crate) fn reading(&self, on_miss: OnMiss) -> Self {
+        let saved = self.clone();
+        match on_miss {
+            OnMiss::Wait => saved,
+            OnMiss::Fail => Self { records: saved.records.cached_only(), ..saved },
+        }
+    }
+
     /// Returns a reader for several records.
     pub(crate) fn into_pairs(self) -> Pairs {
         Pairs(self.records.into_lookup())
     }
+}
+
+/// What a reader does if a record is not in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnMiss {
+    /// It waits for the disk.
+    Wait,
+    /// It returns an error for which [`Error::is_miss`] is true.
+    Fail,
 }
 
 /// Reads records. It is fast in the order of the revisions.
@@ -133,34 +150,5 @@ impl State {
         self.hash.subtract(hash_of(old));
         self.hash.add(hash_of(new));
         self.leases.replace(key, old, new);
-    }
-
-    /// Returns a value of another bucket than `key`.
-    pub(crate) fn value(&self, bucket: &'static str, key: &Bytes) -> Result<Option<Bytes>, Error> {
-        if let Some(changed) =
-            self.all_unsaved().rev().find_map(|unsaved| unsaved.value(bucket, key))
-        {
-            return Ok(changed.clone());
-        }
-        match self.saved.snapshot.bucket(bucket.as_bytes())? {
-            Some(bucket) => Ok(bucket.get(key)?),
-            None => Ok(None),
-        }
-    }
-
-    /// Returns all values of another bucket than `key`.
-    pub(crate) fn values(&self, bucket: &'static str) -> Result<BTreeMap<Bytes, Bytes>, Error> {
-        let saved = self.saved.snapshot.bucket(bucket.as_bytes())?;
-        let saved = saved.iter().flat_map(|saved| saved.range(..));
-        let mut values = saved.collect::<Result<BTreeMap<_, _>, _>>()?;
-        for unsaved in self.all_unsaved() {
-            for (key, value) in unsaved.bucket(bucket) {
-                match value {
-                    Some(value) => values.insert(key.clone(), value.clone()),
-                    None => values.remove(key),
-                };
-            }
-        }
-        Ok(values)
     }
 }

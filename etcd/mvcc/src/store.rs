@@ -1,6 +1,6 @@
 //! The store: its lock, and the requests of clients.
 
-use crate::error::Error;
+use crate::error::{Error, unless_missed};
 use crate::lease::LeaseClock;
 use crate::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -8,7 +8,7 @@ use crate::messages::{
 };
 use crate::read::{self, Source};
 use crate::schema;
-use crate::state::{State, WrittenKeys};
+use crate::state::{OnMiss, State, WrittenKeys};
 use crate::txn::{self, Branch, is_read_only};
 use crate::unsaved::Unsaved;
 use crate::watch::Hub;
@@ -99,6 +99,7 @@ pub(crate) struct View<'a> {
     pub(crate) replacements: u64,
     /// What the reader may still read.
     left: Cell<Limits>,
+    on_miss: OnMiss,
     /// Makes later compactions wait.
     pub(crate) reader: Arc<()>,
 }
@@ -114,6 +115,10 @@ impl View<'_> {
     pub(crate) fn limited(self, limits: Limits) -> Self {
         self.left.set(limits);
         self
+    }
+
+    pub(crate) fn reading(self, on_miss: OnMiss) -> Self {
+        Self { on_miss, ..self }
     }
 }
 
@@ -136,6 +141,10 @@ impl Source for View<'_> {
         let bytes = left.bytes.checked_sub(bytes).ok_or(Error::TooLong)?;
         self.left.set(Limits { keys, bytes });
         Ok(())
+    }
+
+    fn on_miss(&self) -> OnMiss {
+        self.on_miss
     }
 }
 
@@ -196,6 +205,19 @@ impl Store {
     /// As for [`range`](Self::range). Beyond this limit, [`Error::TooLong`].
     pub fn range_if_short(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
         read::range(&self.view().limited(SHORT), request)
+    }
+
+    /// Does what [`range_if_short`](Self::range_if_short) does, but never waits for the disk.
+    ///
+    /// Returns `None` if a pair is not in memory. Call `range_if_short` then, on a thread that may
+    /// block. If the file [cannot tell](raftwire_bolt::File::read_cached_at) what is in memory, this
+    /// waits too.
+    ///
+    /// # Errors
+    ///
+    /// As for [`range_if_short`](Self::range_if_short).
+    pub fn range_if_cached(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, Error> {
+        unless_missed(read::range(&self.view().limited(SHORT).reading(OnMiss::Fail), request))
     }
 
     /// Puts a value.
@@ -269,6 +291,7 @@ impl Store {
             compacted: state.compacted,
             replacements: state.replacements,
             left: Cell::new(Limits { keys: usize::MAX, bytes: usize::MAX }),
+            on_miss: OnMiss::Wait,
             reader: state.readers.clone(),
         }
     }
@@ -324,7 +347,18 @@ impl Store {
     ///
     /// The database cannot be read.
     pub fn value(&self, bucket: &'static str, key: &Bytes) -> Result<Option<Bytes>, Error> {
-        self.shared.read().value(bucket, key)
+        let state = self.shared.read();
+        let changed = state.all_unsaved().rev().find_map(|unsaved| unsaved.value(bucket, key));
+        if let Some(changed) = changed {
+            return Ok(changed.clone());
+        }
+        let snapshot = state.saved.snapshot.clone();
+        // A writer that waits for the lock would stop all other readers.
+        drop(state);
+        match snapshot.bucket(bucket.as_bytes())? {
+            Some(bucket) => Ok(bucket.get(key)?),
+            None => Ok(None),
+        }
     }
 
     /// Returns all keys and values of such a bucket.
@@ -333,7 +367,21 @@ impl Store {
     ///
     /// The database cannot be read.
     pub fn values(&self, bucket: &'static str) -> Result<BTreeMap<Bytes, Bytes>, Error> {
-        self.shared.read().values(bucket)
+        let state = self.shared.read();
+        let changes = state.all_unsaved().flat_map(|unsaved| unsaved.bucket(bucket));
+        let changes: Vec<_> = changes.map(|(key, value)| (key.clone(), value.clone())).collect();
+        let snapshot = state.saved.snapshot.clone();
+        drop(state);
+        let saved = snapshot.bucket(bucket.as_bytes())?;
+        let saved = saved.iter().flat_map(|saved| saved.range(..));
+        let mut values = saved.collect::<Result<BTreeMap<_, _>, _>>()?;
+        for (key, value) in changes {
+            match value {
+                Some(value) => values.insert(key, value),
+                None => values.remove(&key),
+            };
+        }
+        Ok(values)
     }
 
     /// Sets a value of such a bucket, or deletes it.

@@ -10,7 +10,7 @@ use crate::key_range::End;
 use crate::messages::{Event, ResponseHeader, WatchResponse};
 use crate::read::decode;
 use crate::revision::Revision;
-use crate::state::{Saved, State, without_page};
+use crate::state::{OnMiss, Saved, State, without_page};
 use crate::unsaved::Record;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ struct History {
 
 impl WatchStream {
     /// Reads some history for the watches that are behind. Returns whether there were any.
-    pub(super) fn catch_up(&self) -> Result<bool, Error> {
+    pub(super) fn catch_up(&self, on_miss: OnMiss) -> Result<bool, Error> {
         let mut readers = self.queue.lock().readers();
         if readers.is_empty() {
             return Ok(false);
@@ -63,14 +63,16 @@ impl WatchStream {
             drop(state);
             collect(&mut readers, &history.changes)?;
         } else {
-            let saved = state.saved.clone();
+            let saved = state.saved.reading(on_miss);
             let revisions = key.map(|key| state.revisions(&key, from)).transpose()?;
             // Writes go on while the file is read.
             drop(state);
             let history = match revisions {
-                Some(revisions) => saved.history_of(revisions)?,
-                None => saved.history(from)?,
+                Some(revisions) => saved.history_of(revisions),
+                None => saved.history(from),
             };
+            // These watches keep their turn. Otherwise the read that waits would serve others.
+            let history = history.inspect_err(|_| self.queue.lock().next_reader = readers[0].id)?;
             collect(&mut readers, &history.changes)?;
             self.advance(&readers, history.next, None);
         }

@@ -4,13 +4,13 @@ use super::hub::{Hub, Watcher};
 use super::queue::{
     Change, Client, LeavesOut, NO_WATCH, Popped, Position, Progress, Queue, RESPONSE_BYTES, Watch,
 };
-use crate::error::Error;
+use crate::error::{Error, unless_missed};
 use crate::key_range::{End, KeyRange};
 use crate::messages::{
     Event, EventType, KeyValue, ResponseHeader, WatchCreateRequest, WatchFilter, WatchResponse,
 };
 use crate::read::{Content, Source, decode, find};
-use crate::state::State;
+use crate::state::{OnMiss, State};
 use crate::store::{Shared, Store};
 use bytes::Bytes;
 use prost::Message;
@@ -139,11 +139,31 @@ impl WatchStream {
     ///
     /// The database cannot be read.
     pub fn poll_next(&self, context: &mut Context<'_>) -> Poll<Result<WatchResponse, Error>> {
-        let mut response = self.take()?;
+        self.poll(context, OnMiss::Wait)
+    }
+
+    /// Does what [`poll_next`](Self::poll_next) does, but never waits for the disk.
+    ///
+    /// Returns `None` if the next response needs a record that is not in memory. The stream keeps its
+    /// place, and does not wake the task. Call [`next`](Self::next) once on a thread that may block,
+    /// send its response if it has one, and poll again.
+    ///
+    /// # Errors
+    ///
+    /// The database cannot be read.
+    pub fn poll_cached(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<WatchResponse>, Error>> {
+        self.poll(context, OnMiss::Fail).map(unless_missed)
+    }
+
+    fn poll(&self, context: &Context<'_>, on_miss: OnMiss) -> Poll<Result<WatchResponse, Error>> {
+        let mut response = self.take(on_miss)?;
         // Other tasks get their turn after each part of the history.
-        if response.is_none() && self.catch_up()? {
+        if response.is_none() && self.catch_up(on_miss)? {
             self.answer_progress();
-            response = self.take()?;
+            response = self.take(on_miss)?;
         }
         if let Some(response) = response {
             return Poll::Ready(Ok(response));
@@ -168,8 +188,8 @@ impl WatchStream {
     /// The database cannot be read.
     pub fn next(&self) -> Result<Option<WatchResponse>, Error> {
         loop {
-            let response = self.take()?;
-            if response.is_some() || !self.catch_up()? {
+            let response = self.take(OnMiss::Wait)?;
+            if response.is_some() || !self.catch_up(OnMiss::Wait)? {
                 return Ok(response);
             }
             self.answer_progress();
@@ -177,7 +197,7 @@ impl WatchStream {
     }
 
     /// Takes the next response from the queue.
-    fn take(&self) -> Result<Option<WatchResponse>, Error> {
+    fn take(&self, on_miss: OnMiss) -> Result<Option<WatchResponse>, Error> {
         loop {
             let popped = self.queue.lock().pop(self.revision());
             match popped {
@@ -185,7 +205,7 @@ impl WatchStream {
                     return Ok(Some(*response));
                 }
                 Some(Popped::Response(response)) => {
-                    let response = self.complete(*response)?;
+                    let response = self.complete(*response, on_miss)?;
                     if response.is_some() {
                         return Ok(response);
                     }
@@ -216,8 +236,12 @@ impl WatchStream {
     /// Adds the previous pairs to a response with events, unless the watch was canceled.
     ///
     /// If the response becomes too large, its last events go back to the queue. Only fragments end
-    /// within a revision.
-    fn complete(&self, mut response: WatchResponse) -> Result<Option<WatchResponse>, Error> {
+    /// within a revision. After a miss, the whole response goes back.
+    fn complete(
+        &self,
+        mut response: WatchResponse,
+        on_miss: OnMiss,
+    ) -> Result<Option<WatchResponse>, Error> {
         let id = response.watch_id;
         let (prev_kv, fragment) = match self.queue.lock().watches.get_mut(&id) {
             None => return Ok(None),
@@ -237,7 +261,16 @@ impl WatchStream {
         while let Some(event) = events.as_slice().first() {
             let (mut event, pair) = (event.clone(), decode(&event.kv)?);
             if prev_kv {
-                event.prev_kv = self.previous(&event, &pair)?;
+                event.prev_kv = match self.previous(&event, &pair, on_miss) {
+                    Err(error) if error.is_miss() => {
+                        // The queue does not count the size of previous pairs.
+                        response.events.iter_mut().for_each(|event| event.prev_kv = None);
+                        response.events.extend(events);
+                        self.queue.lock().respond_first(vec![response]);
+                        return Err(error);
+                    }
+                    previous => previous?,
+                };
             }
             let event_bytes = prost::encoding::message::encoded_len(11, &event);
             let ends_revision = last != pair.mod_revision && bytes > RESPONSE_BYTES;
@@ -261,9 +294,14 @@ impl WatchStream {
     }
 
     /// Reads the pair before an event. Returns `None` if there is none, or if it is compacted.
-    fn previous(&self, event: &Event, pair: &KeyValue) -> Result<Option<Bytes>, Error> {
+    fn previous(
+        &self,
+        event: &Event,
+        pair: &KeyValue,
+        on_miss: OnMiss,
+    ) -> Result<Option<Bytes>, Error> {
         let is_new = event.r#type() == EventType::Put && pair.create_revision == pair.mod_revision;
-        let view = self.store.view();
+        let view = self.store.view().reading(on_miss);
         let revision = pair.mod_revision - 1;
         if is_new || revision < view.compacted() {
             return Ok(None);
