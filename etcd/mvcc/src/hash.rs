@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::index::{Key, Summary};
 use crate::key_range::{End, KeyRange};
 use crate::read::KEYS_PER_LOCK;
+use crate::record::invalid_key;
 use crate::revision::Revision;
 use crate::schema;
 use crate::state::State;
@@ -307,10 +308,6 @@ impl State {
             hashes.push_back(hash);
         }
     }
-}
-
-pub(crate) fn invalid_key(key: &[u8]) -> Error {
-    Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason: "the key is not a revision" }
 }
 
 #[cfg(test)]

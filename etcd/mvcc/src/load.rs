@@ -2,11 +2,12 @@
 
 use crate::compaction::Compaction;
 use crate::error::Error;
-use crate::hash::{RunningHash, invalid_key};
+use crate::hash::RunningHash;
 use crate::index::{Index, Latest, Version};
 use crate::lease::{LeaseRecord, Leases};
 use crate::messages::KeyValue;
 use crate::read::decode;
+use crate::record::invalid_key;
 use crate::revision::Revision;
 use crate::schema;
 use crate::state::{Saved, State, WrittenKeys};

@@ -1,6 +1,7 @@
 //! Changes that are not in the file yet.
 
 use crate::deletions::Deletions;
+use crate::record::Record;
 use crate::revision::{RECORD_KEY_BYTES_MAX, RecordKey, Revision};
 use crate::schema;
 use bytes::{Bytes, BytesMut};
@@ -29,15 +30,6 @@ pub(crate) struct Unsaved {
 enum Change {
     One(Record),
     Many(Arc<Deletions>),
-}
-
-/// A change of a key, as the file stores it.
-#[derive(Clone, Debug)]
-pub(crate) struct Record {
-    pub(crate) revision: Revision,
-    pub(crate) deleted: bool,
-    /// An encoded [`KeyValue`](crate::KeyValue). That of a deletion has only the key.
-    pub(crate) pair: Bytes,
 }
 
 impl Unsaved {

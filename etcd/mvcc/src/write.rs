@@ -1,18 +1,17 @@
 //! Changing keys.
 
-use crate::deletions::{self, Deletions, deleted_pair};
+use crate::deletions::{self, Deletions};
 use crate::error::Error;
 use crate::index::{Latest, Version};
 use crate::key_range::KeyRange;
 use crate::lease::Lease;
 use crate::messages::KeyValue;
 use crate::read::Source;
+use crate::record::{Record, deleted_pair, encode};
 use crate::revision::Revision;
 use crate::state::State;
 use crate::store::Shared;
-use crate::unsaved::Record;
-use bytes::{Bytes, BytesMut};
-use prost::Message;
+use bytes::Bytes;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, RwLockWriteGuard};
 use std::task::Waker;
@@ -25,20 +24,6 @@ pub(crate) struct Changes<'a> {
     state: RwLockWriteGuard<'a, State>,
     /// The number of changes so far.
     count: u32,
-}
-
-/// The size of an allocation that small pairs share. They are dropped at about the same time, after the
-/// next commit of the file.
-pub(crate) const PAIRS_BYTES: usize = 4 << 10;
-
-/// Encodes a pair into the free rest of the last allocation.
-fn encode(pair: &KeyValue, free: &mut BytesMut) -> Bytes {
-    let bytes = pair.encoded_len();
-    if free.capacity() < bytes {
-        *free = BytesMut::with_capacity(bytes.max(PAIRS_BYTES));
-    }
-    pair.encode_raw(free);
-    free.split().freeze()
 }
 
 impl Source for Changes<'_> {

@@ -3,15 +3,13 @@
 use super::hub::{Watcher, event};
 use super::queue::{Client, Position, RESPONSE_BYTES, Watch};
 use super::stream::{WatchStream, with_events};
-use crate::deletions::deleted_pair;
 use crate::error::Error;
-use crate::hash::invalid_key;
 use crate::key_range::End;
 use crate::messages::{Event, ResponseHeader, WatchResponse};
 use crate::read::decode;
+use crate::record::{Record, deleted_pair, invalid_key};
 use crate::revision::Revision;
 use crate::state::{OnMiss, Saved, State, without_page};
-use crate::unsaved::Record;
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 use super::queue::Queue;
 use crate::key_range::{End, KeyRange};
 use crate::messages::{Event, EventType, KeyValue};
-use crate::unsaved::{Record, Unsaved};
-use crate::write::PAIRS_BYTES;
+use crate::record::{PAIRS_BYTES, Record};
+use crate::unsaved::Unsaved;
 use bytes::Bytes;
 use interavl::IntervalTree;
 use prost::Message;
