@@ -1,0 +1,293 @@
+//! Computing the [hashes](crate::hash) of a store.
+
+use crate::compaction::Compaction;
+use crate::error::Error;
+use crate::hash::{Hashing, RecordsHash};
+use crate::index::Key;
+use crate::key_range::{End, KeyRange};
+use crate::read::KEYS_PER_LOCK;
+use crate::record::invalid_key;
+use crate::revision::Revision;
+use crate::schema;
+use crate::state::State;
+use crate::store::{Shared, Store};
+use crate::unsaved::Unsaved;
+use std::ops::Bound;
+
+/// The answer of etcd's `HashKV`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HashKv {
+    /// The hash.
+    pub hash: u32,
+    /// The revision up to which the records were hashed.
+    pub hash_revision: i64,
+    /// The revision of the last compaction, or -1. Hashes with different ones cannot be compared.
+    pub compact_revision: i64,
+    /// The current revision.
+    pub revision: i64,
+}
+
+impl Store {
+    /// Returns the running hash at a revision, unless it is too old or in the future.
+    ///
+    /// Members with the same keys and values have the same hash, if both are raftwire's. This costs
+    /// nothing. Use [`hash_kv`](Self::hash_kv) to compare with members of etcd.
+    #[must_use]
+    pub fn running_hash(&self, revision: i64) -> Option<u64> {
+        let state = self.shared.read();
+        let age = usize::try_from(state.revision.checked_sub(revision)?).ok()?;
+        state.hash.before(age)
+    }
+
+    /// Computes the hash that etcd's `HashKV` returns for a revision. 0 is the current one.
+    ///
+    /// For the last 10 compactions this is the hash from before the compaction. For other revisions
+    /// it reads the whole database. It may commit, so do not call it while an entry is applied.
+    ///
+    /// # Errors
+    ///
+    /// The revision is compacted or in the future, or the database cannot be read.
+    pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
+        let state = self.shared.read();
+        let current = state.revision;
+        let mut known = state.compaction.hashes.iter().filter(|_| revision > 0);
+        let target = match known.find(|hash| hash.last == revision) {
+            Some(known) => known.clone(),
+            None if revision > current => return Err(Error::FutureRevision),
+            None if (1..state.compacted).contains(&revision) => return Err(Error::Compacted),
+            None => RecordsHash::new(&state, if revision <= 0 { current } else { revision }, false),
+        };
+        let is_saved = target.last <= state.saved.revision;
+        drop(state);
+        if !is_saved {
+            self.commit()?;
+        }
+        let mut hashing = Hashing::new(target);
+        let hash = loop {
+            match hashing.target.hash {
+                Some(hash) => break hash,
+                None => hashing.advance(&self.shared)?,
+            }
+        };
+        let RecordsHash { last, compacted, .. } = hashing.target;
+        Ok(HashKv { hash, hash_revision: last, compact_revision: compacted, revision: current })
+    }
+
+    /// Computes the hash that etcd's `Hash` returns for the whole database. It may commit, as
+    /// [`hash_kv`](Self::hash_kv).
+    ///
+    /// # Errors
+    ///
+    /// The database cannot be written or read.
+    pub fn hash_database(&self) -> Result<u32, Error> {
+        let snapshot = self.freeze().snapshot()?;
+        let mut hash = 0;
+        for name in snapshot.buckets()? {
+            hash = crc32c::crc32c_append(hash, &name);
+            let Some(bucket) = snapshot.bucket(&name)? else { continue };
+            // These change without a request of a client.
+            let ignored: &[&str] = match &name[..] {
+                b"meta" => &[schema::CONSISTENT_INDEX, schema::TERM, schema::STORAGE_VERSION],
+                _ => &[],
+            };
+            for pair in bucket.range(..) {
+                let (key, value) = pair?;
+                if !ignored.iter().any(|it| it.as_bytes() == key) {
+                    hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, &key), &value);
+                }
+            }
+        }
+        Ok(hash)
+    }
+
+    /// Hashes some records for the oldest compaction without a hash. Returns whether it did.
+    pub(crate) fn hash_some(&self) -> bool {
+        let mut state = self.shared.write();
+        let saved = state.saved.revision;
+        let Compaction { hashes, hashing, .. } = &mut state.compaction;
+        // Later records are not in the file yet. They are hashed after the next commit.
+        let mut missing = hashes.iter().filter(|hash| hash.hash.is_none() && hash.last <= saved);
+        let next = hashing.take().or_else(|| Some(Hashing::new(missing.next()?.clone())));
+        drop(state);
+        let Some(mut next) = next else { return false };
+        let advanced = next.advance(&self.shared);
+        let mut state = self.shared.write();
+        if state.replacements == next.target.replacements {
+            let Compaction { hashes, hashing, .. } = &mut state.compaction;
+            match hashes.iter().position(|hash| hash.last == next.target.last) {
+                // The next request for this hash computes it again, and returns the error.
+                Some(position) if advanced.is_err() => drop(hashes.remove(position)),
+                Some(position) if next.target.hash.is_some() => hashes[position] = next.target,
+                Some(_) => *hashing = Some(next),
+                None => {}
+            }
+        }
+        true
+    }
+}
+
+/// For how many compactions a store remembers the hash, as in etcd.
+const COMPACTIONS_MAX: usize = 10;
+/// How many records are hashed at a time.
+const RECORDS_PER_STEP: usize = 1000;
+
+impl RecordsHash {
+    fn new(state: &State, last: i64, is_compaction: bool) -> Self {
+        let (compacted, replacements) = (state.compacted, state.replacements);
+        let reader = Some(state.readers.clone());
+        Self { hash: None, last, compacted, is_compaction, reader, replacements }
+    }
+
+    /// Returns the old records that are not hashed, in order.
+    fn hidden(&self, shared: &Shared) -> Result<Vec<Revision>, Error> {
+        match self.hidden_at(self.last, shared)? {
+            (hidden, true) => Ok(hidden),
+            // In this case etcd also hashes the records that were replaced after the compaction.
+            (_, false) => Ok(self.hidden_at(self.compacted, shared)?.0),
+        }
+    }
+
+    /// Returns the old records that are not visible at a revision, and whether any key is visible.
+    fn hidden_at(&self, revision: i64, shared: &Shared) -> Result<(Vec<Revision>, bool), Error> {
+        let everything = KeyRange { start: &b""[..], end: End::Open };
+        let (mut hidden, mut has_keys, mut after) = (Vec::new(), false, None::<Vec<u8>>);
+        loop {
+            after = {
+                let state = shared.read_same(self.replacements)?;
+                let mut keys = state.index.range(&everything, after.as_deref());
+                let mut last = None;
+                for (key, history) in keys.by_ref().take(KEYS_PER_LOCK) {
+                    last = Some(key);
+                    let visible = state.version_at(history, revision).map(|found| found.revision);
+                    has_keys |= visible.is_some();
+                    if self.is_compaction && !has_keys {
+                        let key = key.to_vec();
+                        let mut changes = state.revisions_since(&key, self.last);
+                        has_keys = changes.any(|(at, deleted)| deleted && at.main == self.last);
+                    }
+                    let old = history.since(0).map(|(at, _)| at);
+                    let old = old.take_while(|at| at.main <= self.compacted);
+                    hidden.extend(old.filter(|at| Some(*at) != visible));
+                }
+                let next = keys.next().and(last).map(Key::to_vec);
+                if next.is_none() {
+                    // The last compaction removed these from the index, but not from the file yet.
+                    hidden.extend(state.all_unsaved().flat_map(Unsaved::removed));
+                }
+                next
+            };
+            if after.is_none() {
+                break;
+            }
+        }
+        hidden.sort_unstable();
+        Ok((hidden, has_keys))
+    }
+}
+
+impl Hashing {
+    fn new(target: RecordsHash) -> Self {
+        let hash = crc32c::crc32c(schema::KEY.as_bytes());
+        Self { target, hidden: None, position: Revision { main: 0, sub: 0 }, hash }
+    }
+
+    /// Hashes some records. The file must have all records up to the last revision.
+    fn advance(&mut self, shared: &Shared) -> Result<(), Error> {
+        let target = &mut self.target;
+        let Some(hidden) = &self.hidden else {
+            self.hidden = Some(target.hidden(shared)?);
+            return Ok(());
+        };
+        let records = shared.read_same(target.replacements)?.saved.records.clone();
+        let start = self.position.key(true);
+        let end = Revision { main: target.last, sub: u32::MAX }.key(true);
+        let range = (Bound::Excluded(&start[..]), Bound::Included(&end[..]));
+        let mut count = 0;
+        for record in records.range(range).take(RECORDS_PER_STEP) {
+            let (key, pair) = record?;
+            let (at, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
+            let is_old = at.main <= target.compacted;
+            if !is_old || !deleted && hidden.binary_search(&at).is_err() {
+                self.hash = crc32c::crc32c_append(self.hash, &key);
+                self.hash = crc32c::crc32c_append(self.hash, &pair);
+            }
+            self.position = at;
+            count += 1;
+        }
+        if count < RECORDS_PER_STEP {
+            (target.hash, target.reader) = (Some(self.hash), None);
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    /// Schedules the hash of a compaction. Call this before the compaction begins.
+    pub(crate) fn hash_compaction(&mut self, revision: i64) {
+        let hash = RecordsHash::new(self, revision, true);
+        let hashes = &mut self.compaction.hashes;
+        if hashes.len() == COMPACTIONS_MAX && hashes[0].hash.is_some() {
+            hashes.pop_front();
+        }
+        // While too many hashes are missing, a compaction gets none. Otherwise no compaction would finish.
+        if hashes.len() < COMPACTIONS_MAX {
+            hashes.push_back(hash);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::PutRequest;
+    use crate::store::tests::empty_store;
+
+    #[test]
+    fn a_compaction_keeps_its_hash() {
+        let store = empty_store();
+        let put = || store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
+        // This takes more than one step.
+        (0..3 * RECORDS_PER_STEP).for_each(|_| drop(put()));
+        let revision = store.revision() - 1;
+        let before = store.hash_kv(revision).unwrap();
+        store.compact(revision).unwrap();
+        let mut steps = 0;
+        loop {
+            assert_eq!(store.hash_kv(revision).unwrap(), before, "after {steps} steps");
+            if !store.clean_up() {
+                break;
+            }
+            steps += 1;
+        }
+        assert!(steps > 3 && !store.is_compacting());
+        // The next hash also contains records of compacted revisions.
+        put();
+        let before = store.hash_kv(revision + 1).unwrap();
+        store.compact(revision + 1).unwrap();
+        assert_eq!(store.hash_kv(revision + 1).unwrap().hash, before.hash);
+        assert_eq!(store.hash_kv(revision).unwrap().compact_revision, -1);
+        assert!(matches!(store.hash_kv(revision - 1), Err(Error::Compacted)));
+    }
+
+    #[test]
+    fn the_hash_of_the_database_covers_all_pairs() {
+        let store = empty_store();
+        let hash = store.hash_database().unwrap();
+        assert_eq!(store.hash_database().unwrap(), hash);
+        store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
+        assert_ne!(store.hash_database().unwrap(), hash);
+    }
+
+    #[test]
+    fn frequent_compactions_finish() {
+        let store = empty_store();
+        for _ in 0..3 * COMPACTIONS_MAX {
+            store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
+            store.compact(store.revision()).unwrap();
+        }
+        assert!(!store.clean_up(), "the records are not in the file");
+        store.commit().unwrap();
+        while store.clean_up() {}
+        assert!(!store.is_compacting());
+    }
+}
