@@ -63,6 +63,7 @@
 #![forbid(unsafe_code)]
 
 mod check;
+mod clean_up;
 mod commit;
 mod compaction;
 mod deletions;
@@ -72,6 +73,7 @@ mod hashing;
 mod index;
 mod key_range;
 mod lease;
+mod lease_requests;
 mod load;
 pub mod messages;
 mod quota;
@@ -93,7 +95,7 @@ pub use check::TXN_OPS_MAX;
 pub use commit::{Entry, Frozen};
 pub use error::Error;
 pub use hashing::HashKv;
-pub use lease::LeaseStatus;
+pub use lease_requests::LeaseStatus;
 pub use messages::KeyValue;
 pub use quota::LEASE_BYTES;
 pub use range_reader::{Hold, RangeReader};

@@ -1,6 +1,6 @@
 //! The state behind the lock of the store.
 
-use crate::compaction::Compaction;
+use crate::compaction::{Compaction, revision_value};
 use crate::deletions::Pending;
 use crate::error::Error;
 use crate::hash::{RunningHash, hash_of};
@@ -11,6 +11,7 @@ use crate::schema;
 use crate::unsaved::Unsaved;
 use bytes::{Bytes, BytesMut};
 use raftwire_bolt::{Bucket, Database, Lookup, Snapshot};
+use std::mem;
 use std::sync::Arc;
 
 /// The state of a store.
@@ -150,5 +151,15 @@ impl State {
         self.hash.subtract(hash_of(old));
         self.hash.add(hash_of(new));
         self.leases.replace(key, old, new);
+    }
+
+    /// Makes older revisions unreadable, and schedules their removal.
+    pub(crate) fn start_compaction(&mut self, revision: i64) {
+        self.compacted = revision;
+        let readers = mem::take(&mut self.readers);
+        self.compaction.next.retain(|(_, readers)| Arc::strong_count(readers) > 1);
+        self.compaction.next.push((revision, readers));
+        let value = Some(revision_value(revision));
+        self.unsaved.set(schema::META, schema::SCHEDULED_COMPACTION.into(), value);
     }
 }

@@ -1,10 +1,8 @@
 //! Leases and the keys attached to them.
 
 mod clock;
-mod requests;
 
 pub(crate) use clock::LeaseClock;
-pub use requests::LeaseStatus;
 
 use crate::error::Error;
 use crate::hash::hash_of;

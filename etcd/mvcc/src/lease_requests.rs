@@ -1,7 +1,7 @@
 //! The requests about leases.
 
-use super::LeaseClock;
 use crate::error::Error;
+use crate::lease::LeaseClock;
 use crate::read::Source;
 use crate::schema;
 use crate::store::Store;
