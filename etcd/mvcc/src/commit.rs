@@ -1,8 +1,9 @@
 //! Writing changes to the file.
 
 use crate::error::Error;
+use crate::lock::lock;
 use crate::state::Saved;
-use crate::store::{Shared, Store, lock};
+use crate::store::{Shared, Store};
 use raftwire_bolt::Snapshot;
 use std::sync::{Arc, MutexGuard, OnceLock};
 use std::{mem, thread};

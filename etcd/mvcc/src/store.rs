@@ -1,7 +1,9 @@
 //! The store: its lock, and the requests of clients.
 
 use crate::error::{Error, unless_missed};
+use crate::hub::Hub;
 use crate::lease::LeaseClock;
+use crate::lock::lock;
 use crate::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     TxnRequest, TxnResponse,
@@ -11,7 +13,6 @@ use crate::schema;
 use crate::state::{OnMiss, State, WrittenKeys};
 use crate::txn::{self, Branch, is_read_only};
 use crate::unsaved::Unsaved;
-use crate::watch::Hub;
 use crate::write::Changes;
 use bytes::Bytes;
 use raftwire_bolt::Database;
@@ -412,11 +413,6 @@ impl Shared {
     pub(crate) fn clock(&self) -> MutexGuard<'_, Option<LeaseClock>> {
         lock(&self.clock)
     }
-}
-
-/// Locks a mutex. A panic of another thread ends the member, so its lock is not special.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Reading the history for watches that are behind.
 
-use super::hub::{Watcher, event};
-use super::queue::{Client, Position, RESPONSE_BYTES, Watch};
 use super::stream::{WatchStream, with_events};
 use crate::error::Error;
+use crate::hub::queue::{Client, Position, RESPONSE_BYTES, Watch};
+use crate::hub::{Watcher, event};
 use crate::key_range::End;
 use crate::messages::{Event, ResponseHeader, WatchResponse};
 use crate::read::decode;

@@ -12,9 +12,6 @@
 //! nothing. Its own stream reads the history until the watch is live again.
 
 mod catch_up;
-mod hub;
-mod queue;
 mod stream;
 
-pub(crate) use hub::Hub;
 pub use stream::WatchStream;

@@ -1,10 +1,10 @@
 //! The stream of watches of one client.
 
-use super::hub::{Hub, Watcher};
-use super::queue::{
+use crate::error::{Error, unless_missed};
+use crate::hub::queue::{
     Change, Client, LeavesOut, NO_WATCH, Popped, Position, Progress, Queue, RESPONSE_BYTES, Watch,
 };
-use crate::error::{Error, unless_missed};
+use crate::hub::{Hub, Watcher};
 use crate::key_range::{End, KeyRange};
 use crate::messages::{
     Event, EventType, KeyValue, ResponseHeader, WatchCreateRequest, WatchFilter, WatchResponse,

@@ -1,8 +1,8 @@
 //! The watches of one client, and the queue of responses to it.
 
 use crate::key_range::KeyRange;
+use crate::lock::lock;
 use crate::messages::{Event, EventType, ResponseHeader, WatchResponse};
-use crate::store::lock;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
@@ -17,47 +17,47 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 const EVENT_BYTES: usize = size_of::<Item>();
 
 /// The id in responses that concern no watch, or all of them.
-pub(super) const NO_WATCH: i64 = -1;
+pub(crate) const NO_WATCH: i64 = -1;
 
 /// The watches of one client, and what it has not received yet.
 #[derive(Debug, Default)]
 pub(crate) struct Queue(Mutex<Client>);
 
 #[derive(Debug, Default)]
-pub(super) struct Client {
+pub(crate) struct Client {
     /// Boxed, because a map reserves room for eleven.
-    pub(super) watches: BTreeMap<i64, Box<Watch>>,
+    pub(crate) watches: BTreeMap<i64, Box<Watch>>,
     /// The watches that are behind.
-    pub(super) behind: BTreeSet<i64>,
+    pub(crate) behind: BTreeSet<i64>,
     /// The id from which to look for the next of them, so that each gets its turn.
-    pub(super) next_reader: i64,
+    pub(crate) next_reader: i64,
     /// The id to try first for a watch whose client does not choose one.
-    pub(super) next_id: i64,
+    pub(crate) next_id: i64,
     /// Whether a request for progress waits for the watches that are behind.
-    pub(super) wants_progress: bool,
+    pub(crate) wants_progress: bool,
     items: VecDeque<Item>,
     /// The size of all items.
     bytes: usize,
     /// The last revision with an event for this client, and whether the queue was full then.
     revision: i64,
     was_full: bool,
-    pub(super) waker: Option<Waker>,
+    pub(crate) waker: Option<Waker>,
 }
 
 /// A watch.
 #[derive(Clone, Debug)]
-pub(super) struct Watch {
-    pub(super) range: KeyRange<Arc<[u8]>>,
-    pub(super) position: Position,
-    pub(super) leaves_out: LeavesOut,
-    pub(super) prev_kv: bool,
-    pub(super) fragment: bool,
-    pub(super) progress: Progress,
+pub(crate) struct Watch {
+    pub(crate) range: KeyRange<Arc<[u8]>>,
+    pub(crate) position: Position,
+    pub(crate) leaves_out: LeavesOut,
+    pub(crate) prev_kv: bool,
+    pub(crate) fragment: bool,
+    pub(crate) progress: Progress,
 }
 
 /// Where a watch gets its next event from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Position {
+pub(crate) enum Position {
     /// From the hub. The client wants events from this revision on. 0 is the next one.
     Live(i64),
     /// From the history at this revision.
@@ -66,14 +66,14 @@ pub(super) enum Position {
 
 /// The kinds of events that the client does not want.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct LeavesOut {
-    pub(super) puts: bool,
-    pub(super) deletions: bool,
+pub(crate) struct LeavesOut {
+    pub(crate) puts: bool,
+    pub(crate) deletions: bool,
 }
 
 /// Whether a client wants to know the revision when there are no events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     Unwanted,
     /// There was no event since the last notification.
     Quiet,
@@ -89,21 +89,21 @@ enum Item {
 
 /// An event for a watch.
 #[derive(Clone, Debug)]
-pub(super) struct Change {
-    pub(super) watch: i64,
-    pub(super) revision: i64,
-    pub(super) event: Event,
+pub(crate) struct Change {
+    pub(crate) watch: i64,
+    pub(crate) revision: i64,
+    pub(crate) event: Event,
 }
 
 /// What [`Client::pop`] returns.
-pub(super) enum Popped {
+pub(crate) enum Popped {
     Response(Box<WatchResponse>),
     /// All events of one or more revisions.
     Changes(Vec<Change>),
 }
 
 impl Queue {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Client> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Client> {
         lock(&self.0)
     }
 
@@ -147,7 +147,7 @@ impl Queue {
 }
 
 impl Client {
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.bytes > QUEUE_BYTES_MAX
     }
 
@@ -156,12 +156,12 @@ impl Client {
         self.items.push_back(item);
     }
 
-    pub(super) fn respond(&mut self, response: WatchResponse) {
+    pub(crate) fn respond(&mut self, response: WatchResponse) {
         self.push(Item::Response(Box::new(response)));
     }
 
     /// Returns the id for a new watch. 0 means that the client does not choose one.
-    pub(super) fn choose_id(&mut self, id: i64) -> i64 {
+    pub(crate) fn choose_id(&mut self, id: i64) -> i64 {
         if id != 0 {
             return id;
         }
@@ -173,7 +173,7 @@ impl Client {
     }
 
     /// Queues responses before all others.
-    pub(super) fn respond_first(&mut self, responses: Vec<WatchResponse>) {
+    pub(crate) fn respond_first(&mut self, responses: Vec<WatchResponse>) {
         for response in responses.into_iter().rev() {
             let item = Item::Response(Box::new(response));
             self.bytes += item.bytes();
@@ -182,7 +182,7 @@ impl Client {
     }
 
     /// Answers a request for progress, once no watch is behind.
-    pub(super) fn answer_progress(&mut self, revision: i64) {
+    pub(crate) fn answer_progress(&mut self, revision: i64) {
         if !self.wants_progress || !self.behind.is_empty() {
             return;
         }
@@ -194,7 +194,7 @@ impl Client {
     }
 
     /// Tells the client the current revision. `watch` is -1 for all its watches.
-    pub(super) fn respond_progress(&mut self, watch: i64, revision: i64) {
+    pub(crate) fn respond_progress(&mut self, watch: i64, revision: i64) {
         let response = WatchResponse {
             header: ResponseHeader::at(revision),
             watch_id: watch,
@@ -214,7 +214,7 @@ impl Client {
     }
 
     /// Takes the next response, or the events of revisions up to `revision`.
-    pub(super) fn pop(&mut self, revision: i64) -> Option<Popped> {
+    pub(crate) fn pop(&mut self, revision: i64) -> Option<Popped> {
         let mut changes: Vec<Change> = Vec::new();
         let mut bytes = 0;
         while let Some(item) = self.items.front() {
@@ -248,7 +248,7 @@ impl Client {
     }
 
     /// Removes a watch and its queued events.
-    pub(super) fn remove(&mut self, id: i64) -> Option<Box<Watch>> {
+    pub(crate) fn remove(&mut self, id: i64) -> Option<Box<Watch>> {
         self.behind.remove(&id);
         self.items.retain(|item| match item {
             Item::Change(change) if change.watch == id => {
@@ -261,12 +261,12 @@ impl Client {
     }
 
     /// Returns whether the queue is empty.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
     /// Returns whether there is nothing to send.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.is_empty() && self.behind.is_empty()
     }
 }
@@ -274,13 +274,13 @@ impl Client {
 impl Watch {
     /// Returns whether the client has got all events up to `revision`, or has them in its queue. etcd
     /// reports no progress of a watch that starts later.
-    pub(super) fn is_current(&self, revision: i64) -> bool {
+    pub(crate) fn is_current(&self, revision: i64) -> bool {
         matches!(self.position, Position::Live(start) if start <= revision)
     }
 }
 
 /// The size from which a response has no events of further revisions.
-pub(super) const RESPONSE_BYTES: usize = 1 << 20;
+pub(crate) const RESPONSE_BYTES: usize = 1 << 20;
 
 impl Item {
     fn bytes(&self) -> usize {
@@ -296,7 +296,7 @@ impl Item {
 }
 
 impl LeavesOut {
-    pub(super) fn contains(self, event: &Event) -> bool {
+    pub(crate) fn contains(self, event: &Event) -> bool {
         match event.r#type() {
             EventType::Put => self.puts,
             EventType::Delete => self.deletions,

@@ -1,6 +1,7 @@
 //! Finds the watches of a key.
 
-use super::queue::Queue;
+pub(crate) mod queue;
+
 use crate::key_range::{End, KeyRange};
 use crate::messages::{Event, EventType, KeyValue};
 use crate::record::{PAIRS_BYTES, Record};
@@ -8,6 +9,7 @@ use crate::unsaved::Unsaved;
 use bytes::Bytes;
 use interavl::IntervalTree;
 use prost::Message;
+use queue::Queue;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -186,7 +188,7 @@ fn edges(range: &KeyRange<Arc<[u8]>>) -> Option<Range<Edge>> {
 }
 
 /// Returns the event of a change. It refers to the bytes of the stored pair.
-pub(super) fn event(change: &Record, key: &Bytes) -> Event {
+pub(crate) fn event(change: &Record, key: &Bytes) -> Event {
     if !change.deleted {
         // A client may keep the event for long. A small pair would keep its neighbours in memory.
         let kv = match change.pair.len() {
