@@ -50,7 +50,7 @@ impl Store {
     pub fn revoke_lease(&self, id: i64) -> Result<i64, Error> {
         let revision = self.writer().change(|changes| {
             let lease = changes.state().leases.remove(id).ok_or(Error::LeaseNotFound)?;
-            changes.delete_lease(id, lease);
+            changes.delete_lease(id, lease, self.shared.options.large_lease_keys);
             changes.state().unsaved.set(schema::LEASE, bucket_key(id), None);
             Ok(changes.revision())
         })?;

@@ -60,6 +60,16 @@
 //! No reader locks the store while it reads the file. A transaction that writes does, if it also
 //! needs stored pairs: for a range, a previous pair, or a value or lease to keep.
 
+// The layers, from the top. No module imports one of a higher layer.
+//
+// 1. Further methods of `Store`: clean_up, commit, hashing, lease_requests, quota, range_reader,
+//    read_txn, watch.
+// 2. The locks: store.
+// 3. Work on the state: load, read, settle, txn, write.
+// 4. What the main lock protects: state.
+// 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, unsaved.
+// 6. Plain data and helpers: check, error, key_range, lock, messages, record, revision, schema.
+
 #![forbid(unsafe_code)]
 
 mod check;

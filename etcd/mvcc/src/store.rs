@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::task::Waker;
 
 /// How much [`Store::range_if_short`] may read. Any single value is shorter.
 pub(crate) const SHORT: Limits = Limits { keys: 2000, bytes: 2 << 20 };
@@ -86,9 +87,27 @@ impl Writer<'_> {
         &self,
         change: impl FnOnce(&mut Changes<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let mut changes = Changes::begin(self.shared)?;
+        let mut changes = Changes::begin(self.shared.write())?;
         let result = change(&mut changes);
-        changes.finish(result)
+        if let Some(state) = changes.finish(result.as_ref().err()) {
+            self.publish(state);
+        }
+        result
+    }
+
+    /// Makes a new revision visible to readers and watches.
+    fn publish(&self, state: RwLockWriteGuard<'_, State>) {
+        let mut wakers = Vec::new();
+        let mut hub = self.shared.hub();
+        match state.deletions.last().filter(|deletions| deletions.revision() == state.revision) {
+            Some(deletions) => hub.interrupt_keys(state.revision, deletions.keys(), &mut wakers),
+            None => hub.notify(&state.unsaved, state.revision, &mut wakers),
+        }
+        drop(hub);
+        self.shared.revision.store(state.revision, Ordering::Release);
+        // A woken task must not wait for the lock.
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -186,7 +205,7 @@ impl Store {
         mem::swap(&mut *state, &mut *other);
         self.shared.revision.store(state.revision, Ordering::Release);
         drop((state, other));
-        wakers.into_iter().for_each(std::task::Waker::wake);
+        wakers.into_iter().for_each(Waker::wake);
         new
     }
 

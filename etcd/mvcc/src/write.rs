@@ -10,17 +10,13 @@ use crate::read::Source;
 use crate::record::{Record, deleted_pair, encode};
 use crate::revision::Revision;
 use crate::state::State;
-use crate::store::Shared;
 use bytes::Bytes;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, RwLockWriteGuard};
-use std::task::Waker;
 
 /// Changes that become visible together, at one revision.
 ///
 /// The store is locked meanwhile. The changes must be [finished](Self::finish).
 pub(crate) struct Changes<'a> {
-    shared: &'a Shared,
     state: RwLockWriteGuard<'a, State>,
     /// The number of changes so far.
     count: u32,
@@ -41,10 +37,9 @@ impl Source for Changes<'_> {
 }
 
 impl<'a> Changes<'a> {
-    pub(crate) fn begin(shared: &'a Shared) -> Result<Self, Error> {
-        let state = shared.write();
+    pub(crate) fn begin(state: RwLockWriteGuard<'a, State>) -> Result<Self, Error> {
         state.check_failure()?;
-        Ok(Self { shared, state, count: 0 })
+        Ok(Self { state, count: 0 })
     }
 
     pub(crate) fn state(&mut self) -> &mut State {
@@ -96,8 +91,10 @@ impl<'a> Changes<'a> {
     }
 
     /// Deletes all keys of a lease, which was removed. There must be no other changes.
-    pub(crate) fn delete_lease(&mut self, id: i64, lease: Lease) {
-        if lease.keys.len() < self.shared.options.large_lease_keys
+    ///
+    /// From `large_lease_keys` on, the index changes later.
+    pub(crate) fn delete_lease(&mut self, id: i64, lease: Lease, large_lease_keys: usize) {
+        if lease.keys.len() < large_lease_keys
             || self.state.deletions.len() == deletions::LEASES_MAX
         {
             return lease.keys.iter().for_each(|key| self.delete(key));
@@ -114,30 +111,19 @@ impl<'a> Changes<'a> {
         revision
     }
 
-    /// Makes the changes visible to readers and watches, if `result` is not an error.
-    pub(crate) fn finish<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
+    /// Ends the changes. If they make a new revision, returns the lock, under which the caller must
+    /// tell the watches.
+    pub(crate) fn finish(mut self, error: Option<&Error>) -> Option<RwLockWriteGuard<'a, State>> {
         if self.count == 0 {
-            return result;
+            return None;
         }
-        if let Err(error) = &result {
+        if let Some(error) = error {
             // Nothing can be undone. This only happens if the database cannot be read.
             self.state.fail(error);
-            return result;
+            return None;
         }
-        let mut wakers = Vec::new();
-        let state = &mut *self.state;
-        state.revision += 1;
-        state.hash.finish_revision();
-        let mut hub = self.shared.hub();
-        match state.deletions.last().filter(|deletions| deletions.revision() == state.revision) {
-            Some(deletions) => hub.interrupt_keys(state.revision, deletions.keys(), &mut wakers),
-            None => hub.notify(&state.unsaved, state.revision, &mut wakers),
-        }
-        drop(hub);
-        self.shared.revision.store(state.revision, Ordering::Release);
-        // A woken task must not wait for the lock.
-        drop(self.state);
-        wakers.into_iter().for_each(Waker::wake);
-        result
+        self.state.revision += 1;
+        self.state.hash.finish_revision();
+        Some(self.state)
     }
 }
