@@ -8,10 +8,9 @@ use crate::Error;
 use crate::edit::Run;
 use crate::meta::{Meta, NO_FREE_LIST};
 use crate::page::{Content, Page};
-use crate::snapshot::Root;
 use crate::space::Space;
 use crate::store::Store;
-use crate::tree::Tree;
+use crate::tree::{Root, Tree};
 use bytes::Bytes;
 
 /// The result of a scan.

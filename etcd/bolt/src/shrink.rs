@@ -7,10 +7,9 @@
 use crate::Error;
 use crate::batch::{Action, Change};
 use crate::page::Content;
-use crate::snapshot::open_bucket;
 use crate::space::Space;
 use crate::store::Store;
-use crate::tree::{Cursor, Tree};
+use crate::tree::{Cursor, Tree, open_bucket};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 

@@ -2,10 +2,10 @@
 
 use crate::Error;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
-use crate::page::{Content, HEADER_BYTES, Item, Page, u64_at};
+use crate::page::{Content, Item, Page};
 use crate::scan::scan;
 use crate::store::{OnMiss, Store};
-use crate::tree::{Cursor, Tree};
+use crate::tree::{Cursor, Tree, open_bucket};
 use bytes::Bytes;
 use std::io::{self, Read};
 use std::ops::{Bound, RangeBounds};
@@ -180,46 +180,6 @@ impl Lookup {
         Ok(self.leaf.insert(leaf).get(key).and_then(Content::into_value))
     }
 }
-
-/// Where the root page of a bucket is.
-pub(crate) enum Root {
-    At(u64),
-    /// The root of a small bucket follows the header.
-    Inline(Page),
-}
-
-impl Root {
-    /// Reads the header of a bucket: the number of the root page or 0, and a sequence number.
-    pub(crate) fn read(header: &Bytes) -> Result<Self, Error> {
-        let invalid = Error::InvalidPage { page: 0, problem: "an invalid header of a bucket" };
-        if header.len() < BUCKET_BYTES {
-            return Err(invalid);
-        }
-        let id = u64_at(header, 0);
-        if id != 0 {
-            return Ok(Self::At(id));
-        }
-        if header.len() < BUCKET_BYTES + HEADER_BYTES {
-            return Err(invalid);
-        }
-        let root = Page::new(header.slice(BUCKET_BYTES..), 0)?;
-        // Such a page refers to no other page.
-        let is_value = |index| matches!(root.content(index), Content::Value(_));
-        if (0..root.count).all(is_value) { Ok(Self::Inline(root)) } else { Err(invalid) }
-    }
-}
-
-/// Opens the tree of a bucket.
-pub(crate) fn open_bucket(store: &Store, header: &Bytes, end: u64) -> Result<Tree, Error> {
-    let root = match Root::read(header)? {
-        Root::At(id) => store.page(id, end)?,
-        Root::Inline(page) => page,
-    };
-    Tree::open(store, root, end)
-}
-
-/// The size of a bucket's header.
-pub(crate) const BUCKET_BYTES: usize = 16;
 
 /// The keys and values of a range. It ends after an error.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Finding nodes in a tree.
 
 use crate::Error;
-use crate::page::{Content, Page};
+use crate::page::{Content, HEADER_BYTES, Page, u64_at};
 use crate::store::{OnMiss, Store};
 use bytes::Bytes;
 
@@ -142,3 +142,43 @@ impl Cursor {
         Some(page.key(index + 1))
     }
 }
+
+/// Where the root page of a bucket is.
+pub(crate) enum Root {
+    At(u64),
+    /// The root of a small bucket follows the header.
+    Inline(Page),
+}
+
+impl Root {
+    /// Reads the header of a bucket: the number of the root page or 0, and a sequence number.
+    pub(crate) fn read(header: &Bytes) -> Result<Self, Error> {
+        let invalid = Error::InvalidPage { page: 0, problem: "an invalid header of a bucket" };
+        if header.len() < BUCKET_BYTES {
+            return Err(invalid);
+        }
+        let id = u64_at(header, 0);
+        if id != 0 {
+            return Ok(Self::At(id));
+        }
+        if header.len() < BUCKET_BYTES + HEADER_BYTES {
+            return Err(invalid);
+        }
+        let root = Page::new(header.slice(BUCKET_BYTES..), 0)?;
+        // Such a page refers to no other page.
+        let is_value = |index| matches!(root.content(index), Content::Value(_));
+        if (0..root.count).all(is_value) { Ok(Self::Inline(root)) } else { Err(invalid) }
+    }
+}
+
+/// Opens the tree of a bucket.
+pub(crate) fn open_bucket(store: &Store, header: &Bytes, end: u64) -> Result<Tree, Error> {
+    let root = match Root::read(header)? {
+        Root::At(id) => store.page(id, end)?,
+        Root::Inline(page) => page,
+    };
+    Tree::open(store, root, end)
+}
+
+/// The size of a bucket's header.
+pub(crate) const BUCKET_BYTES: usize = 16;
