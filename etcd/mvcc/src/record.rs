@@ -12,7 +12,7 @@ use prost::Message;
 pub(crate) struct Record {
     pub(crate) revision: Revision,
     pub(crate) deleted: bool,
-    /// An encoded [`KeyValue`](crate::KeyValue). That of a deletion has only the key.
+    /// An encoded [`KeyValue`]. That of a deletion has only the key.
     pub(crate) pair: Bytes,
 }
 
