@@ -1,36 +1,57 @@
-//! Generates `src/raftpb/plain/generated.rs` from `raft.proto`, without protoc.
+//! Generates the checked-in protobuf code from the `.proto` files, without protoc.
 //!
-//! With `--check` it only checks that the file is up to date.
+//! With `--check` it only checks that the code is up to date.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`raft`] | raft's messages, as prost-build writes them |
+//! | [`etcd`] | etcd's messages and their descriptors |
+//! | [`view`] | the table that says which of etcd's messages Rust has, and under which names |
+//! | [`rust`] | the Rust code for one of etcd's types |
+
+mod etcd;
+mod raft;
+mod rust;
+mod view;
 
 use std::error::Error;
 use std::path::Path;
 use std::{env, fs};
 
-const HEAD: &str =
-    "// Generated from proto/raft.proto by `cargo run -p raftwire-protogen`: do not edit.\n\n";
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-fn main() -> Result<(), Box<dyn Error>> {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let out = env::temp_dir().join(format!("raftwire-protogen-{}", std::process::id()));
-    fs::create_dir_all(&out)?;
-    let generated = generate(here, &out);
-    fs::remove_dir_all(&out)?;
-    let generated = generated?;
-
-    let target = here.join("../src/raftpb/plain/generated.rs");
-    if !env::args().any(|argument| argument == "--check") {
-        fs::write(&target, generated)?;
-    } else if fs::read_to_string(&target)? != generated {
-        return Err(
-            "src/raftpb/plain/generated.rs is out of date: run `cargo run -p raftwire-protogen`"
-                .into(),
-        );
-    }
-    Ok(())
+/// A generated file.
+struct Output {
+    /// The path from the root of the workspace.
+    path: &'static str,
+    content: Vec<u8>,
 }
 
-fn generate(here: &Path, out: &Path) -> Result<String, Box<dyn Error>> {
-    let descriptors = protox::compile(["raft.proto"], [here])?;
-    prost_build::Config::new().bytes(["."]).out_dir(out).compile_fds(descriptors)?;
-    Ok(HEAD.to_owned() + &fs::read_to_string(out.join("raftpb.rs"))?)
+impl Output {
+    /// Returns a file of Rust code, with a first line that names its source.
+    fn code(path: &'static str, source: &str, code: &str) -> Self {
+        let head = format!("// Generated from proto/{source} by `{COMMAND}`: do not edit.");
+        Self { path, content: format!("{head}\n\n{code}").into() }
+    }
+}
+
+const COMMAND: &str = "cargo run -p raftwire-protogen";
+
+fn main() -> Result<()> {
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let only_check = env::args().any(|argument| argument == "--check");
+    let mut outputs = etcd::generate(here)?;
+    outputs.push(raft::generate(here)?);
+
+    for Output { path, content } in outputs {
+        let target = here.join("..").join(path);
+        if fs::read(&target).is_ok_and(|old| old == content) {
+            continue;
+        }
+        if only_check {
+            return Err(format!("{path} is out of date: run `{COMMAND}`").into());
+        }
+        fs::write(&target, content)?;
+    }
+    Ok(())
 }
