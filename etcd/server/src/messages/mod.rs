@@ -3,6 +3,8 @@
 //! Both are generated from the files in `proto/etcd`.
 
 mod generated;
+#[cfg(test)]
+pub(crate) mod tests;
 
 pub use generated::*;
 
