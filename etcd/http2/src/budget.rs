@@ -6,7 +6,8 @@
 //! | what clients may send without asking: header fields, and the first window | 256 MiB | the request is refused |
 //! | responses that were not sent | 256 MiB | the connection collects no further response |
 //!
-//! Each part has a rule that keeps a few connections from taking all of it.
+//! Each part has a rule that keeps a few connections from taking all of it. The sizes are those of the default.
+//! [`Budget::new`] makes all of them smaller.
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -14,23 +15,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The size of each part of the budget.
-const PART_BYTES: usize = 256 << 20;
-
-/// How many bytes a connection may reserve. A single message may be longer.
-const RESERVED_BYTES_MAX: usize = 64 << 20;
+/// The size of each part of the budget, at most and at least.
+const PART_BYTES_MAX: usize = 256 << 20;
+const PART_BYTES_MIN: usize = 32 << 20;
 
 /// How many unreserved bytes of requests a connection may always hold. The budget does not count them.
 const OWN_REQUEST_BYTES: usize = 256 << 10;
 
-/// How many unreserved bytes a connection may hold while all connections hold more than half of their part.
-const SHARE_BYTES: usize = 16 << 20;
-
 /// How many bytes of responses a connection may always hold. The budget does not count them.
 const OWN_RESPONSE_BYTES: usize = 4 << 20;
-
-/// How many bytes of responses a connection may hold at most.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// A connection updates a shared counter in steps of this size, so that most requests do not touch the counter.
 const STEP_BYTES: usize = 64 << 10;
@@ -38,6 +31,7 @@ const STEP_BYTES: usize = 64 << 10;
 /// The memory for the requests and responses of several connections. All clones refer to the same memory.
 #[derive(Clone, Debug)]
 pub struct Budget {
+    part_bytes: usize,
     /// Half of the bytes for long messages. Each connection has at most one message here, and waits for its turn.
     first: Arc<Semaphore>,
     /// The other half, for any messages. No connection waits for it.
@@ -48,17 +42,42 @@ pub struct Budget {
 
 impl Default for Budget {
     fn default() -> Self {
-        let half = || Arc::new(Semaphore::new(PART_BYTES / 2));
-        Self { first: half(), further: half(), unreserved: Arc::default(), unsent: Arc::default() }
+        Self::new(PART_BYTES_MAX)
     }
 }
 
 impl Budget {
+    /// Returns a budget with three parts of `part_bytes`. That size is kept between 32 MiB and the default of 256 MiB.
+    #[must_use]
+    pub fn new(part_bytes: usize) -> Self {
+        let part_bytes = part_bytes.clamp(PART_BYTES_MIN, PART_BYTES_MAX);
+        let half = || Arc::new(Semaphore::new(part_bytes / 2));
+        let (unreserved, unsent) = Default::default();
+        Self { part_bytes, first: half(), further: half(), unreserved, unsent }
+    }
+
     /// Returns how many bytes of requests the connections have taken.
     #[must_use]
     pub fn request_bytes(&self) -> usize {
         let free = self.first.available_permits() + self.further.available_permits();
-        PART_BYTES - free + self.unreserved.load(Ordering::Relaxed)
+        self.part_bytes / 2 * 2 - free + self.unreserved.load(Ordering::Relaxed)
+    }
+
+    /// Returns how many bytes a connection may reserve, and how many bytes of responses it may hold.
+    ///
+    /// A single message may be longer.
+    const fn connection_bytes_max(&self) -> usize {
+        self.part_bytes / 4
+    }
+
+    /// Returns how many unreserved bytes a connection may hold while all connections hold more than half of their part.
+    const fn share_bytes(&self) -> usize {
+        self.part_bytes / 16
+    }
+
+    /// Returns the permits for a message. One that is longer than half of the part takes all of that half.
+    fn permits(&self, bytes: usize) -> u32 {
+        u32::try_from(bytes.min(self.part_bytes / 2)).unwrap_or(u32::MAX)
     }
 }
 
@@ -93,19 +112,21 @@ impl Account {
 
     /// Returns whether the connection may ask for a further reservation.
     pub(crate) const fn may_reserve(&self, bytes: usize) -> bool {
-        self.reserved_bytes == 0 || self.reserved_bytes.saturating_add(bytes) <= RESERVED_BYTES_MAX
+        self.reserved_bytes == 0
+            || self.reserved_bytes.saturating_add(bytes) <= self.budget.connection_bytes_max()
     }
 
     /// Reserves memory if that needs no wait.
     pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        let _permit = self.budget.further.clone().try_acquire_many_owned(permits(bytes)).ok()?;
+        let _permit =
+            self.budget.further.clone().try_acquire_many_owned(self.budget.permits(bytes)).ok()?;
         Some(Reservation { bytes, is_first: false, _permit })
     }
 
     /// Waits in line with other connections. Returns `None` if the connection has had its turn.
     pub(crate) fn reserve(&self, bytes: usize) -> Option<BoxFuture<'static, Option<Reservation>>> {
         let first = (!self.has_first).then(|| self.budget.first.clone())?;
-        let reserving = first.acquire_many_owned(permits(bytes));
+        let reserving = first.acquire_many_owned(self.budget.permits(bytes));
         let reservation = move |_permit| Reservation { bytes, is_first: true, _permit };
         Some(reserving.map(move |permit| permit.ok().map(reservation)).boxed())
     }
@@ -124,33 +145,33 @@ impl Account {
 
     /// Returns how many unreserved bytes the connection may hold before it slows its client down.
     pub(crate) fn easy_bytes(&self) -> usize {
-        if self.unreserved.all() > PART_BYTES / 4 { OWN_REQUEST_BYTES } else { SHARE_BYTES / 2 }
+        let is_tight = self.unreserved.all() > self.budget.part_bytes / 4;
+        if is_tight { OWN_REQUEST_BYTES } else { self.budget.share_bytes() / 2 }
     }
 
     /// Returns whether the connection holds more of its requests than it may.
     pub(crate) fn is_overdrawn(&self) -> bool {
         match self.unreserved.bytes {
             ..=OWN_REQUEST_BYTES => false,
-            bytes if bytes <= SHARE_BYTES => self.unreserved.all() > PART_BYTES,
-            _ => self.unreserved.all() > PART_BYTES / 2,
+            bytes if bytes <= self.budget.share_bytes() => {
+                self.unreserved.all() > self.budget.part_bytes
+            }
+            _ => self.unreserved.all() > self.budget.part_bytes / 2,
         }
     }
 
     /// Returns whether the connection may take a further response from its handler.
     pub(crate) fn has_room_for_response(&self) -> bool {
         let bytes = self.unsent.bytes;
-        bytes < OWN_RESPONSE_BYTES || (bytes < RESPONSE_BYTES_MAX && self.unsent.all() < PART_BYTES)
+        bytes < OWN_RESPONSE_BYTES
+            || (bytes < self.budget.connection_bytes_max()
+                && self.unsent.all() < self.budget.part_bytes)
     }
 
     /// Returns whether the connection holds anything.
     pub(crate) const fn is_empty(&self) -> bool {
         self.reserved_bytes == 0 && self.unreserved.bytes == 0 && self.unsent.bytes == 0
     }
-}
-
-/// Returns the permits for a message. One that is longer than half of the part takes all of that half.
-fn permits(bytes: usize) -> u32 {
-    u32::try_from(bytes.min(PART_BYTES / 2)).unwrap_or(u32::MAX)
 }
 
 /// Counts bytes for one connection, and for all.
@@ -191,5 +212,22 @@ impl Tally {
 impl Drop for Tally {
     fn drop(&mut self) {
         self.all.fetch_sub(self.shared_bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_smaller_budget_has_room_for_fewer_messages_but_for_any_one() {
+        for (part_mib, messages) in [(256, 128), (64, 32), (0, 16)] {
+            let account = Account::new(&Budget::new(part_mib << 20));
+            let reserved: Vec<_> = std::iter::from_fn(|| account.try_reserve(1 << 20)).collect();
+            assert_eq!(reserved.len(), messages);
+            assert_eq!(account.budget.request_bytes(), messages << 20);
+            let longest = account.reserve(33 << 20).unwrap();
+            assert!(longest.now_or_never().flatten().is_some());
+        }
     }
 }
