@@ -3,11 +3,21 @@
 use super::handshake::invalid;
 use std::io;
 use std::net::IpAddr;
+use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader, Tag};
 
 const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
 const SUBJECT_ALT_NAME: &[u64] = &[2, 5, 29, 17];
+
+/// Returns the common name in the certificate of the other side, which may be empty.
+///
+/// Returns `None` if the other side has sent no certificate, or one whose names cannot be read.
+#[must_use]
+pub fn common_name<S>(stream: &TlsStream<S>) -> Option<String> {
+    let certificate = stream.get_ref().1.peer_certificates()?.first()?;
+    Some(Names::of(certificate).ok()?.common)
+}
 
 /// The names and addresses in a certificate.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -35,6 +35,7 @@ mod files;
 mod handshake;
 mod self_signed;
 
+pub use certificate::common_name;
 pub use config::{AllowedNames, KeyPairFiles, TlsConfig, TlsVersion};
 pub use error::TlsError;
 pub use handshake::Tls;
