@@ -14,7 +14,7 @@ mod conf_change;
 mod config;
 mod log_limit;
 mod member;
-mod members_json;
+mod members_tree;
 mod membership;
 mod metrics;
 mod node;

@@ -122,7 +122,8 @@ pub struct Members {
 
 impl Members {
     /// Creates the list from the contents of a snapshot.
-    pub(crate) fn new(
+    #[must_use]
+    pub fn new(
         members: impl IntoIterator<Item = (MemberId, MemberInfo)>,
         removed: impl IntoIterator<Item = MemberId>,
     ) -> Self {

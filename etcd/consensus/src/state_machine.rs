@@ -1,5 +1,6 @@
 //! The interface between consensus and the state that it replicates.
 
+use crate::members_tree;
 use crate::membership::Members;
 use crate::request_ids::RequestIds;
 use bytes::Bytes;
@@ -41,7 +42,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Applies committed entries. Each index is applied once, in order and without gaps.
     ///
     /// All members must get the same result. So return an error for a request that other members may
-    /// understand, and this one does not. The files must then end before that request.
+    /// understand, and this one does not. Such a request must not count as applied, so that
+    /// [`durable_index`](Self::durable_index) stays below it.
     ///
     /// # Errors
     ///
@@ -109,7 +111,23 @@ pub trait StateMachine: Send + Sync + 'static {
     /// that this state machine lacks.
     fn load(&self, file: &Path, index: u64) -> io::Result<Self::Loaded>;
 
-    /// Checks the data of a raft snapshot, which is JSON. The member keeps only the members in it.
+    /// Returns the data of a raft snapshot, which must have the members. By default it is JSON.
+    ///
+    /// The member's own thread may call this method, so it must be fast.
+    fn encode_members(&self, members: &Members) -> Bytes {
+        members_tree::encode(members)
+    }
+
+    /// Reads the members from what [`encode_members`](Self::encode_members) of any member has returned.
+    ///
+    /// # Errors
+    ///
+    /// The data is not valid.
+    fn decode_members(&self, data: &[u8]) -> io::Result<Members> {
+        members_tree::decode(data)
+    }
+
+    /// Checks the data of a raft snapshot. The member keeps only the members in it.
     ///
     /// # Errors
     ///

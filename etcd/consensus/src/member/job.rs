@@ -96,7 +96,7 @@ impl<S: StateMachine> Job<S> {
             }
             JobKind::Save { machine, members, metadata, dir } => {
                 machine.commit().map_err(NodeError::State)?;
-                let snapshot = Snapshot { data: Some(members.to_json()), metadata };
+                let snapshot = Snapshot { data: Some(machine.encode_members(&members)), metadata };
                 dir.save(&snapshot)?;
                 JobResult::Saved { metadata: snapshot.metadata }
             }
@@ -131,7 +131,7 @@ fn load<S: StateMachine>(
     let data = snapshot.data.take().unwrap_or_default();
     let metadata = snapshot.metadata.clone();
     machine.check_snapshot_data(&data)?;
-    let members = Members::from_json(&data)?;
+    let members = machine.decode_members(&data)?;
     // Otherwise this member would drop its peers, and tell them that they were removed.
     if members.iter().count() > MEMBERS_MAX {
         return Err(io::Error::other("it has too many members"));
@@ -143,7 +143,7 @@ fn load<S: StateMachine>(
     }
     let path = file.save(metadata.index).map_err(io::Error::other)?;
     let state = machine.load(path, metadata.index)?;
-    let snapshot = Snapshot { data: Some(members.to_json()), metadata };
+    let snapshot = Snapshot { data: Some(machine.encode_members(&members)), metadata };
     dir.save(&snapshot).map_err(io::Error::other)?;
     Ok(LoadedState { state, members, file })
 }

@@ -252,7 +252,7 @@ fn restart<S: StateMachine>(
             let SnapshotMetadata { conf_state, index, term } = snapshot.metadata;
             let data = snapshot.data.unwrap_or_default();
             machine.check_snapshot_data(&data).map_err(NodeError::OpenState)?;
-            let members = Members::from_json(&data).map_err(|error| {
+            let members = machine.decode_members(&data).map_err(|error| {
                 let text = format!("the snapshot at index {index} has no valid members: {error}");
                 NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
             })?;

@@ -100,7 +100,7 @@ impl<S: StateMachine> Member<S> {
         let current = CurrentSnapshot { index, state, ticks: 0, sent_to: Vec::new() };
         let older = self.sent_snapshots.current.replace(current);
         self.drop_later(older.map(|older| older.state));
-        let data = Some(self.members.to_json());
+        let data = Some(self.machine.encode_members(&self.members));
         let snapshot = Snapshot { data, metadata: self.applied_metadata() };
         self.raft.offer_snapshot(Some(snapshot));
     }

@@ -6,12 +6,13 @@ use super::file::{io_error, open};
 use super::request::{Operation, reads_range};
 use super::txn::{LEVELS_USUAL, without_reads};
 use super::unsupported::{Unsupported, check_v2_store};
+use super::v2_dump;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
 use raftwire::MemberId;
-use raftwire_consensus::{Answers, Committed, StateMachine, disk_histogram};
+use raftwire_consensus::{Answers, Committed, Members, StateMachine, disk_histogram};
 use raftwire_mvcc::messages::{
     DeleteRangeResponse, PutResponse, RangeRequest, Request, TxnRequest, TxnResponse,
 };
@@ -388,6 +389,14 @@ impl StateMachine for Applier {
                 Err(io::Error::other(format!("the database has index {saved} instead of {index}")))
             }
         }
+    }
+
+    fn encode_members(&self, members: &Members) -> Bytes {
+        v2_dump::encode(members)
+    }
+
+    fn decode_members(&self, data: &[u8]) -> io::Result<Members> {
+        Ok(v2_dump::decode(data)?)
     }
 
     fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {

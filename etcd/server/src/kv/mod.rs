@@ -8,6 +8,7 @@ mod members;
 mod request;
 pub(crate) mod txn;
 pub(crate) mod unsupported;
+mod v2_dump;
 mod v2_request;
 pub(crate) mod wire;
 

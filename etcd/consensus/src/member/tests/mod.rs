@@ -100,7 +100,7 @@ fn message(message_type: MessageType, from: u64, to: u64, term: u64) -> Message 
 fn snapshot(index: u64, term: u64) -> Message {
     let conf_state = ConfState { voters: ids(&[1, 2, 3]), ..ConfState::default() };
     let metadata = SnapshotMetadata { conf_state, index, term };
-    let snapshot = Snapshot { data: Some(members(1..=3).to_json()), metadata };
+    let snapshot = Snapshot { data: Some(crate::members_tree::encode(&members(1..=3))), metadata };
     Message { snapshot: Some(Box::new(snapshot)), ..message(MessageType::SNAP, 2, 1, term) }
 }
 

@@ -336,7 +336,7 @@ fn refuses_a_snapshot_that_lacks_a_member() {
     let dir = tempfile::tempdir().unwrap();
     let mut member = open(&config(1, 3, dir.path()));
     let mut incomplete = snapshot(100, 2);
-    incomplete.snapshot.as_mut().unwrap().data = Some(members(1..=2).to_json());
+    incomplete.snapshot.as_mut().unwrap().data = Some(crate::members_tree::encode(&members(1..=2)));
     receive_snapshot(&mut member, incomplete);
     turns(&mut member);
     assert_eq!((member.applied.index, member.awaits_snapshot()), (3, false));

@@ -8,10 +8,10 @@
 //!
 //! The dump is a tree in JSON. etcd 3.4 to 3.6 take the members from it.
 
-use crate::membership::{MemberInfo, Members};
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
+use raftwire_consensus::{MemberInfo, Members};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -76,47 +76,45 @@ impl Node {
     }
 }
 
-impl Members {
-    pub(crate) fn to_json(&self) -> Bytes {
-        let member = |(id, info): (MemberId, &MemberInfo)| {
-            let attributes = RaftAttributes {
-                peer_urls: info.urls.iter().map(ToString::to_string).collect(),
-                is_learner: info.is_learner,
-                is_leaving: info.is_leaving,
-            };
-            let dir = format!("/0/members/{id}");
-            let (name, path) = ("raftAttributes".to_owned(), format!("{dir}/raftAttributes"));
-            let attributes = Node::new(path, json(&attributes), None);
-            (id.to_string(), Node::dir(&dir, [(name, attributes)]))
+/// Writes a dump with the members.
+pub(crate) fn encode(all: &Members) -> Bytes {
+    let member = |(id, info): (MemberId, &MemberInfo)| {
+        let attributes = RaftAttributes {
+            peer_urls: info.urls.iter().map(ToString::to_string).collect(),
+            is_learner: info.is_learner,
+            is_leaving: info.is_leaving,
         };
-        let removed = |id: MemberId| {
-            (id.to_string(), Node::new(format!("/0/removed_members/{id}"), String::new(), None))
-        };
-        let members = Node::dir("/0/members", self.iter().map(member));
-        let removed = Node::dir("/0/removed_members", self.removed().map(removed));
-        let cluster = [("members".to_owned(), members), ("removed_members".to_owned(), removed)];
-        let root =
-            [("0".to_owned(), Node::dir("/0", cluster)), ("1".to_owned(), Node::dir("/1", []))];
-        let dump = Dump { root: Node::dir("/", root), current_index: 1, current_version: 2 };
-        json(&dump).into()
-    }
+        let dir = format!("/0/members/{id}");
+        let (name, path) = ("raftAttributes".to_owned(), format!("{dir}/raftAttributes"));
+        let attributes = Node::new(path, json(&attributes), None);
+        (id.to_string(), Node::dir(&dir, [(name, attributes)]))
+    };
+    let removed = |id: MemberId| {
+        (id.to_string(), Node::new(format!("/0/removed_members/{id}"), String::new(), None))
+    };
+    let members = Node::dir("/0/members", all.iter().map(member));
+    let removed = Node::dir("/0/removed_members", all.removed().map(removed));
+    let cluster = [("members".to_owned(), members), ("removed_members".to_owned(), removed)];
+    let root = [("0".to_owned(), Node::dir("/0", cluster)), ("1".to_owned(), Node::dir("/1", []))];
+    let dump = Dump { root: Node::dir("/", root), current_index: 1, current_version: 2 };
+    json(&dump).into()
+}
 
-    /// Reads the members.
-    pub(crate) fn from_json(dump: &[u8]) -> serde_json::Result<Self> {
-        let Dump { mut root, .. } = serde_json::from_slice(dump)?;
-        let mut cluster = root.child("0");
-        let mut dir = |name| cluster.as_mut().and_then(|cluster| cluster.child(name));
-        let mut members = Vec::new();
-        for (id, mut member) in dir("members").into_iter().flat_map(Node::members) {
-            let Some(attributes) = member.child("raftAttributes") else { continue };
-            let RaftAttributes { peer_urls, is_learner, is_leaving } =
-                serde_json::from_str(&attributes.value)?;
-            let urls = peer_urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
-            members.push((id, MemberInfo { urls, is_learner, is_leaving }));
-        }
-        let removed = dir("removed_members").into_iter().flat_map(Node::members);
-        Ok(Self::new(members, removed.map(|(id, _)| id)))
+/// Reads the members.
+pub(crate) fn decode(dump: &[u8]) -> serde_json::Result<Members> {
+    let Dump { mut root, .. } = serde_json::from_slice(dump)?;
+    let mut cluster = root.child("0");
+    let mut dir = |name| cluster.as_mut().and_then(|cluster| cluster.child(name));
+    let mut members = Vec::new();
+    for (id, mut member) in dir("members").into_iter().flat_map(Node::members) {
+        let Some(attributes) = member.child("raftAttributes") else { continue };
+        let RaftAttributes { peer_urls, is_learner, is_leaving } =
+            serde_json::from_str(&attributes.value)?;
+        let urls = peer_urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
+        members.push((id, MemberInfo { urls, is_learner, is_leaving }));
     }
+    let removed = dir("removed_members").into_iter().flat_map(Node::members);
+    Ok(Members::new(members, removed.map(|(id, _)| id)))
 }
 
 fn json(value: &impl Serialize) -> String {
@@ -141,8 +139,8 @@ mod tests {
             (MemberId(9), info(3, false, true)),
         ];
         let members = Members::new(members, [MemberId(1), MemberId(0xab)]);
-        assert_eq!(Members::from_json(&members.to_json()).unwrap(), members);
-        assert_eq!(Members::from_json(&Members::default().to_json()).unwrap(), Members::default());
+        assert_eq!(decode(&encode(&members)).unwrap(), members);
+        assert_eq!(decode(&encode(&Members::default())).unwrap(), Members::default());
     }
 
     #[test]
@@ -156,13 +154,13 @@ mod tests {
             "removed_members":{"Children":{"1a":{"Value":"","Children":null}}},
             "version":{"Value":"3.5.0","Children":null}}},"1":{"Children":{}}}},
             "WatcherHub":{"EventHistory":{}},"CurrentIndex":4,"Stats":{},"CurrentVersion":2}"#;
-        let members = Members::from_json(dump).unwrap();
+        let members = decode(dump).unwrap();
         let urls = vec!["http://10.0.0.1:2380".parse().unwrap()];
         let info = MemberInfo { urls, is_learner: false, is_leaving: false };
         let expected = [(MemberId(0x8e9e_05c5_2164_694d), info)];
         assert_eq!(members, Members::new(expected, [MemberId(0x1a)]));
         for invalid in [&b""[..], b"{}", &dump[..100]] {
-            assert!(Members::from_json(invalid).is_err());
+            assert!(decode(invalid).is_err());
         }
     }
 }
