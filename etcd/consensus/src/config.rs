@@ -1,6 +1,6 @@
 //! The settings of a member.
 
-use raftwire::buf::Pool;
+use raftwire::buf::{Pool, PoolConfig};
 use raftwire::raftpb::Dialect;
 use raftwire::tls::Tls;
 use raftwire::transport::{HttpHandler, PeerUrl, Polling};
@@ -70,7 +70,7 @@ pub struct NodeConfig {
     pub tls: Option<Tls>,
     /// The dialect that this member writes on the wire. The default is that of etcd 3.6.
     pub dialect: Dialect,
-    /// The memory that messages are received into. The default is the pool of the process.
+    /// The memory that messages are received into. By default the member has a pool of its own.
     pub pool: Pool,
     /// Whether stream readers busy-poll before they sleep. By default they sleep at once.
     ///
@@ -120,7 +120,7 @@ impl NodeConfig {
             http_handler: None,
             tls: None,
             dialect: Dialect::V3_6,
-            pool: Pool::default(),
+            pool: Pool::new(PoolConfig::default()),
             polling: Polling::Never,
             clients: None,
             request_timeout: Duration::from_secs(5),
