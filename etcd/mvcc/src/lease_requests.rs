@@ -90,7 +90,7 @@ impl Store {
         *self.shared.clock() = Some(clock);
     }
 
-    /// Returns the term in which the time of the leases runs, if it does.
+    /// Returns the term in which this member counts the time of the leases. Only a leader does that.
     #[must_use]
     pub fn lease_term(&self) -> Option<u64> {
         self.shared.clock().as_ref().map(|clock| clock.term)
