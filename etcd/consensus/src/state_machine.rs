@@ -29,7 +29,7 @@ use std::path::Path;
 /// }
 /// ```
 ///
-/// `etcd/server/src/kv/applier.rs` is a complete example. The member ends after any error of these
+/// `etcd/server/src/member/applier.rs` is a complete example. The member ends after any error of these
 /// methods, except for most errors of [`load`](Self::load).
 pub trait StateMachine: Send + Sync + 'static {
     /// The result of a request, for the client that waits for it.

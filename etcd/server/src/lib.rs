@@ -1,26 +1,55 @@
 //! A member of an etcd cluster, with a key-value store.
 //!
-//! | module | contents |
+//! | item | contents |
 //! |---|---|
 //! | [`Server`] | a running member, with the operations for its clients |
 //! | [`kv`] | the keys and values |
 //! | [`api`] | etcd's v3 API |
+//! | [`messages`] | the messages of that API |
 //! | [`program`] | the program `raftwire-etcd`, with etcd's flags |
 //!
 //! Messages, log, snapshots and database have etcd's formats. The member refuses data and entries
 //! that need a feature which it lacks, such as authentication.
+//!
+//! # Inside
+//!
+//! Each module uses only those before it. The last three only give public names to the others.
+//!
+//! ```text
+//! messages    etcd's messages, generated from proto/etcd
+//! error       each error, with etcd's code and text
+//! config      flags, variables or a file become one validated Config
+//! metrics     the registry, and etcd's names
+//! state       what an entry does. No clock, no network
+//! member      propose, read, leadership, budgets
+//! auth        a certificate becomes a Caller
+//! peer        HTTP between members, in both directions
+//! service     a type for each service, and the table of methods. No HTTP
+//! client      listeners, gRPC, and plain HTTP
+//! tasks       what runs by itself
+//! bootstrap   found, join, start and stop
+//! kv
+//! api
+//! program
+//! ```
 
 #![forbid(unsafe_code)]
 
 pub mod api;
-mod duties;
+mod auth;
+mod bootstrap;
+mod client;
+mod config;
+mod error;
 pub mod kv;
-mod member_checks;
+mod member;
 pub mod messages;
-mod peer_client;
+mod metrics;
+mod peer;
 pub mod program;
-mod publish;
-mod server;
+mod service;
+mod state;
+mod tasks;
 
-pub use duties::lead;
-pub use server::Server;
+pub use api::lead;
+pub use member::Server;

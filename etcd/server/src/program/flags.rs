@@ -1,11 +1,12 @@
-//! etcd's flags. Each one can also come from the environment, as `ETCD_NAME`.
+//! The flags of release 0.1.0, for programs that use them. They get no further fields.
 
-use super::listen_url::ListenUrl;
-use super::tls::TlsFlags;
+use crate::config::parsers::{duration, founder, level, progress_period, quota};
+use crate::config::{ClusterState, ListenUrl, ServiceConfig, Settings, TlsFlags, Values, like_go};
 use clap::builder::RangedU64ValueParser;
-use jiff::SignedDuration;
+use clap::error::ErrorKind;
+use clap::{Args, Command, FromArgMatches};
 use raftwire::transport::PeerUrl;
-use raftwire_mvcc::TXN_OPS_MAX;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 use tracing::Level;
@@ -107,112 +108,76 @@ pub struct Flags {
     pub tls: TlsFlags,
 }
 
-/// Whether the cluster exists already.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum ClusterState {
-    /// The founding members start together.
-    New,
-    /// This member was added to the cluster.
-    Existing,
-}
-
 impl Flags {
-    /// Returns the data directory.
-    pub(super) fn data_dir(&self) -> PathBuf {
-        let default = || PathBuf::from(format!("{}.etcd", self.name));
-        self.data_dir.clone().unwrap_or_else(default)
+    /// Parses the command line like [`Settings::parse`], and prints the warnings.
+    ///
+    /// # Errors
+    ///
+    /// As for `Settings::parse`. A setting for which this type has no field is an error too.
+    #[deprecated(note = "use `Settings::parse`, which has all settings")]
+    pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let settings = Settings::parse(args)?;
+        let command = Self::augment_args(Command::new("")).mut_args(like_go).no_binary_name(true);
+        let has = |flag| command.get_arguments().any(|arg| arg.get_long() == Some(flag));
+        let (own, others): (Vec<_>, Vec<_>) = settings.args().partition(|(flag, _)| has(*flag));
+        let matches = command.try_get_matches_from(own.into_iter().map(|(_, arg)| arg))?;
+        let flags = Self::from_arg_matches(&matches)?;
+        if Settings::from(flags.clone()).values != settings.values {
+            let others: Vec<_> = others.into_iter().map(|(flag, _)| flag).collect();
+            let text = format!("this program cannot honour one of these settings: {others:?}\n");
+            return Err(clap::Error::raw(ErrorKind::InvalidValue, text));
+        }
+        settings.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        Ok(flags)
     }
 }
 
-/// The other flags that the member honours. [`Flags`] cannot get them, because its users may name all
-/// its fields.
-#[derive(Clone, Debug, PartialEq, Eq, clap::Args)]
-pub(super) struct MoreFlags {
-    /// How many operations a transaction may have
-    #[arg(long, value_name = "COUNT", default_value_t = Self::DEFAULT.max_txn_ops, help_heading = None)]
-    pub(super) max_txn_ops: usize,
-    /// How many requests may be open on a client's connection [default: 10000]
-    #[arg(long, value_name = "COUNT", help_heading = None)]
-    pub(super) max_concurrent_streams: Option<u32>,
-    /// How long a client may be silent before it gets a ping. 0 turns pings off [default: 2h]
-    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = None)]
-    pub(super) grpc_keepalive_interval: Option<Duration>,
-    /// How long a client may stay silent after a ping. 0 turns pings off [default: 20s]
-    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = None)]
-    pub(super) grpc_keepalive_timeout: Option<Duration>,
-    /// Ask the others before starting an election
-    #[arg(long, default_value_t = Self::DEFAULT.pre_vote, help_heading = None)]
-    pub(super) pre_vote: bool,
-    /// Host names or addresses of which each client's certificate must have one
-    #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = "TLS")]
-    pub(super) client_cert_allowed_hostname: Vec<String>,
-    /// Accept a member that connects from an address which is not in its certificate
-    #[arg(long, alias = "experimental-peer-skip-client-san-verification", help_heading = "TLS")]
-    pub(super) peer_skip_client_san_verification: bool,
-}
-
-impl MoreFlags {
-    pub(super) const DEFAULT: Self = Self {
-        max_txn_ops: TXN_OPS_MAX,
-        max_concurrent_streams: None,
-        grpc_keepalive_interval: None,
-        grpc_keepalive_timeout: None,
-        pre_vote: true,
-        client_cert_allowed_hostname: Vec::new(),
-        peer_skip_client_san_verification: false,
-    };
-}
-
-/// Parses a duration as Go writes it, such as `1h0m0s` or `1.5ms`.
-fn duration(text: &str) -> Result<Duration, jiff::Error> {
-    let text = if text == "0" { "0s" } else { text };
-    text.parse::<SignedDuration>()?.try_into()
-}
-
-/// Parses a level of the log. etcd has two more above `error`, for the lines with which it ends.
-fn level(text: &str) -> Result<Level, tracing::metadata::ParseLevelError> {
-    if matches!(text, "panic" | "fatal") { Ok(Level::ERROR) } else { text.parse() }
-}
-
-fn founder(text: &str) -> Result<(String, PeerUrl), String> {
-    let (name, url) = text.split_once('=').ok_or("not of the form NAME=URL")?;
-    Ok((name.to_owned(), url.parse().map_err(|error| format!("{error}"))?))
+impl From<Flags> for Settings {
+    fn from(flags: Flags) -> Self {
+        let defaults = Values::default();
+        Self::from_values(Values {
+            name: flags.name,
+            data_dir: flags.data_dir,
+            listen_peer_urls: flags.listen_peer_urls,
+            listen_client_urls: flags.listen_client_urls,
+            listen_client_http_urls: flags.listen_client_http_urls,
+            initial_advertise_peer_urls: flags.initial_advertise_peer_urls,
+            advertise_client_urls: flags.advertise_client_urls,
+            initial_cluster: flags.initial_cluster,
+            initial_cluster_token: flags.initial_cluster_token,
+            initial_cluster_state: flags.initial_cluster_state,
+            heartbeat_interval: flags.heartbeat_interval,
+            election_timeout: flags.election_timeout,
+            snapshot_count: flags.snapshot_count,
+            snapshot_catchup_entries: flags.snapshot_catchup_entries,
+            max_request_bytes: flags.max_request_bytes,
+            feature_gates: flags.feature_gates,
+            log_level: flags.log_level,
+            tls: flags.tls,
+            service: ServiceConfig {
+                quota_bytes: quota(flags.quota_backend_bytes),
+                learners_max: flags.max_learners,
+                protects_quorum: flags.strict_reconfig_check,
+                progress_period: progress_period(flags.watch_progress_notify_interval),
+                ..defaults.service
+            },
+            ..defaults
+        })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(args: &[&str]) -> Result<Flags, clap::Error> {
-        let args = ["raftwire-etcd"].iter().chain(args).map(Into::into);
-        crate::program::Settings::parse(args).map(|settings| settings.flags)
-    }
-
     #[test]
-    fn the_last_of_repeated_flags_counts() {
-        let flags =
-            parse(&["--name=a", "-name", "b", "--initial-cluster=a=http://a:1,b=http://b:2"]);
-        let flags = flags.unwrap();
-        assert_eq!((&*flags.name, flags.initial_cluster.len()), ("b", 2));
-        let flags =
-            parse(&["--strict-reconfig-check=false", "--watch-progress-notify-interval=1m0.5s"]);
-        let flags = flags.unwrap();
-        assert!(!flags.strict_reconfig_check);
-        assert_eq!(flags.watch_progress_notify_interval, Duration::from_millis(60_500));
-        assert_eq!(parse(&["--wings"]).unwrap_err().exit_code(), 2);
-    }
-
-    #[test]
-    fn a_second_list_replaces_the_first_one() {
-        let flags = parse(&["--advertise-client-urls=a,b", "--advertise-client-urls", "c,d"]);
-        assert_eq!(flags.unwrap().advertise_client_urls, ["c", "d"]);
-    }
-
-    #[test]
-    fn reads_values_as_go_does() {
-        let flags = parse(&["--quota-backend-bytes", "-10", "--strict-reconfig-check=0"]).unwrap();
-        assert_eq!((flags.quota_backend_bytes, flags.strict_reconfig_check), (-10, false));
-        let micros = ["0", "1µs", "1h0m0s"].map(|text| duration(text).unwrap().as_micros());
-        assert_eq!(micros, [0, 1, 3_600_000_000]);
+    #[expect(deprecated, reason = "programs that use it must stay safe")]
+    fn flags_alone_drop_no_setting() {
+        let parse = |flag| Flags::parse(["raftwire-etcd", flag].into_iter().map(OsString::from));
+        assert_eq!(parse("--name=a").unwrap().name, "a");
+        assert_eq!(parse("--quota-backend-bytes=-10").unwrap().quota_backend_bytes, -10);
+        assert!(!parse("--strict-reconfig-check=false").unwrap().strict_reconfig_check);
+        assert!(parse("--pre-vote").is_ok());
+        assert!(parse("--client-cert-allowed-hostname=a").is_err());
     }
 }

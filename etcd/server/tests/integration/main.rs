@@ -4,10 +4,12 @@
 
 mod api;
 mod cluster;
+mod cold_reads;
 mod hostile;
 mod interop;
 mod kills;
 mod large_values;
+mod layers;
 mod leases;
 mod limits;
 mod node;

@@ -3,11 +3,15 @@
 use super::{Started, member, refused};
 use crate::support::process::wait;
 use raftwire::tls::{Tls, TlsConfig};
+use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::client::Client;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::process::Command;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 
 /// Returns a member whose two ports use TLS, without a CA.
 fn with_certificates(dir: &Path, authority: &Authority) -> Command {
@@ -113,4 +117,34 @@ fn protection_that_cannot_take_effect_stops_the_start() {
     );
     let both = ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"];
     refused(with_certificates(dir.path(), &authority).args(both), "use only one of");
+}
+
+#[test]
+fn with_client_cert_auth_an_entry_names_the_user_of_the_certificate() {
+    let authority = Authority::new();
+    for names_users in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = with_certificates(dir.path(), &authority);
+        command.arg("--trusted-ca-file").arg(authority.path("ca.crt"));
+        let started = Started::new(command.arg(format!("--client-cert-auth={names_users}")));
+        let mut config = authority.issue("margarete", &["a"]);
+        config.handshake_timeout *= 10;
+        let (tls, address) = (Tls::new(config).unwrap(), started.address());
+        wait(async {
+            // The client has no TLS, so it gets a tunnel.
+            let tunnel = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let client = Client::new(&tunnel.local_addr().unwrap().to_string());
+            tokio::spawn(async move {
+                let mut outer =
+                    tls.connect(TcpStream::connect(address).await?, "127.0.0.1").await?;
+                copy_bidirectional(&mut tunnel.accept().await?.0, &mut outer).await
+            });
+            client.put(PutRequest { key: "a".into(), ..Default::default() }).await.unwrap();
+        });
+        started.stop();
+        let log = File::open(dir.path().join("member/wal/0000000000000000-0000000000000000.wal"));
+        let mut begin = Vec::new();
+        log.unwrap().take(1 << 16).read_to_end(&mut begin).unwrap();
+        assert_eq!(begin.windows(11).any(|field| field == b"\x12\x09margarete"), names_users);
+    }
 }

@@ -1,7 +1,14 @@
 //! Each flag and variable is honoured, stops the start, or gets one warning.
 
 use super::{Started, member, refused};
-use std::path::Path;
+use crate::support::process::wait;
+use crate::support::until;
+use futures_util::future::join_all;
+use prost::Message;
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_testkit::client::Client;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 #[test]
@@ -9,13 +16,14 @@ fn a_variable_about_data_access_or_limits_stops_the_start() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("data");
     for (variable, value) in [
-        ("ETCD_CONFIG_FILE", "/etc/etcd.yaml"),
         ("ETCD_WAL_DIR", "/wal"),
         ("ETCD_AUTO_COMPACTION_RETENTION", "1h"),
         ("ETCD_FORCE_NEW_CLUSTER", "true"),
         ("ETCD_DISCOVERY_SRV", "example.com"),
         ("ETCD_HOST_WHITELIST", "localhost"),
         // The member honours these, but not these values.
+        ("ETCD_CONFIG_FILE", "/no/such/file"),
+        ("RAFTWIRE_CLIENT_THREADS", "0"),
         ("ETCD_MAX_TXN_OPS", "many"),
         ("ETCD_NAME", "a\r"),
         ("ETCD_CLIENT_CERT_AUTH", "sure"),
@@ -61,6 +69,60 @@ fn the_level_of_the_log_hides_no_warning_about_a_setting() {
         log.contains("ignored ETCD_CLIENT_CERT_AUHT") && log.contains("ignored --cipher-suites"),
         "{log}"
     );
+}
+
+#[test]
+fn a_file_has_all_settings_and_errors_name_their_lines() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, [used, unused]) =
+        (dir.path().join("etcd.yaml"), ["a", "b"].map(|it| dir.path().join(it)));
+    let with_election = |ms| {
+        let urls = "listen-peer-urls: http://127.0.0.1:0\r\nlisten-client-urls: http://127.0.0.1:0";
+        let text = format!("election-timeout: {ms}\r\ndata-dir: {used:?}\r\n{urls}");
+        std::fs::write(&file, text).unwrap();
+        let mut command = member(&unused);
+        command.arg("--config-file").arg(&file);
+        command
+    };
+    refused(&mut with_election(400), "election-timeout in line 1 of ");
+    let started = Started::new(&mut with_election(500));
+    assert!(started.log().contains("ignored --data-dir: the file of --config-file replaces it"));
+    started.stop();
+    assert!(used.exists() && !unused.exists());
+}
+
+#[test]
+fn several_threads_serve_the_clients() {
+    let dir = tempfile::tempdir().unwrap();
+    let started = Started::new(member(dir.path()).env("RAFTWIRE_CLIENT_THREADS", "4"));
+    let threads = std::fs::read_dir(format!("/proc/{}/task", started.child.id())).unwrap();
+    let threads: Vec<_> = threads.map(|thread| thread.unwrap().path().join("comm")).collect();
+    let serves = |name: &&PathBuf| std::fs::read_to_string(name).is_ok_and(|it| it == "clients\n");
+    until("four threads have their name", || {
+        (threads.iter().filter(serves).count() >= 4).then_some(())
+    });
+    let address = started.address();
+    wait(async {
+        let mut watch = Client::new(&address).watch("a").await;
+        let writers = (0..8).map(|_| async {
+            let client = Client::new(&address);
+            for _ in 0..50 {
+                let put = client.put(PutRequest { key: "a".into(), ..Default::default() }).await;
+                assert!(
+                    client.get("a").await.unwrap().mod_revision
+                        >= put.unwrap().header.unwrap().revision
+                );
+            }
+        });
+        join_all(writers).await;
+        let mut versions = Vec::new();
+        while versions.len() < 400 {
+            let events = watch.message().await.unwrap().unwrap().events.into_iter();
+            versions.extend(events.map(|event| KeyValue::decode(event.kv).unwrap().version));
+        }
+        assert!(versions.into_iter().eq(1..=400));
+    });
+    started.stop();
 }
 
 #[test]

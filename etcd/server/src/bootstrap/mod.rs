@@ -1,0 +1,23 @@
+//! Founds or joins a cluster, and starts and stops the member.
+//!
+//! ```text
+//! log        one JSON object a line, as etcd logs
+//! advice     what an operator can do after an error
+//! data_dir   refuses a directory that the member cannot honour
+//! format_0   refuses a directory that `raftwire cluster` must migrate
+//! cluster    finds out which cluster this member belongs to
+//! threads    the threads that serve clients
+//! parts      connects the parts of a member, and stops them
+//! start      the program, from its settings to its end
+//! ```
+
+mod advice;
+mod cluster;
+mod data_dir;
+mod format_0;
+mod log;
+mod parts;
+mod start;
+mod threads;
+
+pub(crate) use parts::Parts;

@@ -1,0 +1,49 @@
+//! Connects the parts of a member, and stops them.
+
+use crate::client::Clients;
+use crate::config::ClientConfig;
+use crate::member::{Member, leadership};
+use crate::peer::{LeaderClient, Others, PeerClient};
+use crate::service::Dispatcher;
+use crate::tasks;
+use std::sync::Arc;
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
+
+/// All that belongs to one member. Clones refer to the same member.
+#[derive(Clone, Debug)]
+pub(crate) struct Parts {
+    pub(crate) member: Arc<Member>,
+    pub(crate) clients: Arc<Clients>,
+    pub(super) others: Arc<Others>,
+}
+
+impl Parts {
+    pub(crate) fn new(
+        member: Member,
+        config: &ClientConfig,
+        certificates_name_users: bool,
+    ) -> Self {
+        let peers = Arc::new(PeerClient::new(member.server.node.config().tls.clone()));
+        let member = Arc::new(member);
+        let leader = Arc::new(LeaderClient::new(member.clone(), peers.clone()));
+        let dispatcher = Dispatcher::new(member.clone(), leader);
+        Self {
+            clients: Arc::new(Clients::new(dispatcher, config, certificates_name_users)),
+            others: Arc::new(Others::new(member.clone(), peers)),
+            member,
+        }
+    }
+
+    /// Runs what the member does by itself. It never returns.
+    pub(crate) async fn run_tasks(self) {
+        tasks::run(&self.member, &self.others).await;
+    }
+
+    /// Stops the member so that its clients and the cluster hardly notice. Fails if its thread hangs.
+    pub(crate) async fn stop(&self) -> Result<(), Elapsed> {
+        self.clients.drain().await;
+        leadership::hand_over(&self.member).await;
+        timeout(self.member.timeout, self.member.server.node.stop()).await
+    }
+}

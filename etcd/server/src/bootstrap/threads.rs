@@ -1,0 +1,41 @@
+//! The threads that serve clients. The member's own thread waits for the disk, so it serves none.
+
+use raftwire::transport::Driver;
+use std::io;
+use std::time::Duration;
+use tokio::runtime::{Builder, Handle, Runtime};
+
+/// How long the end waits for threads that read the disk or resolve a name.
+const END_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// A runtime for clients. Dropping it ends its tasks.
+pub(super) struct ClientThreads {
+    pub(super) handle: Handle,
+    /// A single thread needs no synchronization.
+    _one: Option<Driver>,
+    /// An idle one of these takes connections over from a busy one.
+    several: Option<Runtime>,
+}
+
+impl ClientThreads {
+    pub(super) fn start(count: usize) -> io::Result<Self> {
+        if count <= 1 {
+            let driver = Driver::start()?;
+            return Ok(Self { handle: driver.handle().clone(), _one: Some(driver), several: None });
+        }
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(count)
+            .thread_name("clients")
+            .enable_all()
+            .build()?;
+        Ok(Self { handle: runtime.handle().clone(), _one: None, several: Some(runtime) })
+    }
+}
+
+impl Drop for ClientThreads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.several.take() {
+            runtime.shutdown_timeout(END_TIME_MAX);
+        }
+    }
+}

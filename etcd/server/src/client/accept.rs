@@ -1,0 +1,81 @@
+//! Accepts connections.
+
+use crate::config::files_max;
+use raftwire::tls::{Tls, common_name};
+use raftwire::transport::{BoxSocket, SocketOptions};
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tracing::{debug, warn};
+
+/// How long to wait after a connection could not be accepted, for example because there are too many.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Files that connections must leave for the log, the database and the other members, as in etcd.
+const RESERVED_FILES: u64 = 150;
+
+/// Limits the connections to several listeners. Clones share the limit.
+#[derive(Clone, Debug)]
+pub(crate) struct Acceptor {
+    connections: Arc<Semaphore>,
+}
+
+impl Default for Acceptor {
+    fn default() -> Self {
+        let files =
+            usize::try_from(files_max().saturating_sub(RESERVED_FILES)).unwrap_or(usize::MAX);
+        Self { connections: Arc::new(Semaphore::new(files.clamp(1, Semaphore::MAX_PERMITS))) }
+    }
+}
+
+impl Acceptor {
+    /// Passes each connection to `serve`, with the common name of its certificate. Each gets a task, which
+    /// any thread of the runtime may run.
+    pub(crate) async fn accept<F>(
+        self,
+        listener: TcpListener,
+        tls: Option<Tls>,
+        serve: impl Fn(BoxSocket, Option<String>) -> F + Clone + Send + Sync + 'static,
+    ) where
+        F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        let mut options = SocketOptions::default();
+        // A watcher may stop reading. Pings tell whether it is alive.
+        options.user_timeout = None;
+        loop {
+            let permit = self.connections.clone().acquire_owned().await;
+            let (socket, from) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    warn!("cannot accept a connection: {error}");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            // The connection may have ended already.
+            let _ = options.apply(&socket);
+            let (serve, tls) = (serve.clone(), tls.clone());
+            tokio::spawn(async move {
+                let _permit = permit;
+                let (socket, name): (BoxSocket, _) = match tls {
+                    None => (Box::new(socket), None),
+                    Some(tls) => match tls.accept(socket, Some(from.ip())).await {
+                        Ok(socket) => {
+                            let name = common_name(&socket);
+                            (Box::new(socket), name)
+                        }
+                        Err(error) => {
+                            let reason = error.to_string();
+                            return warn!(%from, reason, "rejected connection on client endpoint");
+                        }
+                    },
+                };
+                if let Err(error) = serve(socket, name).await {
+                    debug!(%from, "the connection of a client ended: {error}");
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Answers requests with HTTP/1.1.
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use raftwire::transport::BoxSocket;
+use std::convert::Infallible;
+use std::error::Error;
+use std::io::Cursor;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, join, split};
+use tonic::body::Body;
+
+/// How long a client may take for the preface of HTTP/2, and for each head of HTTP/1.1 with the pause before it.
+pub(super) const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The longest head of a request in HTTP/1.1.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// Answers requests with HTTP/1.1. `received` has the first bytes of the client.
+pub(crate) async fn serve_http1<F: Future<Output = Response<Body>>>(
+    socket: BoxSocket,
+    received: BytesMut,
+    answer: impl Fn(Request<Incoming>) -> F,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let (reader, writer) = split(socket);
+    let socket = join(Cursor::new(received).chain(reader), writer);
+    let service = service_fn(|request| {
+        let answer = answer(request);
+        async { Ok::<_, Infallible>(answer.await) }
+    });
+    let mut builder = Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIME_MAX)
+        .max_buf_size(HEAD_BYTES_MAX);
+    Ok(builder.serve_connection(TokioIo::new(socket), service).await?)
+}
+
+/// Returns a response with a text.
+pub(crate) fn respond(status: StatusCode, kind: &'static str, text: String) -> Response<Body> {
+    let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
+    *response.status_mut() = status;
+    let kind = hyper::header::HeaderValue::from_static(kind);
+    response.headers_mut().insert(hyper::header::CONTENT_TYPE, kind);
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncWriteExt, duplex};
+    use tokio::time::Instant;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_head_has_limits_in_time_and_bytes() {
+        let long = format!("GET / HTTP/1.1\r\nName: {}", "a".repeat(HEAD_BYTES_MAX));
+        for (head, time) in [("GET / HTTP/1.1\r\n", HEAD_TIME_MAX), (&long, Duration::ZERO)] {
+            let ((mut client, server), begin) = (duplex(1 << 20), Instant::now());
+            client.write_all(head.as_bytes()).await.unwrap();
+            let answer = |_| async { Response::new(Body::empty()) };
+            serve_http1(Box::new(server), BytesMut::new(), answer).await.unwrap_err();
+            assert_eq!(begin.elapsed(), time);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Passes the requests on a connection of HTTP/2 to their methods.
+
+use super::gzip::Encoding;
+use super::{grpc, http};
+use crate::auth::Connection;
+use crate::error::Error;
+use crate::service::{Dispatcher, Kind, Metadata, MethodId, PREFIX_BYTES};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
+use hyper::{Request, Response};
+use raftwire_http2::{Field, Handler, Reply, RequestBody, Subscription};
+use std::future::ready;
+use std::sync::Arc;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use tonic::body::Body;
+
+/// Answers the requests on one connection.
+pub(super) struct Http2 {
+    pub(super) dispatcher: Arc<Dispatcher>,
+    pub(super) connection: Connection,
+    pub(super) calls: TaskTracker,
+}
+
+/// A call with one request, whose header fields have arrived.
+pub(super) struct CallHead {
+    method: MethodId,
+    metadata: Metadata,
+    encoding: Encoding,
+    /// A member that stops waits for calls, but not for streams.
+    open: Option<TaskTrackerToken>,
+}
+
+impl Handler for Http2 {
+    type Method = CallHead;
+    type Body = Body;
+
+    fn call_bytes_max(&self) -> usize {
+        self.bytes_max().saturating_add(PREFIX_BYTES)
+    }
+
+    fn unpacked_bytes(&self, body: &[u8]) -> usize {
+        grpc::unpacked_bytes(body, self.bytes_max())
+    }
+
+    /// A method with several responses is a call too. So the connection counts its request until the last one.
+    fn method(&self, path: &[u8], fields: &[Field]) -> Option<CallHead> {
+        let method = MethodId::of_path(str::from_utf8(path).ok()?)?;
+        let open = match method.row().kind {
+            Kind::Unary => Some(self.calls.token()),
+            Kind::Download | Kind::Subscription => None,
+            Kind::Bidirectional => return None,
+        };
+        let (metadata, encoding) =
+            grpc::read_fields(fields.iter().map(|it| (&*it.name, &*it.value)));
+        Some(CallHead { method, metadata, encoding, open })
+    }
+
+    fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply<Body>> {
+        let CallHead { method, mut metadata, encoding, open } = head;
+        (metadata.received_bytes, metadata.unpacked_bytes) =
+            (body.len(), self.unpacked_bytes(&body));
+        let (caller, bytes_max) =
+            (self.connection.caller(&self.dispatcher.member), self.bytes_max());
+        let read = move || grpc::one_request(body, &encoding, bytes_max);
+        let answer = self.dispatcher.call(method, caller, metadata, read);
+        Box::pin(answer.map(move |answer| {
+            drop(open);
+            grpc::reply(answer).map_err(|mut response| {
+                if method.row().kind == Kind::Subscription {
+                    response.extensions_mut().insert(Subscription);
+                }
+                response
+            })
+        }))
+    }
+
+    fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Body>> {
+        let kind = request.headers().get("content-type");
+        if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+            return self.open_stream(request);
+        }
+        let dispatcher = self.dispatcher.clone();
+        Box::pin(async move {
+            // A response before the end of the request would reset the stream.
+            let (head, mut body) = request.into_parts();
+            while let Some(Ok(_)) = body.frame().await {}
+            http::answer(&dispatcher, Request::from_parts(head, ())).await
+        })
+    }
+}
+
+impl Http2 {
+    fn bytes_max(&self) -> usize {
+        self.dispatcher.member.message_bytes_max
+    }
+
+    /// Calls a method with several requests.
+    fn open_stream(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Body>> {
+        let path = request.uri().path();
+        let Some(method) =
+            MethodId::of_path(path).filter(|it| it.row().kind == Kind::Bidirectional)
+        else {
+            return Box::pin(ready(grpc::refusal(&Error::UnknownMethod { path: path.to_owned() })));
+        };
+        let fields =
+            request.headers().iter().map(|(name, value)| (name.as_ref(), value.as_bytes()));
+        let (metadata, encoding) = grpc::read_fields(fields);
+        let (caller, bytes_max) =
+            (self.connection.caller(&self.dispatcher.member), self.bytes_max());
+        let read = move || grpc::requests(request.into_body(), encoding, bytes_max);
+        Box::pin(self.dispatcher.call(method, caller, metadata, read).map(grpc::stream_response))
+    }
+}

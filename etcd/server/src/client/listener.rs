@@ -1,0 +1,135 @@
+//! Serves the connections of clients until the member stops.
+
+use super::accept::Acceptor;
+use super::http;
+use super::http1::{HEAD_TIME_MAX, serve_http1};
+use super::http2::Http2;
+use crate::auth::Connection;
+use crate::config::ClientConfig;
+use crate::service::Dispatcher;
+use bytes::BytesMut;
+use hyper::Request;
+use hyper::body::Incoming;
+use raftwire::tls::Tls;
+use raftwire::transport::BoxSocket;
+use raftwire_http2::{Budget, Limits, PREFACE, serve_within};
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// As in Go's server, pings are never more frequent.
+const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// How long open calls may take to end. A call for a lock may wait forever.
+const DRAIN_TIME_MAX: Duration = Duration::from_millis(200);
+
+/// The clients of one member, at all its addresses.
+#[derive(Debug)]
+pub(crate) struct Clients {
+    dispatcher: Arc<Dispatcher>,
+    acceptor: Acceptor,
+    /// The limits for connections, with the memory that they share.
+    limits: Limits,
+    /// Whether the common name of a certificate is the name of a user.
+    certificates_name_users: bool,
+    /// Tells listeners and connections to accept nothing new.
+    stopping: CancellationToken,
+    /// Counts the open calls.
+    calls: TaskTracker,
+}
+
+impl Clients {
+    pub(crate) fn new(
+        dispatcher: Dispatcher,
+        config: &ClientConfig,
+        certificates_name_users: bool,
+    ) -> Self {
+        let mut limits = Limits::default();
+        limits.budget = Budget::new(dispatcher.member.budgets.message_bytes);
+        limits.ping_interval = match config.keepalive_interval {
+            Duration::ZERO => Duration::ZERO,
+            interval => interval.max(PING_INTERVAL_MIN),
+        };
+        limits.ping_timeout = config.keepalive_timeout;
+        if config.streams_max > 0 {
+            limits.streams_max = config.streams_max;
+        }
+        Self {
+            dispatcher: Arc::new(dispatcher),
+            acceptor: Acceptor::default(),
+            limits,
+            certificates_name_users,
+            stopping: CancellationToken::new(),
+            calls: TaskTracker::new(),
+        }
+    }
+
+    /// Answers the clients that connect to `listener`, until [`drain`](Self::drain) is called.
+    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener, tls: Option<Tls>) {
+        let this = self.clone();
+        let serve = move |socket, common_name| this.clone().serve_connection(socket, common_name);
+        self.stopping.run_until_cancelled(self.acceptor.clone().accept(listener, tls, serve)).await;
+    }
+
+    /// Sends the clients to other members, and waits a little for the open calls.
+    pub(crate) async fn drain(&self) {
+        self.stopping.cancel();
+        self.calls.close();
+        let _ = timeout(DRAIN_TIME_MAX, self.calls.wait()).await;
+    }
+
+    async fn serve_connection(
+        self: Arc<Self>,
+        mut socket: BoxSocket,
+        common_name: Option<String>,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let received = read_preface(&mut socket).await?;
+        if !received.starts_with(PREFACE) {
+            let answer =
+                |request: Request<Incoming>| http::answer(&self.dispatcher, request.map(drop));
+            return serve_http1(socket, received, answer).await;
+        }
+        let user = common_name.filter(|_| self.certificates_name_users);
+        let connection = Connection::new(&self.dispatcher.member, user);
+        let handler =
+            Http2 { dispatcher: self.dispatcher.clone(), connection, calls: self.calls.clone() };
+        Ok(serve_within(socket, received, handler, self.stopping.cancelled(), &self.limits).await?)
+    }
+}
+
+/// Reads until it is clear whether the client speaks HTTP/2.
+async fn read_preface(socket: &mut BoxSocket) -> io::Result<BytesMut> {
+    let reading = async {
+        let mut received = BytesMut::new();
+        while received.len() < PREFACE.len() && PREFACE.starts_with(&received) {
+            if socket.read_buf(&mut received).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(received)
+    };
+    timeout(HEAD_TIME_MAX, reading).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncWriteExt, duplex};
+    use tokio::time::Instant;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_preface_that_never_ends_is_cut_off() {
+        for len in [0, 10] {
+            let ((mut client, server), begin) = (duplex(100), Instant::now());
+            client.write_all(&PREFACE[..len]).await.unwrap();
+            let error = read_preface(&mut (Box::new(server) as BoxSocket)).await.unwrap_err();
+            assert_eq!((error.kind(), begin.elapsed()), (io::ErrorKind::TimedOut, HEAD_TIME_MAX));
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Flags, variables or a file become one validated [`Config`].
+//!
+//! ```text
+//! listen_url     addresses to listen on
+//! tls, values    the settings that the member honours, with their types and defaults
+//! lacking        etcd's other settings, which stop the start or get a warning
+//! source         a setting as it was given, and where it came from
+//! command        all names of settings, for clap
+//! command_line, variables, file     the three sources
+//! settings       Settings: merges the sources, and parses the values
+//! host           the processors and the memory that the process may use
+//! validated      Config: checks the settings against each other
+//! protection     TLS for both ports
+//! ```
+//!
+//! To honour another flag, give it a field in `values.rs`, and take it out of `lacking.rs`. All three
+//! sources then have it.
+
+mod command;
+mod command_line;
+mod file;
+mod host;
+mod lacking;
+mod listen_url;
+pub(crate) mod protection;
+mod settings;
+mod source;
+mod tls;
+mod validated;
+mod values;
+mod variables;
+
+pub(crate) use command::like_go;
+pub(crate) use host::{Host, files_max};
+pub use listen_url::ListenUrl;
+pub use settings::Settings;
+pub use tls::TlsFlags;
+pub(crate) use validated::{Config, ConfigError};
+pub use values::ClusterState;
+pub(crate) use values::{ClientConfig, ServiceConfig, Values, parsers};

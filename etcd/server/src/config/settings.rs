@@ -1,0 +1,143 @@
+//! Merges the command line, the environment and the file. No setting is dropped without a word.
+
+use super::command::{self, CONFIG_FILE};
+use super::lacking::Lacking;
+use super::source::{Given, invalid};
+use super::values::Values;
+use super::{command_line, file, variables};
+use clap::FromArgMatches;
+use raftwire::tls::TlsVersion;
+use std::ffi::OsString;
+
+/// All settings of the program.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub(crate) values: Values,
+    /// The settings that do not have their default.
+    pub(super) given: Vec<Given>,
+    /// A line for each setting that has no field in `values`.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Settings {
+    /// Reads the command line and the environment, or the file that `--config-file` names. As in etcd, a
+    /// flag may be repeated, and `-name` is the same as `--name`.
+    ///
+    /// # Errors
+    ///
+    /// A flag is unknown or invalid, or help is wanted. Or the member cannot honour a setting that
+    /// concerns data, access or limits.
+    pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
+        Self::read(args, std::env::vars_os())
+    }
+
+    fn read(
+        args: impl Iterator<Item = OsString>,
+        environment: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<Self, clap::Error> {
+        let (command, mut warnings) = (command::all(), Vec::new());
+        let mut all = command_line::read(&command, args, &mut warnings)?;
+        all.extend(variables::read(&command, environment, &mut warnings)?);
+        if let Some(position) = all.iter().position(|it| it.flag == CONFIG_FILE) {
+            let named = all.remove(position);
+            let replaced = |it: &Given| {
+                format!("ignored {}: the file of {} replaces it", it.origin, named.origin)
+            };
+            warnings.extend(all.iter().map(replaced));
+            all = file::read(&command, &named, &mut warnings)?;
+        }
+        let mut given: Vec<Given> = Vec::new();
+        for setting in without_lacking(all, &mut warnings)? {
+            match given.iter().find(|earlier| earlier.flag == setting.flag) {
+                Some(flag) => warnings
+                    .push(format!("ignored {}: {} replaces it", setting.origin, flag.origin)),
+                None => given.push(setting),
+            }
+        }
+        Ok(Self { values: parse_values(&given)?, given, warnings })
+    }
+
+    /// Returns the settings of a program that has its values from elsewhere.
+    pub(crate) const fn from_values(values: Values) -> Self {
+        Self { values, given: Vec::new(), warnings: Vec::new() }
+    }
+
+    /// Returns each setting that was given as its flag, and as an argument of a command line.
+    pub(crate) fn args(&self) -> impl Iterator<Item = (&str, OsString)> {
+        self.given.iter().map(|given| (&*given.flag, given.to_arg()))
+    }
+
+    /// Returns a line for each setting without effect.
+    pub(crate) fn all_warnings(&self) -> Vec<String> {
+        let (mut warnings, tls) = (self.warnings.clone(), &self.values.tls);
+        for gate in self.values.feature_gates.iter().filter(|gate| !gate.is_empty()) {
+            warnings.push(format!(
+                "ignored {gate} in --feature-gates: this member has no feature gates"
+            ));
+        }
+        if tls.cert_file.is_none()
+            && tls.peer_cert_file.is_none()
+            && !tls.auto_tls
+            && !tls.peer_auto_tls
+        {
+            let unused = [
+                ("cipher-suites", !tls.cipher_suites.is_empty()),
+                ("tls-min-version", tls.tls_min_version != TlsVersion::V1_2),
+                ("tls-max-version", tls.tls_max_version != TlsVersion::V1_3),
+            ];
+            let unused = unused.into_iter().filter(|(_, is_set)| *is_set);
+            warnings.extend(
+                unused.map(|(flag, _)| format!("ignored --{flag}: there is no certificate")),
+            );
+        }
+        warnings
+    }
+}
+
+/// Takes out the settings that the member lacks. Fails if one of them stops the start.
+///
+/// No message has a value, because that may be a password.
+fn without_lacking(
+    mut given: Vec<Given>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Given>, clap::Error> {
+    let mut refusals = Vec::new();
+    given.retain(|Given { flag, text, origin }| {
+        let Some(setting) = Lacking::all().find(|it| it.name == flag) else { return true };
+        let instead = setting.instead;
+        match (setting.is_honoured(&text.to_string_lossy()), setting.is_refused) {
+            (true, _) => {}
+            (false, true) => {
+                refusals.push(format!("cannot honour {origin}: this member {instead}."))
+            }
+            (false, false) => warnings.push(format!("ignored {origin}: this member {instead}")),
+        }
+        false
+    });
+    if refusals.is_empty() {
+        return Ok(given);
+    }
+    let advice =
+        "The member does not start with a setting that it cannot honour. Remove it, or run etcd.";
+    Err(invalid(format!("{}\n{advice}", refusals.join("\nerror: "))))
+}
+
+/// Parses the values, whatever their sources are. An error names the origin of an invalid one.
+fn parse_values(given: &[Given]) -> Result<Values, clap::Error> {
+    let args = given.iter().map(Given::to_arg);
+    let error = match command::honoured().no_binary_name(true).try_get_matches_from(args) {
+        Ok(matches) => return Values::from_arg_matches(&matches),
+        Err(error) => error,
+    };
+    let mut alone = command::all().no_binary_name(true);
+    let with_origin = given.iter().find_map(|setting| {
+        let error = alone.try_get_matches_from_mut([setting.to_arg()]).err()?;
+        let text = error.to_string();
+        let text = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        Some(clap::Error::raw(error.kind(), format!("{text} (see {})\n", setting.origin)))
+    });
+    Err(with_origin.unwrap_or(error))
+}
+
+#[cfg(test)]
+mod tests;

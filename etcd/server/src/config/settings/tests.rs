@@ -1,0 +1,226 @@
+use super::*;
+use crate::config::parsers::duration;
+use std::time::Duration;
+
+fn read(args: &[&str], variables: &[(&str, &str)]) -> Result<Settings, String> {
+    let args = ["raftwire-etcd"].iter().chain(args).map(OsString::from);
+    let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
+    Settings::read(args, variables).map_err(|error| error.to_string())
+}
+
+fn parse(args: &[&str]) -> Result<Settings, String> {
+    read(args, &[])
+}
+
+fn with_file(bytes: impl AsRef<[u8]>, args: &[&str]) -> Result<Settings, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, bytes).unwrap();
+    read(args, &[("ETCD_CONFIG_FILE", file.path().to_str().unwrap())])
+}
+
+#[test]
+fn each_lacking_flag_is_refused_or_gets_one_warning() {
+    for setting in Lacking::all() {
+        let flag = format!("--{}", setting.name);
+        let arg = if setting.is_switch { flag.clone() } else { format!("{flag}=secret") };
+        let said = match parse(&[&arg]) {
+            Ok(Settings { warnings, .. }) => {
+                assert!(!setting.is_refused && warnings.len() == 1, "{warnings:?}");
+                warnings.concat()
+            }
+            Err(error) => {
+                assert!(setting.is_refused, "{error}");
+                error
+            }
+        };
+        assert!(said.contains(&format!("{flag}: this member ")), "{said}");
+        assert!(!said.contains("secret"), "{said}");
+    }
+}
+
+#[test]
+fn a_value_that_asks_for_nothing_new_is_accepted() {
+    let args = ["--force-new-cluster=false", "--proxy", "off", "--wal-dir=", "-logger=zap"];
+    assert_eq!(parse(&args).unwrap().warnings, [""; 0]);
+}
+
+#[test]
+fn an_empty_file_or_list_of_names_is_none() {
+    let args =
+        ["--peer-cert-allowed-cn=", "--cert-file", "", "--tls-max-version=", "--name", "a-file"];
+    let Settings { values: flags, warnings, .. } = parse(&args).unwrap();
+    assert!(flags.tls.peer_cert_allowed_cn.is_empty() && flags.tls.cert_file.is_none());
+    assert_eq!(flags.name, "a-file");
+    assert_eq!(warnings.iter().filter(|it| it.ends_with("its value is empty")).count(), 3);
+}
+
+#[test]
+fn names_all_refused_flags_at_once() {
+    let error = parse(&["--wal-dir=/wal", "--enable-v2"]).unwrap_err();
+    assert!(error.contains("--wal-dir") && error.contains("--enable-v2"), "{error}");
+}
+
+#[test]
+fn honours_the_old_names_of_flags() {
+    let args = [
+        "--experimental-snapshot-catchup-entries=7",
+        "--experimental-peer-skip-client-san-verification",
+    ];
+    let flags = parse(&args).unwrap().values;
+    assert_eq!(
+        (flags.snapshot_catchup_entries, flags.peer_skip_client_san_verification),
+        (7, true)
+    );
+}
+
+#[test]
+fn the_last_of_repeated_flags_counts() {
+    let flags = parse(&["--name=a", "-name", "b", "--initial-cluster=a=http://a:1,b=http://b:2"]);
+    let flags = flags.unwrap().values;
+    assert_eq!((&*flags.name, flags.initial_cluster.len()), ("b", 2));
+    let flags =
+        parse(&["--strict-reconfig-check=false", "--watch-progress-notify-interval=1m0.5s"]);
+    let flags = flags.unwrap().values;
+    assert!(!flags.service.protects_quorum);
+    assert_eq!(flags.service.progress_period, Duration::from_millis(60_500));
+    assert!(parse(&["--wings"]).unwrap_err().contains("--wings"));
+}
+
+#[test]
+fn a_second_list_replaces_the_first_one() {
+    let flags = parse(&["--advertise-client-urls=a,b", "--advertise-client-urls", "c,d"]);
+    assert_eq!(flags.unwrap().values.advertise_client_urls, ["c", "d"]);
+}
+
+#[test]
+fn reads_values_as_go_does() {
+    let flags =
+        parse(&["--quota-backend-bytes", "-10", "--strict-reconfig-check=0"]).unwrap().values;
+    assert_eq!((flags.service.quota_bytes, flags.service.protects_quorum), (u64::MAX, false));
+    let micros = ["0", "1µs", "1h0m0s"].map(|text| duration(text).unwrap().as_micros());
+    assert_eq!(micros, [0, 1, 3_600_000_000]);
+}
+
+#[test]
+fn without_settings_each_value_has_its_default() {
+    assert_eq!(parse(&[]).unwrap().values, Values::default());
+}
+
+#[test]
+fn a_flag_replaces_its_variable_and_may_need_another_one() {
+    let variables = [("ETCD_NAME", "b"), ("ETCD_KEY_FILE", "key")];
+    let settings = read(&["--name=a", "--cert-file=cert"], &variables).unwrap();
+    assert_eq!((&*settings.values.name, settings.values.tls.key_file), ("a", Some("key".into())));
+    assert_eq!(settings.warnings, ["ignored ETCD_NAME: --name replaces it"]);
+    assert!(parse(&["--cert-file=cert"]).unwrap_err().contains("--key-file"));
+}
+
+const FLAGS: [&str; 11] = [
+    "--name=no",
+    "--listen-client-urls=http://a:1,http://b:2",
+    "--snapshot-catchup-entries=7",
+    "--watch-progress-notify-interval=5s",
+    "--pre-vote=false",
+    "--cipher-suites=A,B",
+    "--cert-file=c",
+    "--key-file=k",
+    "--client-cert-auth",
+    "--peer-cert-allowed-cn=x,y",
+    "--peer-auto-tls",
+];
+
+const YAML: &str = "\
+# A comment.
+name: no
+data-dir:
+listen-client-urls: http://a:1, http://b:2,
+experimental-snapshot-catchup-entries: '7'
+watch-progress-notify-interval: 5000000000
+Pre-Vote: no
+force-new-cluster: off
+cipher-suites:
+  - A
+  - B
+client-transport-security:
+  cert-file: c # Another one.
+  key-file: \"k\"
+  trusted-ca-file: ''
+  client-cert-auth: yes
+peer-transport-security:
+  allowed-cn: [x, y]
+  auto-tls: true
+log-outputs: [stderr]
+";
+
+const JSON: &str = r#"{
+	"name": "no", "listen-client-urls": "http://a:1,http://b:2", "snapshot-catchup-entries": 7,
+	"watch-progress-notify-interval":5000000000, "pre-vote": false, "cipher-suites": ["A", "B"],
+	"client-transport-security": {"cert-file": "c", "key-file": "k", "client-cert-auth": true},
+	"peer-transport-security": {"allowed-cn": ["x", "y"], "auto-tls": true}, "wal-dir": null
+}"#;
+
+#[test]
+fn a_file_says_the_same_as_flags_however_it_is_saved() {
+    let expected = parse(&FLAGS).unwrap().values;
+    for text in [YAML, JSON] {
+        let (windows, document) = (text.replace('\n', "\r\n"), format!("---\n{text}\n\n"));
+        for text in [text, text.trim_end(), &windows, &format!("\u{feff}{windows}"), &document] {
+            let Settings { values, warnings, .. } = with_file(text, &[]).unwrap();
+            assert_eq!((&values, warnings), (&expected, Vec::new()), "{text}");
+        }
+    }
+    for empty in ["", "# Nothing.\n", "---\n", "{}"] {
+        assert_eq!(with_file(empty, &[]).unwrap().values, Values::default());
+    }
+}
+
+#[test]
+fn a_file_replaces_all_flags_with_a_word() {
+    let text = "name: a\nwings: 2\nclient-transport-security:\n  data-dir: b\n";
+    let Settings { values, warnings, .. } = with_file(text, &["--max-txn-ops=3"]).unwrap();
+    assert_eq!(values, parse(&["--name=a"]).unwrap().values);
+    let begins =
+        ["--max-txn-ops: ", "wings in line 2 of ", "client-transport-security.data-dir in line 4"];
+    assert_eq!(warnings.len(), begins.len());
+    for (warning, begin) in warnings.iter().zip(begins) {
+        assert!(warning.starts_with(&format!("ignored {begin}")), "{warning}");
+    }
+}
+
+#[test]
+fn an_error_in_a_file_names_its_line() {
+    let deep = format!("a: {}", "{a: ".repeat(100));
+    for (text, reason) in [
+        ("name: a\nmax-txn-ops: many", "(see max-txn-ops in line 2 of "),
+        ("name: a\nwal-dir: /wal", "cannot honour wal-dir in line 2 of "),
+        ("discovery-config:\n  token: a", "cannot honour discovery-config.token in line 2"),
+        ("\nclient-cert-auth: true", "cannot honour client-cert-auth in line 2"),
+        ("client-transport-security:\n  allowed-cn: [a]", ".allowed-cn in line 2"),
+        ("peer-transport-security: true", "cannot honour peer-transport-security in line 1"),
+        ("name: a\nname: b", "repeats name in line 1"),
+        ("data-dir: [a, b]", "needs one value"),
+        ("name: &n a\ndata-dir: *n", "line 2 has an alias"),
+        ("name: a\n---\nname: b", "line 3 begins a second document"),
+        ("ETCD_NAME=a", "line 1 is not of the form"),
+        ("- name: a", "line 1 is not of the form"),
+        (&deep, "line 1 is not of the form"),
+        ("name: a\n b: c", "names: line 2: "),
+        ("n\0a\0", "not UTF-8"),
+        (&"#".repeat(2 << 20), "longer than 1 MiB"),
+    ] {
+        let error = with_file(text, &[]).unwrap_err();
+        assert!(error.contains(reason), "{reason}: {error}");
+    }
+}
+
+#[test]
+fn no_change_of_a_file_panics() {
+    let mut random = fastrand::Rng::with_seed(7);
+    let refused = (0..100).filter(|_| {
+        let mut bytes = random.choice([YAML, JSON]).unwrap().as_bytes().to_vec();
+        let position = random.usize(..bytes.len());
+        bytes[position] = *random.choice(b"{}[]:,-?&*!|\"'\n\t #").unwrap();
+        with_file(bytes, &[]).is_err()
+    });
+    assert!(refused.count() > 10);
+}

@@ -1,0 +1,121 @@
+//! Checks the settings against each other.
+
+use super::host::Host;
+use super::settings::Settings;
+use super::source::Given;
+use super::values::{ClusterState, Values};
+use raftwire::{ClusterId, MemberId};
+use raftwire_consensus::NodeConfig;
+use std::ffi::OsString;
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::time::Duration;
+use thiserror::Error;
+
+/// It is no flag, so that etcd can start with the same command line.
+const CLIENT_THREADS: &str = "RAFTWIRE_CLIENT_THREADS";
+/// The member's own thread limits the rate long before more threads would help.
+const CLIENT_THREADS_MAX: usize = 64;
+
+/// Why the settings do not fit together.
+#[derive(Debug, Error)]
+pub(crate) enum ConfigError {
+    #[error("{0} has no address")]
+    NoPeerUrl(String),
+    #[error("{election} must be at least 5 times as long as {heartbeat}")]
+    ElectionTimeout { election: String, heartbeat: String },
+    #[error("{CLIENT_THREADS} must be a number from 1 to {CLIENT_THREADS_MAX}")]
+    ClientThreads,
+}
+
+/// The settings of a member, and where they came from.
+#[derive(Debug)]
+pub(crate) struct Config {
+    values: Values,
+    given: Vec<Given>,
+    pub(crate) host: Host,
+    /// How many threads serve clients.
+    pub(crate) client_threads: usize,
+}
+
+impl Config {
+    pub(crate) fn new(settings: &Settings) -> Result<Self, ConfigError> {
+        let host = Host::detect();
+        let client_threads = client_threads(&host, std::env::var_os(CLIENT_THREADS))?;
+        let (values, given) = (settings.values.clone(), settings.given.clone());
+        let config = Self { values, given, host, client_threads };
+        if config.listen_peer_urls.is_empty() {
+            return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
+        }
+        if config.election_timeout / 5 < config.heartbeat_interval.max(1) {
+            let [election, heartbeat] =
+                ["election-timeout", "heartbeat-interval"].map(|flag| config.origin(flag));
+            return Err(ConfigError::ElectionTimeout { election, heartbeat });
+        }
+        Ok(config)
+    }
+
+    /// Returns the name under which the operator has given a setting. That is the flag for a default.
+    fn origin(&self, flag: &str) -> String {
+        let given = self.given.iter().find(|given| given.flag == flag);
+        given.map_or_else(|| format!("--{flag}"), |given| given.origin.to_string())
+    }
+
+    /// Returns where each setting came from that does not have its default.
+    pub(crate) fn origins(&self) -> String {
+        self.given.iter().map(|given| given.origin.to_string()).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        let default = || PathBuf::from(format!("{}.etcd", self.name));
+        self.data_dir.clone().unwrap_or_else(default)
+    }
+
+    /// Returns the settings for consensus.
+    pub(crate) fn node(&self, id: MemberId, cluster: ClusterId) -> NodeConfig {
+        let mut node = NodeConfig::new(id, cluster, self.data_dir());
+        node.join = self.initial_cluster_state == ClusterState::Existing;
+        node.tick = Duration::from_millis(self.heartbeat_interval);
+        let ticks = self.election_timeout / self.heartbeat_interval.max(1);
+        node.election_ticks = u32::try_from(ticks).unwrap_or(u32::MAX);
+        node.pre_vote = self.pre_vote;
+        node.snapshot_entries = self.snapshot_count;
+        node.catch_up_entries = self.snapshot_catchup_entries;
+        node.request_bytes_max = self.max_request_bytes;
+        // As in etcd: 5 s for the disk, and two elections.
+        node.request_timeout = Duration::from_millis(5000 + 2 * self.election_timeout);
+        node
+    }
+}
+
+impl Deref for Config {
+    type Target = Values;
+
+    fn deref(&self) -> &Values {
+        &self.values
+    }
+}
+
+/// Returns the number of threads for clients. By default they leave a processor to the member's own thread.
+fn client_threads(host: &Host, variable: Option<OsString>) -> Result<usize, ConfigError> {
+    let Some(text) = variable.filter(|text| !text.is_empty()) else {
+        return Ok(host.processors.saturating_sub(1).clamp(1, CLIENT_THREADS_MAX));
+    };
+    let threads = text.to_string_lossy().trim().parse().ok();
+    threads.filter(|it| (1..=CLIENT_THREADS_MAX).contains(it)).ok_or(ConfigError::ClientThreads)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_threads_follow_the_processors_unless_a_variable_sets_them() {
+        let threads = |processors, text: &str| {
+            client_threads(&Host { processors, memory_bytes: None }, Some(text.into())).ok()
+        };
+        assert_eq!([1, 2, 4, 16, 256].map(|it| threads(it, "")), [1, 1, 3, 15, 64].map(Some));
+        let set = ["4", "4\r", "0", "65", "many"].map(|text| threads(2, text));
+        assert_eq!(set, [Some(4), Some(4), None, None, None]);
+    }
+}

@@ -1,0 +1,203 @@
+//! The settings that the member honours. A field's comment is the help of its flag.
+//!
+//! Each part of the member gets its group of fields as it is.
+
+use super::listen_url::ListenUrl;
+use super::tls::TlsFlags;
+use clap::builder::RangedU64ValueParser;
+use clap::{Args, Command, FromArgMatches};
+use parsers::{duration, founder, level, progress_period, quota};
+use raftwire::transport::PeerUrl;
+use raftwire_mvcc::TXN_OPS_MAX;
+use std::path::PathBuf;
+use std::time::Duration;
+use tracing::Level;
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub(crate) struct Values {
+    /// Name of this member
+    #[arg(long, default_value = "default")]
+    pub(crate) name: String,
+    /// Data directory [default: NAME.etcd]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Addresses to accept members at
+    #[arg(
+        long,
+        value_name = "URL,...",
+        value_delimiter = ',',
+        default_value = "http://localhost:2380"
+    )]
+    pub(crate) listen_peer_urls: Vec<ListenUrl>,
+    /// Addresses to accept clients at
+    #[arg(
+        long,
+        value_name = "URL,...",
+        value_delimiter = ',',
+        default_value = "http://localhost:2379"
+    )]
+    pub(crate) listen_client_urls: Vec<ListenUrl>,
+    /// More addresses to accept clients at. In etcd they are for HTTP only
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    pub(crate) listen_client_http_urls: Vec<ListenUrl>,
+    /// Addresses of this member for the other members
+    #[arg(
+        long,
+        value_name = "URL,...",
+        value_delimiter = ',',
+        default_value = "http://localhost:2380"
+    )]
+    pub(crate) initial_advertise_peer_urls: Vec<PeerUrl>,
+    /// Addresses of this member for clients
+    #[arg(
+        long,
+        value_name = "URL,...",
+        value_delimiter = ',',
+        default_value = "http://localhost:2379"
+    )]
+    pub(crate) advertise_client_urls: Vec<String>,
+    /// Founding members [default: this member alone]
+    #[arg(long, value_name = "NAME=URL,...", value_delimiter = ',', value_parser = founder)]
+    pub(crate) initial_cluster: Vec<(String, PeerUrl)>,
+    /// Keeps clusters with the same addresses apart
+    #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
+    pub(crate) initial_cluster_token: String,
+    /// Whether to found a new cluster, or to join an existing one. Ignored if the data directory has data
+    #[arg(long, value_enum, default_value = "new")]
+    pub(crate) initial_cluster_state: ClusterState,
+    /// Milliseconds between two heartbeats of a leader
+    #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    pub(crate) heartbeat_interval: u64,
+    /// Milliseconds without a heartbeat after which a member starts an election
+    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=50_000))]
+    pub(crate) election_timeout: u64,
+    /// How many entries are applied between two snapshots
+    #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) snapshot_count: u64,
+    /// How many applied entries stay in memory for slow members
+    #[arg(
+        long,
+        alias = "experimental-snapshot-catchup-entries",
+        value_name = "COUNT",
+        default_value_t = 5000
+    )]
+    pub(crate) snapshot_catchup_entries: u64,
+    /// Maximum size of a request, up to 32 MiB
+    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19, value_parser = RangedU64ValueParser::<usize>::new().range(..=32 << 20))]
+    pub(crate) max_request_bytes: usize,
+    /// Ask the others before starting an election
+    #[arg(long, default_value_t = true)]
+    pub(crate) pre_vote: bool,
+    #[command(flatten)]
+    pub(crate) service: ServiceConfig,
+    #[command(flatten)]
+    pub(crate) clients: ClientConfig,
+    /// Features of etcd to turn on or off. The member has none of them, and warns about each
+    #[arg(long, value_name = "NAME=BOOL,...", value_delimiter = ',')]
+    pub(crate) feature_gates: Vec<String>,
+    /// Lowest level of log lines: debug, info, warn or error
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level)]
+    pub(crate) log_level: Level,
+    #[command(flatten)]
+    pub(crate) tls: TlsFlags,
+    /// Host names or addresses of which each client's certificate must have one
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = "TLS")]
+    pub(crate) client_cert_allowed_hostname: Vec<String>,
+    /// Accept a member that connects from an address which is not in its certificate
+    #[arg(long, alias = "experimental-peer-skip-client-san-verification", help_heading = "TLS")]
+    pub(crate) peer_skip_client_san_verification: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub(crate) struct ServiceConfig {
+    /// Quota for the database. 0 is the default of 2 GiB, and a negative one means no quota
+    #[arg(long = "quota-backend-bytes", value_name = "BYTES", default_value = "0")]
+    #[arg(allow_negative_numbers = true, value_parser = |text: &str| text.parse().map(quota))]
+    pub(crate) quota_bytes: u64,
+    /// How many operations a transaction may have
+    #[arg(long = "max-txn-ops", value_name = "COUNT", default_value_t = TXN_OPS_MAX)]
+    pub(crate) txn_ops_max: usize,
+    /// How many learners the cluster may have
+    #[arg(long = "max-learners", alias = "experimental-max-learners")]
+    #[arg(value_name = "COUNT", default_value_t = 1)]
+    pub(crate) learners_max: usize,
+    /// Refuse changes of the members that would endanger the quorum
+    #[arg(long = "strict-reconfig-check", default_value_t = true)]
+    pub(crate) protects_quorum: bool,
+    /// How often a watch without events learns the current revision
+    #[arg(long = "watch-progress-notify-interval")]
+    #[arg(alias = "experimental-watch-progress-notify-interval", value_name = "DURATION")]
+    #[arg(default_value = "10m", value_parser = |text: &str| duration(text).map(progress_period))]
+    pub(crate) progress_period: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub(crate) struct ClientConfig {
+    /// How many requests may be open on a client's connection. 0 is the default of 10000
+    #[arg(long = "max-concurrent-streams", value_name = "COUNT", default_value_t = 0)]
+    pub(crate) streams_max: u32,
+    /// How long a client may be silent before it gets a ping. 0 turns pings off
+    #[arg(long = "grpc-keepalive-interval", value_name = "DURATION")]
+    #[arg(default_value = "2h", value_parser = duration)]
+    pub(crate) keepalive_interval: Duration,
+    /// How long a client may stay silent after a ping. 0 turns pings off
+    #[arg(long = "grpc-keepalive-timeout", value_name = "DURATION")]
+    #[arg(default_value = "20s", value_parser = duration)]
+    pub(crate) keepalive_timeout: Duration,
+}
+
+/// Whether the cluster exists already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum ClusterState {
+    /// The founding members start together.
+    New,
+    /// This member was added to the cluster.
+    Existing,
+}
+
+impl Default for Values {
+    fn default() -> Self {
+        let matches = Self::augment_args(Command::new("")).try_get_matches_from([""]);
+        matches.and_then(|matches| Self::from_arg_matches(&matches)).expect("each default is valid")
+    }
+}
+
+/// Reads values as etcd does.
+pub(crate) mod parsers {
+    use jiff::SignedDuration;
+    use raftwire::transport::PeerUrl;
+    use std::time::Duration;
+    use tracing::Level;
+
+    /// Parses a duration as Go writes it, such as `1h0m0s` or `1.5ms`.
+    pub(crate) fn duration(text: &str) -> Result<Duration, jiff::Error> {
+        let text = if text == "0" { "0s" } else { text };
+        text.parse::<SignedDuration>()?.try_into()
+    }
+
+    /// Parses a level of the log. etcd has two more above `error`, for the lines with which it ends.
+    pub(crate) fn level(text: &str) -> Result<Level, tracing::metadata::ParseLevelError> {
+        if matches!(text, "panic" | "fatal") { Ok(Level::ERROR) } else { text.parse() }
+    }
+
+    pub(crate) fn founder(text: &str) -> Result<(String, PeerUrl), String> {
+        let (name, url) = text.split_once('=').ok_or("not of the form NAME=URL")?;
+        Ok((name.to_owned(), url.parse().map_err(|error| format!("{error}"))?))
+    }
+
+    pub(crate) fn quota(bytes: i64) -> u64 {
+        match u64::try_from(bytes) {
+            Ok(0) => 2 << 30,
+            Ok(bytes) => bytes,
+            Err(_) => u64::MAX,
+        }
+    }
+
+    pub(crate) fn progress_period(period: Duration) -> Duration {
+        if period.is_zero() {
+            Duration::from_secs(600)
+        } else {
+            period.max(Duration::from_millis(100))
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
+
+use crate::messages::ClusterMember;
+use crate::state::unsupported::check_v2_store;
+use crate::state::{Reply, State, entry, io_error, reads_range, v2_dump};
+use bytes::Bytes;
+use prometheus::Histogram;
+use prost::Message;
+use raftwire_consensus::{Answers, Committed, Members, StateMachine, disk_histogram};
+use raftwire_mvcc::messages::{PutResponse, RangeRequest};
+use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
+use raftwire_storage::disk::Disk;
+use std::fmt;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How many bytes of changes may wait for the disk. The next request waits for a commit.
+const UNSAVED_BYTES_MAX: usize = 64 << 20;
+/// How many versions a compaction removes between two commits.
+const REMOVALS_PER_COMMIT: usize = 10_000;
+
+/// How many steps of a compaction follow a commit. Each takes up to 1 ms, and there is a commit in each tick.
+const CLEANING_STEPS_MAX: usize = 500;
+
+/// The state machine of a member: the store, in the file `db`.
+pub struct Applier {
+    pub(super) state: State,
+    options: Options,
+    disk: Arc<dyn Disk>,
+    /// The last applied entry. Locked while an entry is applied.
+    applied: Mutex<u64>,
+    /// Locked while a compaction removes old versions.
+    cleaning: Mutex<()>,
+    /// The times of leases count from this moment.
+    started: Instant,
+    /// How long commits of the store take.
+    pub(crate) commit_seconds: Histogram,
+}
+
+/// The result of a request.
+#[derive(Debug)]
+pub struct Applied {
+    /// The index of its entry.
+    pub index: u64,
+    /// The reply, or why the request changed nothing.
+    pub reply: Result<Reply, Error>,
+}
+
+/// A summary of the state, to compare members at the same index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Digest {
+    /// The index of the last entry that was applied.
+    pub applied: u64,
+    /// The store's [running hash](Store::running_hash) of all keys and values.
+    pub hash: u64,
+    /// The number of keys.
+    pub keys: u64,
+    /// The sum of the versions of all keys.
+    pub versions: u64,
+}
+
+impl fmt::Debug for Applier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Applier").field("file", &self.state.file).finish_non_exhaustive()
+    }
+}
+
+impl Applied {
+    /// Returns how often the key of a put was put since it was created, if the request asked for
+    /// the previous pair. Returns 0 for other requests.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        let Ok(Reply::Put(PutResponse { prev_kv, .. })) = &self.reply else { return 0 };
+        let previous = prev_kv.clone().and_then(|pair| KeyValue::decode(pair).ok());
+        1 + previous.map_or(0, |pair| pair.version.unsigned_abs())
+    }
+}
+
+impl Applier {
+    /// Opens the store in the file `db` of a directory.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or is not etcd's. `Unsupported` if it has something that the member
+    /// cannot honour, such as authentication.
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> io::Result<Self> {
+        let file = dir.join("db");
+        let state = State::open(&*disk, &file, options.clone())?;
+        let (applied, _) = state.store.saved_index().map_err(|error| io_error(&file, &error))?;
+        let (applied, started) = (Mutex::new(applied), Instant::now());
+        let commit_seconds = disk_histogram(
+            "etcd_disk_backend_commit_duration_seconds",
+            "How long commits of the database take",
+        );
+        Ok(Self {
+            state,
+            options,
+            disk,
+            applied,
+            cleaning: Mutex::default(),
+            started,
+            commit_seconds,
+        })
+    }
+
+    fn commit_store(&self) -> io::Result<()> {
+        let _timer = self.commit_seconds.start_timer();
+        self.store().commit().map_err(|error| io_error(&self.state.file, &error))
+    }
+
+    /// Returns the store, to read and to watch.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.state.store
+    }
+
+    /// Returns the members of the cluster, ordered by id.
+    ///
+    /// # Errors
+    ///
+    /// None, because the members are in memory.
+    pub fn members(&self) -> Result<Vec<ClusterMember>, Error> {
+        Ok(self.state.cluster().members())
+    }
+
+    /// Returns the time since the start, for leases.
+    pub(crate) fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Returns the pair of `key`.
+    ///
+    /// # Errors
+    ///
+    /// The database cannot be read.
+    pub fn value(&self, key: Bytes) -> Result<Option<KeyValue>, Error> {
+        let found = self.store().range(&RangeRequest { key, ..Default::default() })?;
+        Ok(found.kvs.into_iter().next().and_then(|pair| KeyValue::decode(pair).ok()))
+    }
+
+    /// Returns a summary of the state. It reads the heads of all keys.
+    ///
+    /// # Errors
+    ///
+    /// The database cannot be read.
+    pub fn digest(&self) -> Result<Digest, Error> {
+        loop {
+            // The member's thread must not wait until all keys are read.
+            let guard = lock(&self.applied);
+            let (applied, revision) = (*guard, self.store().revision());
+            let hash = self.store().running_hash(revision).unwrap_or_default();
+            drop(guard);
+            let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
+            let all =
+                RangeRequest { key, range_end, revision, keys_only: true, ..Default::default() };
+            let keys = match self.store().range(&all) {
+                Err(Error::Replaced) => continue,
+                found => found?.kvs,
+            };
+            let version = |pair: &Bytes| KeyValue::decode(&**pair).map_or(0, |it| it.version);
+            let versions = keys.iter().map(version).sum::<i64>().unsigned_abs();
+            return Ok(Digest { applied, hash, keys: keys.len() as u64, versions });
+        }
+    }
+
+    fn must_wait(&self) -> bool {
+        self.store().unsaved().1 > UNSAVED_BYTES_MAX
+    }
+}
+
+impl StateMachine for Applier {
+    type Outcome = Applied;
+    type Snapshot = Frozen;
+    /// The store and its file.
+    type Loaded = (Store, PathBuf);
+
+    fn apply<'a>(
+        &self,
+        entries: impl Iterator<Item = Committed<'a>>,
+        answers: &mut Answers<'_, Applied>,
+    ) -> io::Result<()> {
+        let (mut applied, mut now) = (lock(&self.applied), self.now());
+        for committed in entries {
+            // Such a request is slow, so this is not the member's thread.
+            if committed.request.is_some() && self.must_wait() {
+                self.commit_store()?;
+                now = self.now();
+            }
+            let is_awaited = |id| answers.is_awaited(committed.index, id);
+            if let Some((id, reply)) = self.state.apply(committed, now, &is_awaited)? {
+                answers.push(id, Applied { index: committed.index, reply });
+            }
+            *applied = committed.index;
+        }
+        Ok(())
+    }
+
+    fn is_slow(&self, request: &Bytes) -> bool {
+        self.must_wait() || reads_range(request)
+    }
+
+    fn can_replay(&self, request: &Bytes) -> bool {
+        // Whether a change of users is harmless depends on the users of that time.
+        matches!(entry::check(request), Ok(None))
+    }
+
+    fn durable_index(&self) -> io::Result<u64> {
+        Ok(self.store().saved_index().map_err(io::Error::other)?.0)
+    }
+
+    fn commit(&self) -> io::Result<()> {
+        self.commit_store()?;
+        // A snapshot may commit at the same time. The next commit continues.
+        let Ok(_cleaning) = self.cleaning.try_lock() else { return Ok(()) };
+        for _ in 0..CLEANING_STEPS_MAX {
+            if !self.store().clean_up() {
+                break;
+            }
+            let (changes, bytes) = self.store().unsaved();
+            if changes > REMOVALS_PER_COMMIT || bytes > UNSAVED_BYTES_MAX / 2 {
+                self.commit_store()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Frozen {
+        self.store().freeze()
+    }
+
+    fn read_snapshot(snapshot: &Frozen) -> io::Result<(Box<dyn Read + Send>, u64)> {
+        let reader = snapshot.snapshot().map_err(io::Error::other)?.reader();
+        let bytes = reader.length();
+        Ok((Box::new(reader), bytes))
+    }
+
+    fn load(&self, file: &Path, index: u64) -> io::Result<(Store, PathBuf)> {
+        let store = State::open(&*self.disk, file, self.options.clone())?.store;
+        match store.saved_index().map_err(io::Error::other)? {
+            (saved, _) if saved == index => Ok((store, file.to_owned())),
+            (saved, _) => {
+                Err(io::Error::other(format!("the database has index {saved} instead of {index}")))
+            }
+        }
+    }
+
+    fn encode_members(&self, members: &Members) -> Bytes {
+        v2_dump::encode(members)
+    }
+
+    fn decode_members(&self, data: &[u8]) -> io::Result<Members> {
+        Ok(v2_dump::decode(data)?)
+    }
+
+    fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
+        check_v2_store(data).map_err(|unsupported| unsupported.refuse("the snapshot"))
+    }
+
+    fn install(&self, (store, file): Self::Loaded) -> io::Result<Self::Loaded> {
+        let mut applied = lock(&self.applied);
+        self.disk.rename(&file, &self.state.file)?;
+        // Later commits must not be in a file with the old name.
+        self.disk.sync_dir(self.state.file.parent().unwrap_or(&self.state.file))?;
+        *applied = store.saved_index().map_err(io::Error::other)?.0;
+        Ok((self.state.replace(store)?, file))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::{InternalRaftRequest, Operation, RequestHeader};
+    use raftwire::{ClusterId, MemberId};
+    use raftwire_consensus::{Founder, Member, NodeConfig};
+    use raftwire_mvcc::messages::PutRequest;
+    use raftwire_storage::disk::OsDisk;
+
+    fn turns(member: &mut Member<Applier>) {
+        while member.has_work() {
+            member.begin_turn(&mut |_| {});
+            member.apply_requests().unwrap();
+            member.persist(&mut |_| {}).unwrap();
+            member.end_turn().unwrap();
+        }
+    }
+
+    fn only_member(dir: &Path) -> Member<Applier> {
+        let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
+        config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
+        let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
+        Member::open(config, open, &disk, 1).unwrap()
+    }
+
+    #[test]
+    fn the_thread_of_the_member_never_commits() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut member = only_member(dir.path());
+        turns(&mut member);
+        member.campaign();
+        turns(&mut member);
+        let value = Bytes::from(vec![0; UNSAVED_BYTES_MAX / 4]);
+        let put = PutRequest { key: "key".into(), value, ..Default::default() };
+        let header = Some(RequestHeader { id: 1 });
+        let request = InternalRaftRequest { operation: Some(Operation::Put(put)), header };
+        let request = Bytes::from(request.encode_to_vec());
+        // The last one has to wait.
+        for _ in 0..5 {
+            member.propose([request.clone()]).unwrap();
+            turns(&mut member);
+        }
+        let store = member.machine().store().clone();
+        assert_eq!((store.revision(), store.saved_index().unwrap().0), (5, 0));
+        while let Some(job) = member.take_job() {
+            member.finish_job(job.run().unwrap()).unwrap();
+        }
+        assert_eq!(store.revision(), 6);
+        assert!(store.unsaved().1 < UNSAVED_BYTES_MAX);
+    }
+}

@@ -1,0 +1,140 @@
+//! The memory and the threads that the requests to one member may take.
+
+use super::turns::Turns;
+use crate::config::Host;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+pub(crate) use tokio::sync::OwnedSemaphorePermit as Permit;
+
+/// From this limit for the memory on, the budgets have their full size. They then take up to half of it.
+const FULL_MEMORY_BYTES: u64 = 3 << 30;
+/// The budgets shrink to an eighth at most. With less, usual clients would be refused.
+const DIVISOR_MAX: u32 = 8;
+
+/// How many long responses a connection may have.
+const CONNECTION_RESPONSES: u32 = 32;
+
+/// The budgets of a member.
+#[derive(Debug)]
+pub(crate) struct Budgets {
+    /// The size of each of the three parts of the memory for the messages of connections.
+    pub(crate) message_bytes: usize,
+    /// The bytes of the large requests that are on their way through the log.
+    ///
+    /// A leader with 64 MiB of unapplied entries drops forwarded requests, and their clients would time out.
+    pub(super) large_bytes: Budget,
+    /// The bytes of the large requests that may stay open for any time.
+    pub(crate) lasting_bytes: Budget,
+    /// The operations and conditions of the open transactions. Each takes up to 512 bytes.
+    pub(crate) txn_parts: Budget,
+    /// The MiB of the long responses that are read at once.
+    pub(crate) range_mib: Budget,
+    /// The long responses that are read in parts. Each takes 256 KiB, and one more value.
+    pub(crate) ranges_in_parts: Budget,
+    /// For long ranges. The other processors serve short requests.
+    pub(crate) long_reads: Turns,
+    /// For short reads that miss the page cache.
+    pub(crate) cold_reads: Turns,
+    /// For hashes, which read the whole database.
+    pub(crate) hashes: Turns,
+}
+
+impl Budgets {
+    /// Returns budgets that fit the host. They halve with its memory.
+    pub(crate) fn new(host: &Host) -> Self {
+        let divisor = FULL_MEMORY_BYTES.div_ceil(host.memory_bytes.unwrap_or(u64::MAX).max(1));
+        let divisor =
+            u32::try_from(divisor).unwrap_or(u32::MAX).min(DIVISOR_MAX).next_power_of_two();
+        Self {
+            message_bytes: (256 << 20) / divisor as usize,
+            large_bytes: Budget::new(16 << 20),
+            lasting_bytes: Budget::new((32 << 20) / divisor),
+            txn_parts: Budget::new((1 << 17) / divisor),
+            range_mib: Budget::new(512 / divisor),
+            ranges_in_parts: Budget::new(256 / divisor),
+            // Each takes a quarter of `range_mib` while it reads.
+            long_reads: Turns::new((host.processors / 2).clamp(2, 4)),
+            cold_reads: Turns::new(16),
+            hashes: Turns::new(1),
+        }
+    }
+
+    /// Returns the share of a new connection.
+    pub(crate) fn share(&self) -> Share {
+        let responses = Budget::new(CONNECTION_RESPONSES.min(self.ranges_in_parts.size / 4));
+        Share { responses, txn_parts: Budget::new(self.txn_parts.size / 4) }
+    }
+}
+
+/// What one connection may take of the budgets, so that it cannot keep other clients waiting.
+#[derive(Debug)]
+pub(crate) struct Share {
+    /// Its long responses.
+    pub(crate) responses: Budget,
+    /// The operations and conditions of its open transactions.
+    pub(crate) txn_parts: Budget,
+}
+
+/// An amount of something. A request that needs more than there is takes all of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Budget {
+    pub(crate) size: u32,
+    free: Arc<Semaphore>,
+}
+
+impl Budget {
+    fn new(size: u32) -> Self {
+        Self { size, free: Arc::new(Semaphore::new(size as usize)) }
+    }
+
+    /// Waits in line for an amount. It comes back when the result is dropped.
+    pub(crate) async fn take(&self, amount: usize) -> Option<Permit> {
+        self.free.clone().acquire_many_owned(self.permits(amount)).await.ok()
+    }
+
+    /// Takes an amount if that needs no wait.
+    pub(crate) fn try_take(&self, amount: usize) -> Option<Permit> {
+        self.free.clone().try_acquire_many_owned(self.permits(amount)).ok()
+    }
+
+    fn permits(&self, amount: usize) -> u32 {
+        u32::try_from(amount).unwrap_or(u32::MAX).min(self.size)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_memory(mib: Option<u64>) -> Budgets {
+        Budgets::new(&Host { processors: 2, memory_bytes: mib.map(|mib| mib << 20) })
+    }
+
+    #[test]
+    fn the_budgets_take_at_most_half_of_the_memory() {
+        let sum_mib = |mib| {
+            let it = with_memory(mib);
+            let bytes = 3 * it.message_bytes as u64
+                + u64::from(it.large_bytes.size + it.lasting_bytes.size + 512 * it.txn_parts.size)
+                + (u64::from(it.range_mib.size + it.ranges_in_parts.size / 4) << 20);
+            bytes >> 20
+        };
+        assert_eq!([None, Some(3072), Some(3071), Some(0)].map(sum_mib), [1456, 1456, 736, 196]);
+        for mib in (400..8000).step_by(16) {
+            assert!(sum_mib(Some(mib)) <= mib / 2, "{mib}");
+        }
+    }
+
+    #[test]
+    fn a_connection_has_a_quarter_of_the_parts() {
+        let budgets = with_memory(None);
+        let share = budgets.share();
+        let all = share.txn_parts.try_take(usize::MAX).unwrap();
+        assert_eq!(all.num_permits(), budgets.txn_parts.size as usize / 4);
+        assert!(share.txn_parts.try_take(1).is_none());
+        assert!(budgets.share().txn_parts.try_take(1).is_some());
+        drop(all);
+        assert!(share.txn_parts.try_take(1).is_some());
+    }
+}

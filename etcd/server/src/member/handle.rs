@@ -1,0 +1,111 @@
+//! A running member with its settings and budgets.
+
+use super::budget::Budgets;
+use super::server::{Server, message_bytes_max};
+use crate::config::{Host, ServiceConfig};
+use crate::error::Error;
+use crate::state::{Cluster, ETCD_VERSION};
+use raftwire::MemberId;
+use raftwire_consensus::Status;
+use raftwire_mvcc::messages::ResponseHeader;
+use raftwire_mvcc::{HashKv, Store};
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+/// What the services, the peers and the tasks of one member share.
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) server: Server,
+    pub(crate) id: MemberId,
+    pub(crate) cluster_id: u64,
+    /// How long a request may take.
+    pub(crate) timeout: Duration,
+    /// The maximum size of a client's message.
+    pub(crate) message_bytes_max: usize,
+    pub(crate) config: ServiceConfig,
+    pub(crate) budgets: Budgets,
+    /// Is notified while the member has been without a leader for long.
+    pub(crate) leaderless: Notify,
+}
+
+impl Member {
+    pub(crate) fn new(server: Server, config: ServiceConfig, host: &Host) -> Self {
+        let node = server.node.config();
+        Self {
+            id: node.id,
+            cluster_id: node.cluster.0,
+            timeout: node.request_timeout,
+            message_bytes_max: message_bytes_max(node),
+            config,
+            budgets: Budgets::new(host),
+            leaderless: Notify::new(),
+            server,
+        }
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        self.server.node.machine().store()
+    }
+
+    pub(crate) fn cluster(&self) -> Arc<Cluster> {
+        self.server.node.machine().state.cluster()
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.server.node.status()
+    }
+
+    /// Returns the header of a response.
+    pub(crate) fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        let (cluster_id, member_id) = (self.cluster_id, self.id.0);
+        let raft_term = self.server.node.with_status(|status| status.term);
+        Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
+    }
+
+    /// Returns the header of a response, with the current revision.
+    pub(crate) fn current_header(&self) -> Option<ResponseHeader> {
+        self.header(self.store().revision())
+    }
+
+    /// Completes a header of the store, which has only a revision.
+    pub(crate) fn complete(&self, header: &mut Option<ResponseHeader>) {
+        *header = self.header(header.map_or(0, |header| header.revision));
+    }
+
+    /// Waits until this member has all writes that were acknowledged before the call.
+    pub(crate) async fn read(&self) -> Result<(), Error> {
+        Ok(self.in_time(self.server.node.read()).await??)
+    }
+
+    /// Limits the time of a wait for the member. Its thread answers nobody while its disk hangs.
+    pub(crate) async fn in_time<T>(&self, answer: impl Future<Output = T>) -> Result<T, Error> {
+        timeout(self.timeout, answer).await.map_err(|_| Error::Timeout)
+    }
+
+    pub(crate) fn check_not_learner(&self) -> Result<(), Error> {
+        if self.server.node.with_status(Status::is_learner) { Err(Error::Learner) } else { Ok(()) }
+    }
+
+    /// Refuses a request for which the database has no room.
+    pub(crate) fn check_quota(&self, cost: u64) -> Result<(), Error> {
+        self.store().has_room(cost, self.config.quota_bytes).then_some(()).ok_or(Error::NoSpace)
+    }
+
+    /// Returns the hash of the keys and values up to a revision.
+    pub(crate) async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
+        let store = self.store().clone();
+        Ok(self.budgets.hashes.run(move || store.hash_kv(revision)).await??)
+    }
+
+    /// Returns the versions of the member and of the cluster as JSON, for clients and other members.
+    pub(crate) fn versions_json(&self) -> String {
+        let cluster = self.cluster().version;
+        let cluster =
+            cluster.map_or_else(|| "not_decided".to_owned(), |version| version.to_string());
+        json!({ "etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": cluster })
+            .to_string()
+    }
+}

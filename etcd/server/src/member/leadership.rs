@@ -1,0 +1,53 @@
+//! Whether this member leads, and how it hands the leadership over.
+
+use super::handle::Member;
+use crate::error::Error;
+use raftwire::MemberId;
+use raftwire_consensus::{Role, Status};
+use tokio::time::timeout;
+
+/// Returns the term in which this member leads. An answer to a client also needs
+/// [`confirm_term`].
+///
+/// The role alone is not enough. A member whose disk hangs does not notice that it was replaced.
+/// So a member that has missed three ticks asks a quorum, which may take a whole request timeout.
+pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
+    let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
+    if member.server.node.since_tick() > member.server.node.config().tick.saturating_mul(3) {
+        confirm_term(member, term).await?;
+    }
+    Ok(term)
+}
+
+/// Asks a quorum whether this member still leads in `term`, and waits for all committed entries.
+pub(crate) async fn confirm_term(member: &Member, term: u64) -> Result<(), Error> {
+    member.read().await?;
+    let is_same = member.server.node.with_status(led) == Some(term);
+    is_same.then_some(()).ok_or(Error::NotLeader)
+}
+
+/// Returns the term in which the member believes that it leads.
+pub(super) fn led(status: &Status) -> Option<u64> {
+    (status.role == Role::Leader).then_some(status.term)
+}
+
+/// Returns whether the member knows a leader. It does not while its disk hangs.
+pub(crate) fn has_leader(member: &Member) -> bool {
+    let node = &member.server.node;
+    node.with_status(|status| status.leader.is_some())
+        && node.since_tick() < node.config().election_timeout()
+}
+
+/// Lets another member lead, if this one does.
+pub(crate) async fn hand_over(member: &Member) {
+    let (node, status) = (&member.server.node, member.status());
+    // The member that has been connected for the longest time is the most reliable one.
+    let others = status.voters.iter().map(|id| MemberId(*id));
+    let successor = others.filter_map(|id| Some((node.connected_for(id)?, id))).max();
+    if let (Role::Leader, Some((_, successor))) = (status.role, successor) {
+        node.transfer_leader(successor);
+        let replaced = node.wait_for(|status| status.leader.is_some_and(|id| id != member.id));
+        // After this time, raft gives up too.
+        let _ = timeout(node.config().election_timeout(), replaced).await;
+    }
+}

@@ -1,0 +1,43 @@
+//! Changes the members of the cluster.
+
+use super::handle::Member;
+use super::leadership::{confirm_term, led_term};
+use super::propose::with_leader;
+use crate::error::Error;
+use raftwire::MemberId;
+use raftwire_consensus::MemberChange;
+use tokio::time::sleep;
+
+/// Promotes a learner if this member is the leader. No other member knows whether it has caught up.
+pub(crate) async fn promote(member: &Member, id: MemberId) -> Result<(), Error> {
+    confirm_term(member, led_term(member).await?).await?;
+    let status = member.status();
+    if status.voters.contains(&id.0) {
+        return Err(Error::NotLearner);
+    }
+    if !status.learners.contains(&id.0) {
+        return Err(Error::MemberNotFound);
+    }
+    let node = &member.server.node;
+    let is_ready = || node.with_status(|status| status.ready_learners.contains(&id.0));
+    if !is_ready() {
+        // The status may lack the last answer of the learner until the next heartbeat.
+        sleep(node.config().tick.saturating_mul(2)).await;
+    }
+    if !is_ready() {
+        return Err(Error::LearnerBehind);
+    }
+    change(member, MemberChange::Promote { id }).await
+}
+
+/// Changes the members through the log.
+pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), Error> {
+    // In the log, a change of member 0 succeeds without effect.
+    if let MemberChange::Remove { id } | MemberChange::Update { id, .. } = change
+        && id.0 == 0
+    {
+        return Err(Error::MemberNotFound);
+    }
+    let changed = with_leader(&member.server, || member.server.node.change(change.clone()));
+    Ok(member.in_time(changed).await??)
+}

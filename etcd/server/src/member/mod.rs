@@ -1,0 +1,32 @@
+//! What this member can do by itself: propose, read, and lead.
+//!
+//! ```text
+//! applier      connects the state to consensus
+//! server       Server: the node with that state
+//! budget       the memory that requests may take
+//! turns        the threads for work that waits for the disk
+//! handle       Member: the server with its settings and budgets
+//! propose      passes requests to the log
+//! leadership   whether this member leads, and handing over
+//! leases       the times of leases, which only the leader knows
+//! membership   changes of the members
+//! quorum       refuses those that would endanger the quorum
+//! ```
+
+mod applier;
+mod budget;
+mod handle;
+pub(crate) mod leadership;
+pub(crate) mod leases;
+pub(crate) mod membership;
+mod propose;
+pub(crate) mod quorum;
+mod server;
+mod turns;
+
+pub use applier::{Applied, Applier, Digest};
+pub(crate) use budget::{Permit, Share};
+pub(crate) use handle::Member;
+pub(crate) use propose::propose;
+pub use server::Server;
+pub(crate) use turns::run_blocking;

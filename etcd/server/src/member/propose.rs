@@ -1,0 +1,126 @@
+//! Passes the requests of clients to the log.
+
+use super::applier::Applied;
+use super::handle::Member;
+use super::server::Server;
+use crate::error::Error;
+use crate::state::{Operation, Reply, User};
+use raftwire_consensus::ProposeError;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// The size from which a request waits for its turn.
+const LARGE_BYTES: usize = 16 << 10;
+
+/// How long to wait before a dropped request is proposed again.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// Executes an operation through the log.
+pub(crate) async fn propose(
+    member: &Member,
+    user: Option<&User>,
+    operation: Operation,
+) -> Result<Reply, Error> {
+    let server = &member.server;
+    let applied = match operation.encoded_len() {
+        ..LARGE_BYTES => {
+            member
+                .in_time(with_leader(server, || server.propose_for(user, operation.clone())))
+                .await?
+        }
+        bytes => propose_large(member, user.cloned(), operation, bytes).await,
+    };
+    Ok(applied?.reply?)
+}
+
+async fn propose_large(
+    member: &Member,
+    user: Option<User>,
+    operation: Operation,
+    bytes: usize,
+) -> Result<Applied, ProposeError> {
+    let (server, room) = (member.server.clone(), member.budgets.large_bytes.clone());
+    let timeout = member.timeout;
+    // A new task waits for the budget, for the same reason as in `Turns::run`.
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let applied_index = || server.node.with_status(|status| status.applied);
+        let (permit, deadline) = wait_in_line(room.take(bytes), timeout, applied_index).await?;
+        let term = server.node.with_status(|status| status.term);
+        let applied = async {
+            let propose = || server.propose_for(user.as_ref(), operation.clone());
+            let mut applied = pin!(with_leader(&server, propose));
+            tokio::select! {
+                applied = &mut applied => return applied,
+                // The old leader may have lost the request. Others must not wait for its timeout.
+                () = server.node.wait_for(|status| status.term != term) => drop(permit),
+            }
+            applied.await
+        };
+        timeout_at(deadline, applied).await.map_err(|_| ProposeError::Timeout)?
+    });
+    task.join_next().await.and_then(Result::ok).unwrap_or(Err(ProposeError::Stopped))
+}
+
+/// Waits for the turn of a request, and returns its deadline too.
+///
+/// The time begins anew if the member has applied entries meanwhile. So a burst does not time out on a slow disk.
+async fn wait_in_line<T>(
+    turn: impl Future<Output = T>,
+    timeout: Duration,
+    applied_index: impl Fn() -> u64,
+) -> Result<(T, Instant), ProposeError> {
+    // Any longer time could overflow the clock.
+    let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
+    let (mut turn, mut deadline) = (pin!(turn), Instant::now() + timeout);
+    loop {
+        let before = applied_index();
+        let waited = timeout_at(deadline, &mut turn).await;
+        let has_advanced = applied_index() != before;
+        if has_advanced {
+            deadline = Instant::now() + timeout;
+        }
+        match waited {
+            Ok(turn) => return Ok((turn, deadline)),
+            Err(_) if has_advanced => {}
+            Err(_) => return Err(ProposeError::Timeout),
+        }
+    }
+}
+
+/// Calls `propose` until raft takes the request. Raft drops it during an election or a handover.
+pub(super) async fn with_leader<T, F>(
+    server: &Server,
+    propose: impl Fn() -> F,
+) -> Result<T, ProposeError>
+where
+    F: Future<Output = Result<T, ProposeError>>,
+{
+    loop {
+        match propose().await {
+            Err(ProposeError::Dropped) => {}
+            answer => return answer,
+        }
+        sleep(RETRY_PAUSE).await;
+        server.node.wait_for(|status| status.leader.is_some()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_stays_in_line_while_the_member_applies_entries() {
+        // The turn comes after 30 s, and the member applies an entry each second until it stops.
+        for (stop, deadline, waited) in [(100, Some(37), 30), (10, None, 21), (0, None, 7)] {
+            let (begin, second) = (Instant::now(), Duration::from_secs(1));
+            let applied_index = || begin.elapsed().as_secs().min(stop);
+            let turn = wait_in_line(sleep(30 * second), 7 * second, applied_index).await;
+            assert_eq!(turn.ok().map(|((), at)| (at - begin).as_secs()), deadline);
+            assert_eq!(begin.elapsed().as_secs(), waited);
+        }
+    }
+}

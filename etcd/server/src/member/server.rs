@@ -1,0 +1,97 @@
+//! A running member with its key-value store.
+
+use super::applier::{Applied, Applier};
+use crate::state::{Operation, User, encode_entry};
+use bytes::{Bytes, BytesMut};
+use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError};
+use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest};
+use raftwire_storage::disk::Disk;
+use std::net::TcpListener;
+use std::sync::Arc;
+
+/// A running member of an etcd cluster. All clones refer to the same member.
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// The node that runs the member. Use it for the status, membership changes, and to stop.
+    pub node: Node<Applier>,
+}
+
+impl Server {
+    /// Starts a member that accepts its peers at `listener`. See [`Node::start`].
+    ///
+    /// # Errors
+    ///
+    /// See [`NodeError`].
+    pub fn start(
+        config: NodeConfig,
+        listener: TcpListener,
+        disk: Arc<dyn Disk>,
+    ) -> Result<Self, NodeError> {
+        let files = disk.clone();
+        let mut options = raftwire_mvcc::Options::default();
+        options.watch_fragment_bytes = message_bytes_max(&config);
+        // As in etcd, a lease lives for at least 1.5 election timeouts.
+        let ttl_min = (config.election_timeout().as_millis() * 3).div_ceil(2000);
+        options.lease_ttl_min = ttl_min.try_into().unwrap_or(i64::MAX);
+        let node = Node::start(config, |dir| Applier::open(files, dir, options), listener, disk)?;
+        Ok(Self { node })
+    }
+
+    /// Puts `value` at `key`. Returns once the put is committed and applied on this member.
+    ///
+    /// # Errors
+    ///
+    /// See [`ProposeError`], which also says whether the put may still take effect.
+    pub async fn put(&self, key: Bytes, value: Bytes) -> Result<Applied, ProposeError> {
+        self.propose(Operation::Put(PutRequest { key, value, ..Default::default() })).await
+    }
+
+    /// Removes `key`. Returns once the removal is committed and applied on this member.
+    ///
+    /// # Errors
+    ///
+    /// As [`put`](Self::put).
+    pub async fn delete(&self, key: Bytes) -> Result<Applied, ProposeError> {
+        let request = DeleteRangeRequest { key, ..Default::default() };
+        self.propose(Operation::DeleteRange(request)).await
+    }
+
+    /// Proposes a request. Returns once it is committed and applied on this member.
+    ///
+    /// # Errors
+    ///
+    /// As [`put`](Self::put).
+    pub async fn propose(&self, operation: Operation) -> Result<Applied, ProposeError> {
+        self.propose_for(None, operation).await
+    }
+
+    /// Proposes a request whose entry names a user.
+    pub(super) async fn propose_for(
+        &self,
+        user: Option<&User>,
+        operation: Operation,
+    ) -> Result<Applied, ProposeError> {
+        let bytes = operation.encoded_len();
+        // `encode` takes the request, so that its memory is free during the wait.
+        let encode = move |id, out: &mut BytesMut| encode_entry(&operation, id, user, out);
+        let applied = self.node.propose(bytes, encode).await?;
+        self.node.answered(applied.index);
+        Ok(applied)
+    }
+
+    /// Waits until this member has all writes that any member acknowledged before the call, and
+    /// returns its state.
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`].
+    pub async fn read(&self) -> Result<&Applier, ReadError> {
+        self.node.read().await?;
+        Ok(self.node.machine())
+    }
+}
+
+/// Returns the maximum size of a gRPC message. As in etcd, it may be 512 KiB larger than a request.
+pub(super) fn message_bytes_max(config: &NodeConfig) -> usize {
+    config.request_bytes_max.saturating_add(512 << 10)
+}

@@ -1,0 +1,101 @@
+//! The metrics of a member for Prometheus, with etcd's names. Each is registered once.
+//!
+//! ```text
+//! calls      counts the requests of clients
+//! readings   the values that are read at each scrape
+//! process    what the operating system counts
+//! ```
+
+mod calls;
+mod process;
+mod readings;
+
+pub(crate) use calls::Answering;
+pub(crate) use readings::Readings;
+
+use calls::MethodMetrics;
+use prometheus::{Registry, TextEncoder};
+use readings::Gauges;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The metrics of one member.
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    registry: Registry,
+    methods: Vec<Arc<MethodMetrics>>,
+    /// Locked during a scrape, so that it shows the values of one moment.
+    gauges: Mutex<Gauges>,
+}
+
+impl Metrics {
+    /// Registers the metrics beside those of other crates. `methods` has the service, the name and the
+    /// kind of each method.
+    ///
+    /// # Errors
+    ///
+    /// The registry has one of the names already.
+    pub(crate) fn new(
+        registry: Registry,
+        methods: impl Iterator<Item = [&'static str; 3]>,
+    ) -> prometheus::Result<Self> {
+        let methods = calls::register(&registry, methods)?;
+        Ok(Self { methods, gauges: Mutex::new(Gauges::register(&registry)?), registry })
+    }
+
+    /// Counts a request. `method` is a position in the list that [`new`](Self::new) got.
+    pub(crate) fn begin(&self, method: usize) -> Answering {
+        Answering::begin(self.methods[method].clone())
+    }
+
+    /// Returns the response to `GET /metrics`.
+    pub(crate) fn text(&self, readings: &Readings) -> prometheus::Result<String> {
+        let gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
+        gauges.set(readings);
+        TextEncoder::new().encode_to_string(&self.registry.gather())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Error;
+
+    fn metrics() -> Metrics {
+        Metrics::new(Registry::new(), [["KV", "Put", "unary"]].into_iter()).unwrap()
+    }
+
+    fn lines(metrics: &Metrics, readings: &Readings, name: &str) -> Vec<String> {
+        let text = metrics.text(readings).unwrap();
+        text.lines().filter_map(|line| Some(line.strip_prefix(name)?.to_owned())).collect()
+    }
+
+    #[test]
+    fn counts_how_requests_end() {
+        let metrics = metrics();
+        for end in [Some(None), Some(Some(&Error::LeaseNotFound)), None, Some(None)] {
+            let mut put = metrics.begin(0);
+            put.received(10);
+            end.into_iter().for_each(|error| put.ended(error));
+        }
+        let lines = |name| lines(&metrics, &Readings::default(), name);
+        let labels = r#"grpc_method="Put",grpc_service="KV",grpc_type="unary""#;
+        let expected = [("Canceled", 1), ("NotFound", 1), ("OK", 2)]
+            .map(|(code, count)| format!(r#"{{grpc_code="{code}",{labels}}} {count}"#));
+        assert_eq!(lines("grpc_server_handled_total"), expected);
+        assert_eq!(lines("etcd_network_client_grpc_received_bytes_total"), [" 40"]);
+    }
+
+    #[test]
+    fn each_scrape_shows_only_its_own_readings() {
+        let metrics = metrics();
+        for (version, puts) in [("3.6", 7), ("3.7", 9), ("3.7", 2)] {
+            let readings = Readings { cluster_version: version.into(), puts, ..Default::default() };
+            let lines = |name| lines(&metrics, &readings, name);
+            assert_eq!(
+                lines("etcd_cluster_version"),
+                [format!(r#"{{cluster_version="{version}"}} 1"#)]
+            );
+            assert_eq!(lines("etcd_mvcc_put_total"), [format!(" {puts}")]);
+        }
+    }
+}

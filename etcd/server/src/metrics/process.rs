@@ -1,0 +1,20 @@
+//! What the operating system counts for the process.
+
+use rustix::time::{ClockId, clock_gettime};
+use std::fs;
+
+pub(super) fn cpu_seconds() -> f64 {
+    let used = clock_gettime(ClockId::ProcessCPUTime);
+    used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
+}
+
+/// Returns a size in `statm`.
+pub(super) fn memory_bytes(position: usize) -> Option<u64> {
+    let sizes = fs::read_to_string("/proc/self/statm").ok()?;
+    let pages = sizes.split(' ').nth(position)?.parse::<u64>().ok()?;
+    Some(pages * rustix::param::page_size() as u64)
+}
+
+pub(super) fn open_files() -> Option<u64> {
+    Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64)
+}

@@ -1,0 +1,101 @@
+//! Sends HTTP requests to other members.
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{Request, Response, header};
+use hyper_util::rt::TokioIo;
+use raftwire::tls::Tls;
+use raftwire::transport::{BoxSocket, PeerUrl};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// The maximum size of a response. The keys of a lease may be many.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// How long connecting may take. After that, another address of the member gets its turn.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+
+type Connection = SendRequest<Full<Bytes>>;
+
+/// An HTTP client that keeps its connections open.
+#[derive(Debug)]
+pub(crate) struct PeerClient {
+    tls: Option<Tls>,
+    idle: Mutex<Vec<(PeerUrl, Connection)>>,
+}
+
+impl PeerClient {
+    pub(crate) fn new(tls: Option<Tls>) -> Self {
+        Self { tls, idle: Mutex::default() }
+    }
+
+    /// Returns the first response from one of the addresses of a member.
+    pub(crate) async fn ask_any(
+        &self,
+        urls: &[PeerUrl],
+        request: &Request<Bytes>,
+    ) -> Option<Response<Bytes>> {
+        // The member may have closed an idle connection, so a new one gets the request again.
+        if let Some((url, connection)) = self.take_idle(urls)
+            && let Some(response) = self.send(&url, connection, request).await
+        {
+            return Some(response);
+        }
+        for url in urls {
+            if let Some(connection) = self.connect(url).await
+                && let Some(response) = self.send(url, connection, request).await
+            {
+                return Some(response);
+            }
+        }
+        None
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(PeerUrl, Connection)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn take_idle(&self, urls: &[PeerUrl]) -> Option<(PeerUrl, Connection)> {
+        let mut idle = self.idle();
+        idle.retain(|(_, connection)| !connection.is_closed());
+        let position = idle.iter().rposition(|(url, _)| urls.contains(url))?;
+        Some(idle.remove(position))
+    }
+
+    async fn open_socket(&self, url: &PeerUrl) -> Option<BoxSocket> {
+        let opened = async {
+            let socket = TcpStream::connect(url.authority()).await.ok()?;
+            socket.set_nodelay(true).ok()?;
+            let socket: BoxSocket = match self.tls.as_ref().filter(|_| url.is_tls()) {
+                Some(tls) => Box::new(tls.connect(socket, url.host()).await.ok()?),
+                None => Box::new(socket),
+            };
+            Some(socket)
+        };
+        timeout(CONNECT_TIME_MAX, opened).await.ok()?
+    }
+
+    async fn connect(&self, url: &PeerUrl) -> Option<Connection> {
+        let socket = self.open_socket(url).await?;
+        let (connection, task) = http1::handshake(TokioIo::new(socket)).await.ok()?;
+        tokio::spawn(task);
+        Some(connection)
+    }
+
+    async fn send(
+        &self,
+        url: &PeerUrl,
+        mut connection: Connection,
+        request: &Request<Bytes>,
+    ) -> Option<Response<Bytes>> {
+        let mut request = request.clone().map(Full::new);
+        request.headers_mut().insert(header::HOST, url.authority().parse().ok()?);
+        connection.ready().await.ok()?;
+        let (head, body) = connection.send_request(request).await.ok()?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok()?;
+        self.idle().push((url.clone(), connection));
+        Some(Response::from_parts(head, body.to_bytes()))
+    }
+}

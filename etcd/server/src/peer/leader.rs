@@ -1,0 +1,160 @@
+//! Requests that only the leader can answer. Other members forward them.
+
+use super::client::PeerClient;
+use super::protocol::{PROMOTE, TIME_TO_LIVE, post};
+use crate::error::Error;
+use crate::member::{Member, leases, membership};
+use crate::messages::{
+    LeaseInternalRequest, LeaseInternalResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
+use bytes::Bytes;
+use hyper::{Response, StatusCode};
+use prost::Message;
+use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
+use raftwire_consensus::Status;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// How often a member asks again for the answer of a leader, as in etcd.
+const LEADER_POLL: Duration = Duration::from_millis(50);
+
+/// How many requests are forwarded at a time.
+///
+/// The leader keeps 32 connections from one address, and several members may share an address.
+const FORWARDED_MAX: usize = 8;
+
+/// Gets answers from the leader, whether that is this member or another one.
+#[derive(Debug)]
+pub(crate) struct LeaderClient {
+    pub(super) member: Arc<Member>,
+    pub(super) client: Arc<PeerClient>,
+    forwarding: Semaphore,
+}
+
+/// Another member that leads.
+pub(super) struct Leader {
+    id: MemberId,
+    pub(super) term: u64,
+    pub(super) urls: Vec<PeerUrl>,
+}
+
+impl LeaderClient {
+    pub(crate) fn new(member: Arc<Member>, client: Arc<PeerClient>) -> Self {
+        Self { member, client, forwarding: Semaphore::new(FORWARDED_MAX) }
+    }
+
+    /// Returns the state of a lease, or `None` for an unknown lease.
+    pub(crate) async fn time_to_live(
+        self: &Arc<Self>,
+        request: LeaseTimeToLiveRequest,
+    ) -> Result<Option<LeaseTimeToLiveResponse>, Error> {
+        let body = LeaseInternalRequest { time_to_live: Some(request) }.encode_to_vec().into();
+        let parse = |response: Response<Bytes>| match response.status() {
+            StatusCode::OK => {
+                let lease =
+                    LeaseInternalResponse::decode(response.into_body()).ok()?.time_to_live?;
+                (lease.id == request.id).then_some(Ok(Some(lease)))
+            }
+            StatusCode::NOT_FOUND => Some(Ok(None)),
+            _ => None,
+        };
+        self.ask(|| leases::time_to_live(&self.member, request), (TIME_TO_LIVE, body), parse).await
+    }
+
+    /// Gives a learner a vote. This member may apply the change later.
+    pub(crate) async fn promote(self: &Arc<Self>, id: MemberId) -> Result<(), Error> {
+        let parse = |response: Response<Bytes>| match response.status() {
+            StatusCode::OK => Some(Ok(())),
+            StatusCode::NOT_FOUND => Some(Err(Error::MemberNotFound)),
+            StatusCode::PRECONDITION_FAILED => {
+                // In etcd's protocol, only the text tells these two apart.
+                let is_behind = String::from_utf8_lossy(response.body()).contains("in sync");
+                Some(Err(if is_behind { Error::LearnerBehind } else { Error::NotLearner }))
+            }
+            _ => None,
+        };
+        let path = format!("{PROMOTE}{}", id.0);
+        self.ask(|| membership::promote(&self.member, id), (&path, Bytes::new()), parse).await
+    }
+
+    /// Returns the answer of the leader, and waits until there is one.
+    ///
+    /// `here` answers if this member leads, and returns [`Error::NotLeader`] otherwise. Then `body` is
+    /// posted to `path` on the leader. If `parse` returns `None` for the response, both are tried again.
+    async fn ask<T, F: Future<Output = Result<T, Error>>>(
+        self: &Arc<Self>,
+        here: impl Fn() -> F,
+        (path, body): (&str, Bytes),
+        parse: impl Fn(Response<Bytes>) -> Option<Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let there = || async { parse(self.forward(path, body.clone()).await?) };
+        self.here_or_there(here, there).await
+    }
+
+    /// Tries `here` and then `there`, until one of them has the answer of the leader.
+    pub(super) async fn here_or_there<T, F, G>(
+        &self,
+        here: impl Fn() -> F,
+        there: impl Fn() -> G,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+        G: Future<Output = Option<Result<T, Error>>>,
+    {
+        let answer = async {
+            loop {
+                match here().await {
+                    Err(Error::NotLeader) => {}
+                    answer => return answer,
+                }
+                match there().await {
+                    Some(answer) => return answer,
+                    None => sleep(LEADER_POLL).await,
+                }
+            }
+        };
+        self.member.in_time(answer).await?
+    }
+
+    /// Posts a request to the leader.
+    async fn forward(self: &Arc<Self>, path: &str, body: Bytes) -> Option<Response<Bytes>> {
+        let (this, leader, request) = (self.clone(), self.other_leader()?, post(path, body)?);
+        // A new task waits for the permit, for the same reason as in `Turns::run`.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let asked = async {
+                let _permit = this.forwarding.acquire().await;
+                this.client.ask_any(&leader.urls, &request).await
+            };
+            this.while_leading(&leader, asked).await?
+        });
+        task.join_next().await?.ok()?
+    }
+
+    /// Returns the leader, if it is another member.
+    pub(super) fn other_leader(&self) -> Option<Leader> {
+        let (id, term) = self.member.server.node.with_status(|status| (status.leader, status.term));
+        let id = id.filter(|id| *id != self.member.id)?;
+        Some(Leader { id, term, urls: self.member.cluster().peer_urls(id) })
+    }
+
+    /// Waits for the answer of a leader. Gives up if the leader changes, because the old one may hang.
+    pub(super) async fn while_leading<T>(
+        &self,
+        leader: &Leader,
+        answer: impl Future<Output = T>,
+    ) -> Option<T> {
+        let is_replaced =
+            |status: &Status| (status.leader, status.term) != (Some(leader.id), leader.term);
+        tokio::select! {
+            // The answer of a replaced leader may be wrong.
+            biased;
+            () = self.member.server.node.wait_for(is_replaced) => None,
+            answer = self.member.in_time(answer) => answer.ok(),
+        }
+    }
+}

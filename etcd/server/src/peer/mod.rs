@@ -1,0 +1,25 @@
+//! HTTP between members, in both directions. The messages of raft have their own transport.
+//!
+//! ```text
+//! protocol        the paths, headers and messages
+//! answers         answers other members
+//! client          sends requests, and keeps connections
+//! others          asks the other members for their versions and hashes
+//! leader          forwards the requests that only the leader can answer
+//! renewal_queue   collects renewals of leases into batches
+//! renewals        forwards those batches
+//! ```
+
+mod answers;
+mod client;
+mod leader;
+mod others;
+mod protocol;
+mod renewal_queue;
+mod renewals;
+
+pub use answers::PeerHandler;
+pub(crate) use client::PeerClient;
+pub(crate) use leader::LeaderClient;
+pub(crate) use others::Others;
+pub(crate) use renewals::Renewer;

@@ -1,0 +1,36 @@
+//! The paths, headers and messages between members. Members of etcd lack the paths below `/raftwire`.
+
+use bytes::Bytes;
+use hyper::{Request, header};
+use prost::Message;
+
+pub(super) const VERSION: &str = "/version";
+pub(super) const MEMBERS: &str = "/members";
+pub(super) const DOWNGRADE: &str = "/downgrade/enabled";
+pub(super) const HASH: &str = "/members/hashkv";
+/// The revision follows.
+pub(super) const RUNNING_HASH: &str = "/raftwire/running-hash/";
+/// The decimal id of the learner follows.
+pub(super) const PROMOTE: &str = "/members/promote/";
+/// Asks the leader about a lease.
+pub(super) const TIME_TO_LIVE: &str = "/leases/internal";
+/// Renews one lease.
+pub(super) const KEEP_ALIVE: &str = "/leases";
+/// Renews several leases.
+pub(super) const RENEW_MANY: &str = "/raftwire/leases";
+
+pub(super) const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
+pub(super) const PROTOBUF: &str = "application/protobuf";
+
+/// The body of a request to [`RENEW_MANY`], and of its response.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct Renewals {
+    /// The ids of the leases, or their times to live in the same order.
+    #[prost(sfixed64, repeated, tag = "1")]
+    pub(super) numbers: Vec<i64>,
+}
+
+/// Returns a request with a protobuf message.
+pub(super) fn post(path: &str, body: Bytes) -> Option<Request<Bytes>> {
+    Request::post(path).header(header::CONTENT_TYPE, PROTOBUF).body(body).ok()
+}

@@ -1,0 +1,144 @@
+//! The way of each request from a transport to its method: admission, the call, and the metrics.
+
+use super::decode::Input;
+use super::encode::{Encoded, Parts};
+use super::health::Check;
+use super::scrape;
+use super::services::Services;
+use super::table::{Method, MethodId, Priority, ServedBy};
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::member::{Member, Permit, leadership};
+use crate::metrics::{Answering, Metrics};
+use crate::peer::LeaderClient;
+use futures_util::{FutureExt, StreamExt, stream};
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+/// The size from which a request of low priority counts. A smaller one never reserves memory of its connection.
+const LASTING_BYTES_MIN: usize = 2 << 10;
+
+/// What a transport knows about a request before it reads the messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Metadata {
+    /// The client prefers an error to waiting for a leader, so that it can try another member.
+    pub(crate) requires_leader: bool,
+    pub(crate) has_invalid_version: bool,
+    /// The bytes that have arrived.
+    pub(crate) received_bytes: usize,
+    /// The bytes that the request takes besides, once it is unpacked.
+    pub(crate) unpacked_bytes: usize,
+}
+
+/// Passes requests to the services of a member.
+#[derive(Debug)]
+pub(crate) struct Dispatcher {
+    pub(crate) member: Arc<Member>,
+    services: Arc<Services>,
+    metrics: Metrics,
+}
+
+impl Dispatcher {
+    pub(crate) fn new(member: Arc<Member>, leader: Arc<LeaderClient>) -> Self {
+        let metrics =
+            scrape::register(&member).expect("the names of the metrics are valid and differ");
+        Self { services: Arc::new(Services::new(&member, leader)), metrics, member }
+    }
+
+    /// Calls a method. `read` returns its requests, and runs only if the call is admitted.
+    pub(crate) fn call<R: FnOnce() -> Result<Input, Error>>(
+        &self,
+        method: MethodId,
+        caller: Caller,
+        metadata: Metadata,
+        read: R,
+    ) -> impl Future<Output = Result<Encoded, Error>> + use<R> {
+        let (mut answering, method) = (self.metrics.begin(method.position()), method.row());
+        answering.received(metadata.received_bytes);
+        let running = self
+            .admit(method, &caller, metadata)
+            .and_then(|permit| Ok(((method.run)(self.services.clone(), caller, read()?), permit)));
+        let needs_leader = metadata.requires_leader.then(|| self.member.clone());
+        async move {
+            let (answer, permit) = match running {
+                Ok((running, permit)) => (running.await, permit),
+                Err(error) => (Err(error), None),
+            };
+            match answer {
+                Ok(Encoded::Stream(parts)) => {
+                    return Ok(Encoded::Stream(follow(parts, answering, permit, needs_leader)));
+                }
+                Ok(Encoded::Whole(ref message)) => answering.sent(message.len()),
+                Ok(Encoded::Long { bytes, .. }) => answering.sent(bytes),
+                Err(_) => {}
+            }
+            answering.ended(answer.as_ref().err());
+            answer
+        }
+    }
+
+    /// Runs a check of the health.
+    pub(crate) async fn probe(&self, check: Check) -> Result<(), Error> {
+        self.services.health.probe(check).await
+    }
+
+    /// Returns all metrics in the text format of Prometheus.
+    pub(crate) fn scrape(&self) -> prometheus::Result<String> {
+        self.metrics.text(&scrape::readings(&self.member))
+    }
+
+    /// Checks a request against the row of its method. Keep the permit as long as the request.
+    fn admit(
+        &self,
+        method: &Method,
+        caller: &Caller,
+        metadata: Metadata,
+    ) -> Result<Option<Permit>, Error> {
+        if method.served_by == ServedBy::Voters {
+            self.member.check_not_learner()?;
+        }
+        if metadata.has_invalid_version {
+            return Err(Error::InvalidApiVersion);
+        }
+        if metadata.requires_leader && !leadership::has_leader(&self.member) {
+            return Err(Error::NoLeader);
+        }
+        caller.check(method.permission)?;
+        let bytes = metadata.received_bytes + metadata.unpacked_bytes;
+        if method.priority == Priority::Normal || bytes < LASTING_BYTES_MIN {
+            return Ok(None);
+        }
+        self.member.budgets.lasting_bytes.try_take(bytes).map(Some).ok_or(Error::TooManyRequests)
+    }
+}
+
+/// Counts the responses of a stream, and keeps its permit. Ends the stream if it needs a leader, and the
+/// member has been without one for long.
+fn follow(
+    mut parts: Parts,
+    mut answering: Answering,
+    permit: Option<Permit>,
+    needs_leader: Option<Arc<Member>>,
+) -> Parts {
+    let mut leaderless =
+        needs_leader.map(|member| async move { member.leaderless.notified().await }.boxed());
+    let mut has_ended = false;
+    let parts = stream::poll_fn(move |context| {
+        let _permit = &permit;
+        if has_ended {
+            return Poll::Ready(None);
+        }
+        let part = match leaderless.as_mut().map(|leaderless| leaderless.poll_unpin(context)) {
+            Some(Poll::Ready(())) => Some(Err(Error::NoLeader)),
+            _ => ready!(parts.poll_next_unpin(context)),
+        };
+        match &part {
+            Some(Ok(messages)) => answering.sent(messages.len()),
+            Some(Err(error)) => answering.ended(Some(error)),
+            None => answering.ended(None),
+        }
+        has_ended = !matches!(part, Some(Ok(_)));
+        Poll::Ready(part)
+    });
+    parts.boxed()
+}

@@ -1,0 +1,104 @@
+//! The service `Cluster`.
+
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::member::membership::change;
+use crate::member::{Member, quorum};
+use crate::messages::{
+    MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest, MemberUpdateRequest,
+    MembersResponse,
+};
+use crate::peer::LeaderClient;
+use crate::state::member_id;
+use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
+use raftwire_consensus::MemberChange;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+#[derive(Debug)]
+pub(super) struct Cluster {
+    pub(super) member: Arc<Member>,
+    pub(super) leader: Arc<LeaderClient>,
+}
+
+impl Cluster {
+    pub(super) async fn list(
+        &self,
+        _: &Caller,
+        request: MemberListRequest,
+    ) -> Result<MembersResponse, Error> {
+        if request.linearizable {
+            self.member.read().await?;
+        }
+        Ok(self.members())
+    }
+
+    pub(super) async fn add(
+        &self,
+        _: &Caller,
+        request: MemberAddRequest,
+    ) -> Result<MemberAddResponse, Error> {
+        let urls = parse_urls(&request.peer_urls)?;
+        quorum::check_addition(&self.member, request.is_learner)?;
+        if request.is_learner {
+            self.member.read().await?;
+            if self.member.status().learners.len() >= self.member.config.learners_max {
+                return Err(Error::TooManyLearners);
+            }
+        }
+        #[expect(clippy::disallowed_methods, reason = "as in etcd, the time makes the id unique")]
+        let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let id = member_id(&urls, &time.as_secs().to_string());
+        let addition = match request.is_learner {
+            false => MemberChange::AddVoter { id, urls },
+            true => MemberChange::AddLearner { id, urls },
+        };
+        change(&self.member, addition).await?;
+        let MembersResponse { header, members } = self.members();
+        let member = members.iter().find(|member| member.id == id.0).cloned();
+        Ok(MemberAddResponse { header, member, members })
+    }
+
+    pub(super) async fn remove(
+        &self,
+        _: &Caller,
+        request: MemberIdRequest,
+    ) -> Result<MembersResponse, Error> {
+        let id = MemberId(request.id);
+        quorum::check_removal(&self.member, id)?;
+        change(&self.member, MemberChange::Remove { id }).await?;
+        Ok(self.members())
+    }
+
+    pub(super) async fn promote(
+        &self,
+        _: &Caller,
+        request: MemberIdRequest,
+    ) -> Result<MembersResponse, Error> {
+        self.leader.promote(MemberId(request.id)).await?;
+        // The leader may have applied the change before this member.
+        self.member.read().await?;
+        Ok(self.members())
+    }
+
+    pub(super) async fn update(
+        &self,
+        _: &Caller,
+        request: MemberUpdateRequest,
+    ) -> Result<MembersResponse, Error> {
+        let urls = parse_urls(&request.peer_urls)?;
+        change(&self.member, MemberChange::Update { id: MemberId(request.id), urls }).await?;
+        Ok(self.members())
+    }
+
+    /// As in etcd, the header has no revision.
+    fn members(&self) -> MembersResponse {
+        MembersResponse { header: self.member.header(0), members: self.member.cluster().members() }
+    }
+}
+
+fn parse_urls(urls: &[String]) -> Result<Vec<PeerUrl>, Error> {
+    let parsed = urls.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>();
+    parsed.ok().filter(|urls| !urls.is_empty()).ok_or(Error::InvalidUrls)
+}

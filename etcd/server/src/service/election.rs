@@ -1,0 +1,285 @@
+//! The service `Election`: a queue of keys with a common prefix, in which the oldest key wins.
+
+use super::events::Events;
+use super::kv::Kv;
+use super::lease::Lease;
+use super::watch::Watch;
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::messages::{
+    CampaignRequest, CampaignResponse, HeaderResponse, LeaderKey, LeaderRequest, LeaderResponse,
+    LeaseGrantRequest, ProclaimRequest, ResignRequest,
+};
+use bytes::Bytes;
+use futures_util::{Stream, stream};
+use prost::Message;
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{
+    Compare, CompareTarget, DeleteRangeRequest, Event, EventType, Operand, PutRequest,
+    RangeRequest, RangeResponse, Request, RequestOp, Response, SortOrder, SortTarget, TxnRequest,
+    TxnResponse, WatchCreateRequest, WatchFilter, WatchResponse,
+};
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use tokio::runtime::Handle;
+
+/// The time to live of the lease for a client without one, in seconds, as in etcd.
+const LEASE_TTL: i64 = 60;
+
+#[derive(Clone, Debug)]
+pub(super) struct Election {
+    pub(super) kv: Kv,
+    pub(super) watch: Watch,
+    pub(super) lease: Lease,
+}
+
+impl Election {
+    pub(super) async fn campaign(
+        &self,
+        caller: &Caller,
+        request: CampaignRequest,
+    ) -> Result<CampaignResponse, Error> {
+        // etcd does not notice that the lease expired during the wait.
+        let (TxnResponse { header, .. }, leader) =
+            self.win(caller, request, Error::NotElectionLeader).await?;
+        Ok(CampaignResponse { header, leader: Some(leader) })
+    }
+
+    pub(super) async fn proclaim(
+        &self,
+        caller: &Caller,
+        ProclaimRequest { leader, value }: ProclaimRequest,
+    ) -> Result<HeaderResponse, Error> {
+        let LeaderKey { key, rev, lease, .. } = leader.ok_or(Error::NoLeaderKey)?;
+        let lease = self.lease_or_new(caller, lease).await?;
+        let put = PutRequest { key: key.clone(), value, lease, ..Default::default() };
+        let done = self.if_created_at(caller, rev, key, Request::Put(put), None).await?;
+        if !done.succeeded {
+            return Err(Error::NotElectionLeader);
+        }
+        Ok(HeaderResponse { header: done.header })
+    }
+
+    pub(super) async fn resign(
+        &self,
+        caller: &Caller,
+        ResignRequest { leader }: ResignRequest,
+    ) -> Result<HeaderResponse, Error> {
+        let LeaderKey { key, rev, .. } = leader.ok_or(Error::NoLeaderKey)?;
+        let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
+        let done = self.if_created_at(caller, rev, key, Request::DeleteRange(delete), None).await?;
+        Ok(HeaderResponse { header: done.header })
+    }
+
+    pub(super) async fn leader(
+        &self,
+        caller: &Caller,
+        LeaderRequest { name }: LeaderRequest,
+    ) -> Result<LeaderResponse, Error> {
+        let found = self.kv.range_of_few(caller, oldest(&name)).await?;
+        let kv = found.kvs.into_iter().next().ok_or(Error::NoElectionLeader)?;
+        Ok(LeaderResponse { header: found.header, kv })
+    }
+
+    pub(super) async fn observe(
+        &self,
+        caller: &Caller,
+        LeaderRequest { name }: LeaderRequest,
+    ) -> Result<impl Stream<Item = Result<LeaderResponse, Error>> + use<>, Error> {
+        let (election, caller) = (self.clone(), caller.clone());
+        let observer = Observer { election, caller, name, watch: None, leaders: VecDeque::new() };
+        Ok(stream::try_unfold(observer, |mut observer| async {
+            Ok(Some((observer.next().await?, observer)))
+        }))
+    }
+
+    /// Puts a key into a queue, and waits for its turn. Returns the answer to the put.
+    ///
+    /// Returns the error `expired` if the key is deleted during the wait.
+    pub(super) async fn win(
+        &self,
+        caller: &Caller,
+        CampaignRequest { name, lease, value }: CampaignRequest,
+        expired: Error,
+    ) -> Result<(TxnResponse, LeaderKey), Error> {
+        let lease = self.lease_or_new(caller, lease).await?;
+        let key = Bytes::from([&name, format!("/{lease:x}").as_bytes()].concat());
+        let put =
+            PutRequest { key: key.clone(), value: value.clone(), lease, ..Default::default() };
+        let get = RangeRequest { key: key.clone(), ..Default::default() };
+        let (put, get) = (Request::Put(put), Request::Range(get));
+        let entered = self.if_created_at(caller, 0, key.clone(), put, Some(get)).await?;
+        let old = match entered.responses.first().and_then(|first| first.response.as_ref()) {
+            Some(Response::Range(found)) => found.kvs.first().map(decode),
+            _ => None,
+        };
+        let put_at = entered.header.map_or(0, |header| header.revision);
+        let rev = old.as_ref().map_or(put_at, |old| old.create_revision);
+        let leader = LeaderKey { name, key, rev, lease };
+        let mut candidate = Candidate(Some((self.clone(), caller.clone(), leader.clone())));
+        if old.is_some_and(|old| old.value != value) {
+            let request = ProclaimRequest { leader: Some(leader.clone()), value };
+            self.proclaim(caller, request).await?;
+        }
+        if !self.wait(caller, &leader).await? {
+            return Err(expired);
+        }
+        candidate.0 = None;
+        Ok((entered, leader))
+    }
+
+    /// Waits until no key in the queue is older. Returns whether the key itself still exists.
+    async fn wait(&self, caller: &Caller, leader: &LeaderKey) -> Result<bool, Error> {
+        let mut older = oldest(&leader.name);
+        older.max_create_revision = leader.rev - 1;
+        older.set_sort_order(SortOrder::Descend);
+        // This member has applied the put of the key, and so all earlier puts.
+        older.serializable = true;
+        loop {
+            let found = self.kv.range_of_few(caller, older.clone()).await?;
+            let Some(previous) = found.kvs.first().map(decode) else { break };
+            let revision = found.header.map_or(0, |header| header.revision);
+            let (key, start_revision) = (previous.key, revision + 1);
+            let filters = vec![WatchFilter::NoPut.into()];
+            let watch = WatchCreateRequest { key, start_revision, filters, ..Default::default() };
+            next_events(&mut self.watch.watch_alone(caller, &watch)).await?;
+            // Another member may have deleted the key itself.
+            older.serializable = false;
+        }
+        let key = leader.key.clone();
+        let own = RangeRequest { key, serializable: true, ..Default::default() };
+        let own = self.kv.range_of_few(caller, own).await?.kvs.first().map(decode);
+        Ok(own.is_some_and(|own| own.create_revision == leader.rev))
+    }
+
+    /// Executes `success` if a key was created at a revision. A missing key has revision 0.
+    async fn if_created_at(
+        &self,
+        caller: &Caller,
+        revision: i64,
+        key: Bytes,
+        success: Request,
+        failure: Option<Request>,
+    ) -> Result<TxnResponse, Error> {
+        let op = |request| RequestOp { request: Some(request) };
+        let condition = Compare {
+            target: CompareTarget::Create.into(),
+            key,
+            operand: Some(Operand::CreateRevision(revision)),
+            ..Default::default()
+        };
+        let (success, failure) = (vec![op(success)], failure.into_iter().map(op).collect());
+        self.kv.write_txn(caller, TxnRequest { compare: vec![condition], success, failure }).await
+    }
+
+    async fn lease_or_new(&self, caller: &Caller, lease: i64) -> Result<i64, Error> {
+        if lease != 0 {
+            return Ok(lease);
+        }
+        Ok(self.lease.grant(caller, LeaseGrantRequest { ttl: LEASE_TTL, id: 0 }).await?.id)
+    }
+}
+
+/// A key in a queue. If the client goes away before its turn, the key is deleted.
+struct Candidate(Option<(Election, Caller, LeaderKey)>);
+
+impl Drop for Candidate {
+    fn drop(&mut self) {
+        if let (Some((election, caller, leader)), Ok(runtime)) =
+            (self.0.take(), Handle::try_current())
+        {
+            let request = ResignRequest { leader: Some(leader) };
+            runtime.spawn(async move { election.resign(&caller, request).await });
+        }
+    }
+}
+
+/// Follows the leaders of an election, and what they proclaim.
+struct Observer {
+    election: Election,
+    caller: Caller,
+    name: Bytes,
+    /// Watches the key of the leader.
+    watch: Option<Events>,
+    /// The responses that the client has not received yet.
+    leaders: VecDeque<LeaderResponse>,
+}
+
+impl Observer {
+    async fn next(&mut self) -> Result<LeaderResponse, Error> {
+        loop {
+            if let Some(next) = self.leaders.pop_front() {
+                return Ok(next);
+            }
+            let Some(watch) = &mut self.watch else {
+                self.find_leader().await?;
+                continue;
+            };
+            let WatchResponse { header, events, canceled, .. } = next_events(watch).await?;
+            let is_put = |event: &&Event| event.r#type() == EventType::Put;
+            let puts = events.iter().take_while(is_put);
+            self.leaders.extend(puts.map(|put| LeaderResponse { header, kv: put.kv.clone() }));
+            if canceled || self.leaders.len() < events.len() {
+                self.watch = None;
+            }
+        }
+    }
+
+    async fn find_leader(&mut self) -> Result<(), Error> {
+        let (Election { kv: keys, watch: watches, .. }, caller) = (&self.election, &self.caller);
+        let queue = oldest(&self.name);
+        let (key, range_end) = (queue.key.clone(), queue.range_end.clone());
+        let RangeResponse { header, mut kvs, .. } = keys.range_of_few(caller, queue).await?;
+        let mut revision = header.map_or(0, |header| header.revision);
+        if kvs.is_empty() {
+            let (start_revision, filters) = (revision + 1, vec![WatchFilter::NoDelete.into()]);
+            let watch = WatchCreateRequest {
+                key,
+                range_end,
+                start_revision,
+                filters,
+                ..Default::default()
+            };
+            let found = next_events(&mut watches.watch_alone(caller, &watch)).await?;
+            kvs.extend(found.events.into_iter().next().map(|event| event.kv));
+        }
+        // If there is no key, a compaction has ended the watch.
+        let Some(kv) = kvs.pop() else { return Ok(()) };
+        let leader = decode(&kv);
+        revision = revision.max(leader.mod_revision);
+        let (key, start_revision) = (leader.key, revision + 1);
+        let watch = WatchCreateRequest { key, start_revision, ..Default::default() };
+        self.watch = Some(watches.watch_alone(caller, &watch));
+        self.leaders.push_back(LeaderResponse { header: keys.member.header(revision), kv });
+        Ok(())
+    }
+}
+
+/// Returns a request for the oldest key in a queue.
+fn oldest(name: &[u8]) -> RangeRequest {
+    RangeRequest {
+        key: [name, b"/"].concat().into(),
+        // `0` is the byte after `/`.
+        range_end: [name, b"0"].concat().into(),
+        limit: 1,
+        sort_order: SortOrder::Ascend.into(),
+        sort_target: SortTarget::Create.into(),
+        ..Default::default()
+    }
+}
+
+/// Waits for events, or for the end of the watch after a compaction.
+async fn next_events(watch: &mut Events) -> Result<WatchResponse, Error> {
+    loop {
+        if let Some(response) = poll_fn(|context| watch.poll_step(context)).await?
+            && (response.canceled || !response.events.is_empty())
+        {
+            return Ok(response);
+        }
+    }
+}
+
+/// Decodes a pair of the store.
+fn decode(pair: &Bytes) -> KeyValue {
+    KeyValue::decode(pair.clone()).unwrap_or_default()
+}

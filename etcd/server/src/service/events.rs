@@ -1,0 +1,51 @@
+//! Takes the responses of watches from the store. Another thread reads those that need the disk.
+
+use crate::error::Error;
+use crate::member::Member;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use raftwire_mvcc::WatchStream;
+use raftwire_mvcc::messages::WatchResponse;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+/// The responses to the watches of one stream.
+pub(super) struct Events {
+    member: Arc<Member>,
+    stream: Arc<WatchStream>,
+    /// A step that waits for the disk.
+    reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
+}
+
+impl Events {
+    pub(super) fn new(member: Arc<Member>) -> Self {
+        Self { stream: Arc::new(member.store().watch_stream()), member, reading: None }
+    }
+
+    /// Returns the watches, unless another thread reads for them.
+    pub(super) fn watches(&self) -> Option<&WatchStream> {
+        self.reading.is_none().then_some(&self.stream)
+    }
+
+    /// Returns the next response. Returns `None` when a read on another thread has ended without one.
+    pub(super) fn poll_step(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<WatchResponse>, Error>> {
+        let mut response = loop {
+            if let Some(reading) = &mut self.reading {
+                let response = ready!(reading.poll_unpin(context));
+                self.reading = None;
+                break response?;
+            }
+            if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {
+                break response;
+            }
+            let (turns, stream) = (self.member.budgets.cold_reads.clone(), self.stream.clone());
+            self.reading =
+                Some(async move { Ok(turns.run(move || stream.next()).await??) }.boxed());
+        };
+        response.iter_mut().for_each(|response| self.member.complete(&mut response.header));
+        Poll::Ready(Ok(response))
+    }
+}

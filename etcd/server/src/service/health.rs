@@ -1,0 +1,63 @@
+//! The health of the member: gRPC's service `Health`, and the checks behind etcd's probes.
+
+use super::kv::Kv;
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
+use futures_util::{Stream, StreamExt, stream};
+use raftwire_mvcc::messages::RangeRequest;
+
+/// What a probe can ask for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Check {
+    Leader,
+    DataCorruption,
+    Read { serializable: bool },
+    NonLearner,
+}
+
+#[derive(Debug)]
+pub(super) struct Health {
+    pub(super) kv: Kv,
+}
+
+impl Health {
+    /// Returns the health of the whole server. As in etcd, a single service has no health.
+    pub(super) async fn check(
+        &self,
+        _: &Caller,
+        request: HealthCheckRequest,
+    ) -> Result<HealthCheckResponse, Error> {
+        if !request.service.is_empty() {
+            return Err(Error::UnknownService);
+        }
+        Ok(HealthCheckResponse { status: ServingStatus::Serving.into() })
+    }
+
+    /// Returns a stream that stays open, because the health never changes.
+    pub(super) async fn watch(
+        &self,
+        caller: &Caller,
+        request: HealthCheckRequest,
+    ) -> Result<impl Stream<Item = Result<HealthCheckResponse, Error>> + use<>, Error> {
+        let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };
+        let health = self.check(caller, request).await.unwrap_or(unknown);
+        Ok(stream::iter([Ok(health)]).chain(stream::pending()))
+    }
+
+    /// Runs a check. As in etcd, the member reads with its own rights.
+    pub(super) async fn probe(&self, check: Check) -> Result<(), Error> {
+        let member = &self.kv.member;
+        match check {
+            Check::Leader => member.status().leader.map(drop).ok_or(Error::NoLeader),
+            Check::Read { serializable } => {
+                let request =
+                    RangeRequest { key: "health".into(), serializable, ..Default::default() };
+                self.kv.range_of_few(&Caller::member(member), request).await.map(drop)
+            }
+            Check::NonLearner => member.check_not_learner(),
+            // etcd fails this check while the alarm CORRUPT is active. This member ends at an alarm.
+            Check::DataCorruption => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The service `Maintenance`.
+
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::member::{Applier, Member, run_blocking};
+use crate::messages::{
+    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+    DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
+    MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+};
+use crate::state::ETCD_VERSION;
+use bytes::Bytes;
+use futures_util::{Stream, stream};
+use raftwire::MemberId;
+use raftwire_consensus::{Role, StateMachine};
+use sha2::{Digest, Sha256};
+use std::io::Read;
+use std::sync::Arc;
+
+/// The size of the parts of a snapshot, as in etcd.
+const SNAPSHOT_PART_BYTES: usize = 32 << 10;
+
+/// The version of the database.
+const STORAGE_VERSION: &str = "3.7.0";
+
+#[derive(Debug)]
+pub(super) struct Maintenance {
+    pub(super) member: Arc<Member>,
+}
+
+impl Maintenance {
+    pub(super) async fn status(
+        &self,
+        _: &Caller,
+        _: StatusRequest,
+    ) -> Result<StatusResponse, Error> {
+        let status = self.member.status();
+        let (size, in_use) = self.member.store().file_size();
+        let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+        let errors = status.leader.is_none().then(|| Error::NoLeader.to_string());
+        Ok(StatusResponse {
+            header: self.member.current_header(),
+            version: ETCD_VERSION.to_owned(),
+            db_size: bytes(size),
+            leader: status.leader.map_or(0, |leader| leader.0),
+            raft_index: status.commit,
+            raft_term: status.term,
+            raft_applied_index: status.applied,
+            errors: errors.into_iter().collect(),
+            db_size_in_use: bytes(in_use),
+            is_learner: status.is_learner(),
+            storage_version: STORAGE_VERSION.to_owned(),
+            db_size_quota: bytes(self.member.config.quota_bytes),
+            downgrade_info: Some(DowngradeInfo::default()),
+        })
+    }
+
+    /// Returns the alarms. There are none, because the member ends when one is raised.
+    pub(super) async fn alarm(
+        &self,
+        _: &Caller,
+        request: AlarmRequest,
+    ) -> Result<AlarmResponse, Error> {
+        if request.action() == AlarmAction::Activate && request.alarm != AlarmType::None as i32 {
+            return Err(Error::NoAlarms);
+        }
+        Ok(AlarmResponse { header: self.member.current_header(), alarms: Vec::new() })
+    }
+
+    pub(super) async fn defragment(
+        &self,
+        _: &Caller,
+        _: DefragmentRequest,
+    ) -> Result<DefragmentResponse, Error> {
+        Ok(DefragmentResponse {})
+    }
+
+    pub(super) async fn hash(&self, _: &Caller, _: HashRequest) -> Result<HashResponse, Error> {
+        let store = self.member.store().clone();
+        let hash = self.member.budgets.hashes.run(move || store.hash_database()).await??;
+        Ok(HashResponse { hash, header: self.member.current_header() })
+    }
+
+    pub(super) async fn hash_kv(
+        &self,
+        _: &Caller,
+        HashKvRequest { revision }: HashKvRequest,
+    ) -> Result<HashKvResponse, Error> {
+        let hash = self.member.hash_kv(revision).await?;
+        Ok(HashKvResponse {
+            header: self.member.header(hash.revision),
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            hash_revision: hash.hash_revision,
+        })
+    }
+
+    pub(super) async fn move_leader(
+        &self,
+        _: &Caller,
+        request: MoveLeaderRequest,
+    ) -> Result<MoveLeaderResponse, Error> {
+        let status = self.member.status();
+        if status.role != Role::Leader {
+            return Err(Error::NotLeader);
+        }
+        if !status.voters.contains(&request.target_id) {
+            return Err(Error::BadTransferee);
+        }
+        let target = MemberId(request.target_id);
+        self.member.server.node.transfer_leader(target);
+        let moved = self.member.server.node.wait_for(|status| status.leader == Some(target));
+        self.member.in_time(moved).await.map_err(|_| Error::TransferTimeout)?;
+        Ok(MoveLeaderResponse {})
+    }
+
+    /// Streams the database file, and then its SHA-256.
+    pub(super) async fn snapshot(
+        &self,
+        caller: &Caller,
+        _: SnapshotRequest,
+    ) -> Result<impl Stream<Item = Result<SnapshotResponse, Error>> + use<>, Error> {
+        let failed = |error: std::io::Error| Error::Database { cause: error.to_string() };
+        let place = caller.share.responses.take(1).await;
+        let member = self.member.clone();
+        let open = move || Applier::read_snapshot(&member.server.node.machine().snapshot());
+        let opened = run_blocking(open).await?;
+        let (mut file, length) = opened.map_err(failed)?;
+        let header = self.member.current_header();
+        let (mut left, mut hash, mut is_done) = (length, Sha256::new(), false);
+        let next = move || -> Result<Option<SnapshotResponse>, Error> {
+            // The snapshot is one of the long responses of its connection.
+            let _place = &place;
+            if is_done {
+                return Ok(None);
+            }
+            let mut blob = Vec::with_capacity(SNAPSHOT_PART_BYTES);
+            let limit = SNAPSHOT_PART_BYTES as u64;
+            file.by_ref().take(limit).read_to_end(&mut blob).map_err(failed)?;
+            left -= blob.len() as u64;
+            hash.update(&blob);
+            is_done = blob.is_empty();
+            let blob =
+                if is_done { Bytes::copy_from_slice(&hash.finalize_reset()) } else { blob.into() };
+            let version = STORAGE_VERSION.to_owned();
+            Ok(Some(SnapshotResponse { header, remaining_bytes: left, blob, version }))
+        };
+        Ok(stream::try_unfold(next, |mut next| async {
+            let (part, next) = run_blocking(move || (next(), next)).await?;
+            Ok(part?.map(|part| (part, next)))
+        }))
+    }
+}

@@ -1,0 +1,37 @@
+//! etcd's services. A method takes a `Caller` and a request, and knows no HTTP.
+//!
+//! ```text
+//! decode, encode   messages from and to bytes
+//! range, events    read the store without blocking
+//! kv, watch, lease, keep_alive, cluster, maintenance, election, lock, health     the services
+//! services         Services: one of each
+//! table            a row for each method
+//! call             admits a request, calls its method, and counts it
+//! scrape           the metrics as text
+//! ```
+
+mod call;
+mod cluster;
+mod decode;
+mod election;
+mod encode;
+mod events;
+mod health;
+mod keep_alive;
+mod kv;
+mod lease;
+mod lock;
+mod maintenance;
+mod range;
+mod scrape;
+mod services;
+mod table;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+pub(crate) use call::{Dispatcher, Metadata};
+pub(crate) use decode::Input;
+pub(crate) use encode::{Encoded, PREFIX_BYTES, Parts};
+pub(crate) use health::Check;
+pub(crate) use table::{Kind, MethodId};

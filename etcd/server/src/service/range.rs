@@ -1,0 +1,239 @@
+//! Reads ranges without delaying other requests.
+//!
+//! A short range is read at once if it is in memory. Any other is read on other threads. A range that is too
+//! long for its budget is read while it is sent.
+
+use super::encode::Prepared;
+use crate::error::Error;
+use crate::member::{Member, Permit, Share};
+use bytes::Bytes;
+use futures_util::{Stream, stream};
+use prost::Message;
+use prost::encoding::bytes::encoded_len_repeated;
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use raftwire_mvcc::{Error as StoreError, Hold, RangeReader, Store};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// How long a response may delay compactions.
+const HOLD_TIME: Duration = Duration::from_secs(10);
+
+/// The field `kvs` of a response.
+const PAIRS: u32 = 2;
+
+/// Returns the response if the range is short.
+pub(super) async fn short(
+    member: &Member,
+    request: &RangeRequest,
+) -> Result<Option<RangeResponse>, Error> {
+    request.check()?;
+    if !request.serializable {
+        member.read().await?;
+    }
+    let mut response =
+        read_short(member, request, Store::range_if_cached, Store::range_if_short).await?;
+    response.iter_mut().for_each(|response| member.complete(&mut response.header));
+    Ok(response)
+}
+
+/// Returns a response that has few keys, although the range may have many.
+pub(super) async fn few(member: &Member, request: RangeRequest) -> Result<RangeResponse, Error> {
+    if let Some(response) = short(member, &request).await? {
+        return Ok(response);
+    }
+    let store = member.store().clone();
+    let mut response = read_long(member, move || store.range(&request)).await?;
+    member.complete(&mut response.header);
+    Ok(response)
+}
+
+/// Answers a transaction that only reads. It may take half of the budget, because it has no parts.
+pub(super) async fn txn(
+    member: &Arc<Member>,
+    request: TxnRequest,
+    share: &Share,
+) -> Result<Prepared<TxnResponse>, Error> {
+    let short = read_short(member, &request, Store::read_txn_if_cached, Store::read_txn_if_short);
+    if let Some(mut response) = short.await? {
+        member.complete(&mut response.header);
+        return Prepared::whole(&response);
+    }
+    let (place, this) = (Arc::new(share.responses.take(1).await), member.clone());
+    read_long(member, move || {
+        let (budget, mib_max) = (&this.budgets.range_mib, this.budgets.range_mib.size / 2);
+        // With less room, a smaller response is still possible.
+        let mut sizes = (0..=mib_max.ilog2()).map(|halvings| (mib_max >> halvings) as usize);
+        let mut memory = sizes.find_map(|mib| budget.try_take(mib)).ok_or(StoreError::TooLong)?;
+        let mib = memory.num_permits();
+        let mut response = match this.store().read_txn(&request, mib << 20) {
+            Err(StoreError::TooLong) if mib == mib_max as usize => {
+                return Ok(Err(Error::TxnTooLong { mib: mib_max }));
+            }
+            response => response?,
+        };
+        this.complete(&mut response.header);
+        let permit = memory.split(((response.encoded_len() >> 20) + 1).min(mib));
+        Ok(Prepared::holding(&response, (permit, place.clone())))
+    })
+    .await?
+}
+
+/// Reads with `cached`, or with `blocking` on another thread if that needs the disk. Returns `None` for a
+/// long read.
+async fn read_short<Q: Clone + Send + 'static, A: Send + 'static>(
+    member: &Member,
+    request: &Q,
+    cached: impl FnOnce(&Store, &Q) -> Result<Option<A>, StoreError>,
+    blocking: fn(&Store, &Q) -> Result<A, StoreError>,
+) -> Result<Option<A>, Error> {
+    let response = match cached(member.store(), request).transpose() {
+        Some(response) => response,
+        None => {
+            let (store, request) = (member.store().clone(), request.clone());
+            member.budgets.cold_reads.run(move || blocking(&store, &request)).await?
+        }
+    };
+    match response {
+        Err(StoreError::TooLong | StoreError::Replaced) => Ok(None),
+        response => Ok(Some(response?)),
+    }
+}
+
+/// Reads much of the store in turn with others. Begins again if a leader replaces the store.
+async fn read_long<T: Send + 'static>(
+    member: &Member,
+    read: impl Fn() -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, Error> {
+    let read = move || {
+        loop {
+            match read() {
+                Err(StoreError::Replaced) => {}
+                result => return result,
+            }
+        }
+    };
+    Ok(member.budgets.long_reads.run(read).await??)
+}
+
+/// The pairs of a long range.
+pub(super) struct LongRange {
+    member: Arc<Member>,
+    reader: RangeReader,
+    /// The encoded length of the pairs, if they are all in memory.
+    len: Option<usize>,
+    /// Its part of the member's budgets.
+    _permit: Option<Permit>,
+    /// Its part of the connection's [`Share`].
+    _place: Option<Permit>,
+    /// Compactions may go on when this is dropped.
+    _end: Option<oneshot::Sender<Infallible>>,
+}
+
+impl LongRange {
+    /// Reads up to a quarter of the budget at once. Reading in parts takes two to four times as long.
+    pub(super) async fn open(
+        member: &Arc<Member>,
+        request: RangeRequest,
+        share: &Share,
+    ) -> Result<Self, Error> {
+        let (place, this) = (share.responses.take(1).await, member.clone());
+        let open = move || {
+            let budgets = &this.budgets;
+            let mut memory = budgets.range_mib.try_take(budgets.range_mib.size as usize / 4);
+            let mib_max = memory.as_ref().map_or(0, Permit::num_permits);
+            let (reader, hold) = this.store().range_reader(&request, mib_max << 20)?;
+            let len = hold.is_none().then(|| encoded_len_repeated(PAIRS, reader.in_memory()));
+            let _permit = match &hold {
+                Some(_) => Some(budgets.ranges_in_parts.try_take(1).ok_or(StoreError::TooLong)?),
+                None => {
+                    let mib = (reader.memory_bytes() >> 20) + 1;
+                    memory.as_mut().and_then(|all| all.split(mib.min(mib_max)))
+                }
+            };
+            Ok(Self {
+                member: this.clone(),
+                reader,
+                len,
+                _permit,
+                _place: None,
+                _end: hold.map(limit),
+            })
+        };
+        Ok(Self { _place: place, ..read_long(member, open).await? })
+    }
+
+    /// Returns one response.
+    pub(super) async fn encode(self) -> Result<Prepared<RangeResponse>, Error> {
+        let head = self.head();
+        let len = match self.len {
+            Some(len) => len,
+            None => encoded_len(&self.member, self.reader.clone()).await?,
+        };
+        let parts = stream::try_unfold(self, |range| async {
+            if range.reader.is_at_end() {
+                return Ok(None);
+            }
+            let (kvs, range) = range.next_part().await?;
+            // The pairs of several responses in a row are one list.
+            let part = RangeResponse { kvs, ..Default::default() }.encode_to_vec();
+            Ok(Some((Bytes::from(part), range)))
+        });
+        Prepared::long(head.encoded_len() + len, &head, parts)
+    }
+
+    /// Returns several responses. Only the last one has more than pairs.
+    pub(super) fn into_stream(self) -> impl Stream<Item = Result<RangeResponse, Error>> {
+        stream::try_unfold(Some((self.head(), self)), |rest| async {
+            let Some((last, range)) = rest else { return Ok(None) };
+            let (kvs, range) = range.next_part().await?;
+            Ok(Some(if range.reader.is_at_end() {
+                (RangeResponse { kvs, ..last }, None)
+            } else {
+                (RangeResponse { kvs, ..Default::default() }, Some((last, range)))
+            }))
+        })
+    }
+
+    /// Returns the response without its pairs.
+    fn head(&self) -> RangeResponse {
+        let mut response = self.reader.response().clone();
+        self.member.complete(&mut response.header);
+        response
+    }
+
+    async fn next_part(mut self) -> Result<(Vec<Bytes>, Self), Error> {
+        if self.len.is_some() {
+            return Ok((self.reader.next_part()?, self));
+        }
+        // If the store is replaced, the reader goes on with the new one.
+        let turns = self.member.budgets.long_reads.clone();
+        turns.run(move || Ok((self.reader.next_part()?, self))).await?
+    }
+}
+
+/// Drops `hold` after [`HOLD_TIME`], or earlier if the caller drops the returned sender.
+fn limit(hold: Arc<Hold>) -> oneshot::Sender<Infallible> {
+    let (end, ended) = oneshot::channel();
+    tokio::spawn(async move {
+        let _ = timeout(HOLD_TIME, ended).await;
+        drop(hold);
+    });
+    end
+}
+
+/// Returns the encoded length of all pairs. It reads them once for this, and the response reads them again.
+async fn encoded_len(member: &Member, mut reader: RangeReader) -> Result<usize, Error> {
+    let mut len = 0;
+    while !reader.is_at_end() {
+        let read = move || {
+            Ok::<_, StoreError>((encoded_len_repeated(PAIRS, &reader.next_part()?), reader))
+        };
+        let part;
+        (part, reader) = member.budgets.long_reads.run(read).await??;
+        len += part;
+    }
+    Ok(len)
+}

@@ -1,0 +1,49 @@
+//! Connects the metrics to a member.
+
+use super::table::{Kind, MethodId};
+use crate::member::Member;
+use crate::metrics::{Metrics, Readings};
+use crate::state::ETCD_VERSION;
+use prometheus::Registry;
+use raftwire_consensus::Role;
+use raftwire_mvcc::WrittenKeys;
+
+/// Registers all metrics of a member, in a registry of its own.
+pub(super) fn register(member: &Member) -> prometheus::Result<Metrics> {
+    let (registry, node) = (Registry::new(), &member.server.node);
+    node.register_metrics(&registry)?;
+    registry.register(Box::new(node.machine().commit_seconds.clone()))?;
+    let labels = MethodId::all().map(MethodId::row).map(|method| {
+        let kind = match method.kind {
+            Kind::Unary => "unary",
+            Kind::Download | Kind::Subscription => "server_stream",
+            Kind::Bidirectional => "bidi_stream",
+        };
+        [method.service, method.name, kind]
+    });
+    Metrics::new(registry, labels)
+}
+
+pub(super) fn readings(member: &Member) -> Readings {
+    let (status, store) = (member.status(), member.store());
+    let version = member.cluster().version.map(|version| version.to_string()).unwrap_or_default();
+    let WrittenKeys { put, deleted, .. } = store.written_keys();
+    let (file_bytes, used_bytes) = store.file_size();
+    Readings {
+        id: member.id.to_string(),
+        server_version: ETCD_VERSION.to_owned(),
+        cluster_version: version.strip_suffix(".0").unwrap_or_default().to_owned(),
+        has_leader: status.leader.is_some(),
+        is_leader: status.role == Role::Leader,
+        is_learner: status.is_learner(),
+        committed: status.commit,
+        applied: status.applied,
+        revision: store.revision().unsigned_abs(),
+        compact_revision: store.compact_revision().max(0).unsigned_abs(),
+        puts: put,
+        deletes: deleted,
+        quota_bytes: member.config.quota_bytes,
+        file_bytes,
+        used_bytes,
+    }
+}

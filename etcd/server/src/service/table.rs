@@ -1,0 +1,215 @@
+//! The table of methods. Transports, admission and metrics know the methods only from it.
+//!
+//! To add a method, write its function in the file of its service, and give it a row.
+
+use super::decode::Input;
+use super::encode::{Encoded, Response};
+use super::services::Services;
+use crate::auth::{Caller, Permission};
+use crate::error::Error;
+use crate::messages::{
+    AlarmRequest, AlarmResponse, CampaignRequest, CampaignResponse, CompactionRequest,
+    CompactionResponse, DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse,
+    HashRequest, HashResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse,
+    LeaderRequest, LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
+    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LockRequest,
+    LockResponse, MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest,
+    MemberUpdateRequest, MembersResponse, MoveLeaderRequest, MoveLeaderResponse, ProclaimRequest,
+    RangeStreamResponse, ResignRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse, UnlockRequest, WatchRequest,
+};
+use futures_util::future::BoxFuture;
+use raftwire_mvcc::messages::{
+    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    TxnRequest, TxnResponse, WatchResponse,
+};
+use std::sync::Arc;
+
+/// A row of the table.
+pub(crate) struct Method {
+    /// The path for gRPC is `/SERVICE/NAME`.
+    pub(crate) service: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) kind: Kind,
+    /// The paths for JSON.
+    routes: &'static [&'static str],
+    pub(super) permission: Permission,
+    pub(super) served_by: ServedBy,
+    pub(super) priority: Priority,
+    /// Decodes the requests, calls the function of the service, and encodes the responses.
+    pub(super) run: fn(Arc<Services>, Caller, Input) -> BoxFuture<'static, Result<Encoded, Error>>,
+    /// Holds the types of the request and of the response against their descriptors.
+    #[cfg(test)]
+    pub(super) assert_types: [fn(&prost_reflect::MessageDescriptor); 2],
+}
+
+/// How many messages a method takes and returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// One request, and one response.
+    Unary,
+    /// One request. The client must keep reading the responses, because they hold memory or delay compactions.
+    Download,
+    /// One request. The client may read the responses as slowly as it likes.
+    Subscription,
+    /// Several requests, and several responses.
+    Bidirectional,
+}
+
+/// Which members serve a method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ServedBy {
+    Voters,
+    /// Learners too. A range must then be serializable.
+    AnyMember,
+}
+
+/// Which requests are refused first when the memory is short.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Priority {
+    Normal,
+    /// The method may keep its request for any time. So its requests must leave room for the others.
+    Low,
+}
+
+/// Makes the table. The compiler checks the kind and the types of each row against its function.
+macro_rules! methods {
+    ($(
+        $service:literal $name:literal $kind:ident $field:ident.$function:ident($request:ty) -> $response:ty,
+        $routes:expr, $permission:ident, $served_by:ident, $priority:ident;
+    )*) => {
+        &[$(Method {
+            service: $service,
+            name: $name,
+            kind: Kind::$kind,
+            routes: &$routes,
+            permission: Permission::$permission,
+            served_by: ServedBy::$served_by,
+            priority: Priority::$priority,
+            run: |services, caller, input| Box::pin(async move {
+                let function = |request| services.$field.$function(&caller, request);
+                methods!(@$kind function, input, $request, $response)
+            }),
+            #[cfg(test)]
+            assert_types: {
+                use crate::messages::tests::assert_matches;
+                [assert_matches::<$request>, assert_matches::<$response>]
+            },
+        }),*]
+    };
+    (@Unary $function:ident, $input:ident, $request:ty, $response:ty) => {
+        Response::<$response>::into_encoded($function($input.one::<$request, _>().await?).await?)
+    };
+    (@Bidirectional $function:ident, $input:ident, $request:ty, $response:ty) => {
+        Ok(Encoded::stream::<$response>($function($input.many::<$request>())))
+    };
+    (@$download_or_subscription:ident $function:ident, $input:ident, $request:ty, $response:ty) => {
+        Ok(Encoded::stream::<$response>($function($input.one::<$request, _>().await?).await?))
+    };
+}
+
+const METHODS: &[Method] = methods! {
+    "etcdserverpb.KV" "Range" Unary kv.range(RangeRequest) -> RangeResponse,
+        ["/v3/kv/range"], User, AnyMember, Normal;
+    "etcdserverpb.KV" "RangeStream" Download kv.range_stream(RangeRequest) -> RangeStreamResponse,
+        [], User, Voters, Normal;
+    "etcdserverpb.KV" "Put" Unary kv.put(PutRequest) -> PutResponse,
+        ["/v3/kv/put"], User, Voters, Normal;
+    "etcdserverpb.KV" "DeleteRange" Unary kv.delete_range(DeleteRangeRequest) -> DeleteRangeResponse,
+        ["/v3/kv/deleterange"], User, Voters, Normal;
+    "etcdserverpb.KV" "Txn" Unary kv.txn(TxnRequest) -> TxnResponse,
+        ["/v3/kv/txn"], User, Voters, Normal;
+    "etcdserverpb.KV" "Compact" Unary kv.compact(CompactionRequest) -> CompactionResponse,
+        ["/v3/kv/compaction"], Root, Voters, Normal;
+
+    "etcdserverpb.Watch" "Watch" Bidirectional watch.watch(WatchRequest) -> WatchResponse,
+        ["/v3/watch"], Anyone, Voters, Normal;
+
+    "etcdserverpb.Lease" "LeaseGrant" Unary lease.grant(LeaseGrantRequest) -> LeaseGrantResponse,
+        ["/v3/lease/grant"], User, Voters, Normal;
+    "etcdserverpb.Lease" "LeaseRevoke" Unary lease.revoke(LeaseRevokeRequest) -> LeaseRevokeResponse,
+        ["/v3/lease/revoke", "/v3/kv/lease/revoke"], User, Voters, Normal;
+    "etcdserverpb.Lease" "LeaseKeepAlive" Bidirectional lease.keep_alive(LeaseKeepAliveRequest) -> LeaseKeepAliveResponse,
+        ["/v3/lease/keepalive"], User, Voters, Normal;
+    "etcdserverpb.Lease" "LeaseTimeToLive" Unary lease.time_to_live(LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse,
+        ["/v3/lease/timetolive", "/v3/kv/lease/timetolive"], User, Voters, Normal;
+    "etcdserverpb.Lease" "LeaseLeases" Unary lease.list(LeaseLeasesRequest) -> LeaseLeasesResponse,
+        ["/v3/lease/leases", "/v3/kv/lease/leases"], User, Voters, Normal;
+
+    "etcdserverpb.Cluster" "MemberAdd" Unary cluster.add(MemberAddRequest) -> MemberAddResponse,
+        ["/v3/cluster/member/add"], Root, Voters, Normal;
+    "etcdserverpb.Cluster" "MemberRemove" Unary cluster.remove(MemberIdRequest) -> MembersResponse,
+        ["/v3/cluster/member/remove"], Root, Voters, Normal;
+    "etcdserverpb.Cluster" "MemberUpdate" Unary cluster.update(MemberUpdateRequest) -> MembersResponse,
+        ["/v3/cluster/member/update"], Root, Voters, Normal;
+    "etcdserverpb.Cluster" "MemberList" Unary cluster.list(MemberListRequest) -> MembersResponse,
+        ["/v3/cluster/member/list"], User, Voters, Normal;
+    "etcdserverpb.Cluster" "MemberPromote" Unary cluster.promote(MemberIdRequest) -> MembersResponse,
+        ["/v3/cluster/member/promote"], Root, Voters, Normal;
+
+    "etcdserverpb.Maintenance" "Alarm" Unary maintenance.alarm(AlarmRequest) -> AlarmResponse,
+        ["/v3/maintenance/alarm"], User, Voters, Normal;
+    "etcdserverpb.Maintenance" "Status" Unary maintenance.status(StatusRequest) -> StatusResponse,
+        ["/v3/maintenance/status"], User, AnyMember, Normal;
+    "etcdserverpb.Maintenance" "Defragment" Unary maintenance.defragment(DefragmentRequest) -> DefragmentResponse,
+        ["/v3/maintenance/defragment"], Root, Voters, Normal;
+    "etcdserverpb.Maintenance" "Hash" Unary maintenance.hash(HashRequest) -> HashResponse,
+        ["/v3/maintenance/hash"], Root, Voters, Normal;
+    "etcdserverpb.Maintenance" "HashKV" Unary maintenance.hash_kv(HashKvRequest) -> HashKvResponse,
+        ["/v3/maintenance/hashkv"], Root, Voters, Normal;
+    "etcdserverpb.Maintenance" "Snapshot" Download maintenance.snapshot(SnapshotRequest) -> SnapshotResponse,
+        ["/v3/maintenance/snapshot"], Root, AnyMember, Normal;
+    "etcdserverpb.Maintenance" "MoveLeader" Unary maintenance.move_leader(MoveLeaderRequest) -> MoveLeaderResponse,
+        ["/v3/maintenance/transfer-leadership"], Root, Voters, Normal;
+
+    "v3lockpb.Lock" "Lock" Unary lock.lock(LockRequest) -> LockResponse,
+        ["/v3/lock/lock"], User, Voters, Low;
+    "v3lockpb.Lock" "Unlock" Unary lock.unlock(UnlockRequest) -> HeaderResponse,
+        ["/v3/lock/unlock"], User, Voters, Normal;
+
+    "v3electionpb.Election" "Campaign" Unary election.campaign(CampaignRequest) -> CampaignResponse,
+        ["/v3/election/campaign"], User, Voters, Low;
+    "v3electionpb.Election" "Proclaim" Unary election.proclaim(ProclaimRequest) -> HeaderResponse,
+        ["/v3/election/proclaim"], User, Voters, Normal;
+    "v3electionpb.Election" "Leader" Unary election.leader(LeaderRequest) -> LeaderResponse,
+        ["/v3/election/leader"], User, Voters, Normal;
+    "v3electionpb.Election" "Observe" Subscription election.observe(LeaderRequest) -> LeaderResponse,
+        ["/v3/election/observe"], User, Voters, Low;
+    "v3electionpb.Election" "Resign" Unary election.resign(ResignRequest) -> HeaderResponse,
+        ["/v3/election/resign"], User, Voters, Normal;
+
+    "grpc.health.v1.Health" "Check" Unary health.check(HealthCheckRequest) -> HealthCheckResponse,
+        [], Anyone, Voters, Normal;
+    "grpc.health.v1.Health" "Watch" Subscription health.watch(HealthCheckRequest) -> HealthCheckResponse,
+        [], Anyone, Voters, Low;
+};
+
+/// The position of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MethodId(usize);
+
+impl MethodId {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        (0..METHODS.len()).map(Self)
+    }
+
+    /// Finds the method with this path for gRPC.
+    pub(crate) fn of_path(path: &str) -> Option<Self> {
+        let (service, name) = path.strip_prefix('/')?.split_once('/')?;
+        METHODS.iter().position(|method| method.name == name && method.service == service).map(Self)
+    }
+
+    /// Finds the method with this path for JSON.
+    pub(crate) fn of_route(path: &str) -> Option<Self> {
+        METHODS.iter().position(|method| method.routes.contains(&path)).map(Self)
+    }
+
+    pub(super) const fn position(self) -> usize {
+        self.0
+    }
+
+    pub(crate) const fn row(self) -> &'static Method {
+        &METHODS[self.0]
+    }
+}

@@ -1,0 +1,106 @@
+//! The service `Watch`.
+
+use super::decode::Requests;
+use super::events::Events;
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::member::Member;
+use crate::messages::{WatchCancelRequest, WatchOperation, WatchRequest};
+use futures_util::{Stream, StreamExt};
+use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+/// How many responses are sent between two reads of requests. Such a read costs as much as a response.
+const TURN: u32 = 100;
+
+#[derive(Clone, Debug)]
+pub(super) struct Watch {
+    pub(super) member: Arc<Member>,
+}
+
+impl Watch {
+    pub(super) fn watch(&self, _: &Caller, requests: Requests<WatchRequest>) -> Watches {
+        let mut progress = interval(self.member.config.progress_period);
+        progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        progress.reset();
+        Watches { requests, events: Events::new(self.member.clone()), progress, turn: 0 }
+    }
+
+    /// Creates a watch for another service, on a stream of its own.
+    pub(super) fn watch_alone(&self, _: &Caller, watch: &WatchCreateRequest) -> Events {
+        let events = Events::new(self.member.clone());
+        events.watches().into_iter().for_each(|watches| watches.create(watch));
+        events
+    }
+}
+
+/// The watches of one client.
+///
+/// The same task reads the requests and writes the responses. So a client that does not read cannot
+/// queue further requests.
+pub(super) struct Watches {
+    requests: Requests<WatchRequest>,
+    events: Events,
+    progress: Interval,
+    /// How many responses are sent before the task reads requests again.
+    turn: u32,
+}
+
+impl Watches {
+    /// Executes the requests that have arrived, and notifies about the progress when it is time.
+    fn begin_turn(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+        let Some(watches) = self.events.watches() else { return Ok(()) };
+        // Each cancellation searches the queue, so the responses must not pile up there.
+        let mut requests = 0..TURN;
+        while !watches.is_full() {
+            if requests.next().is_none() {
+                context.waker().wake_by_ref();
+                break;
+            }
+            // A client that has sent its last request still gets events.
+            let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(context) else { break };
+            match request?.operation {
+                Some(WatchOperation::Create(create)) => watches.create(&create),
+                Some(WatchOperation::Cancel(WatchCancelRequest { watch_id })) => {
+                    watches.cancel(watch_id);
+                }
+                Some(WatchOperation::Progress(_)) => watches.request_progress(),
+                None => {}
+            }
+        }
+        // Only a poll that returns `Pending` wakes the task for the next tick.
+        while self.progress.poll_tick(context).is_ready() {
+            watches.notify_progress();
+        }
+        self.turn = TURN;
+        Ok(())
+    }
+}
+
+impl Stream for Watches {
+    type Item = Result<WatchResponse, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            let is_new_turn = self.turn == 0;
+            if is_new_turn {
+                self.begin_turn(context)?;
+            }
+            self.turn = self.turn.saturating_sub(1);
+            match self.events.poll_step(context)? {
+                Poll::Ready(Some(response)) => return Poll::Ready(Some(Ok(response))),
+                Poll::Ready(None) => self.turn = 0,
+                Poll::Pending => {
+                    self.turn = 0;
+                    // A new request wakes the task only if the task has found no request before.
+                    if is_new_turn {
+                        return Poll::Pending;
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! What the log says about the cluster. Each change goes to the database too, as etcd stores it.
+
+use super::cluster_version::ClusterVersion;
+use super::request::MemberAttributes;
+use crate::messages::ClusterMember;
+use bytes::Bytes;
+use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
+use raftwire_consensus::Members;
+use raftwire_mvcc::{Error, Store};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::mem;
+use std::ops::Not;
+
+const MEMBERS: &str = "members";
+const REMOVED: &str = "members_removed";
+const CLUSTER: &str = "cluster";
+const CLUSTER_VERSION: &str = "clusterVersion";
+const AUTH: &str = "auth";
+const AUTH_REVISION: &str = "authRevision";
+
+/// The replicated state beside the keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cluster {
+    members: BTreeMap<u64, StoredMember>,
+    /// The version that all members understand, once a leader has set it.
+    pub(crate) version: Option<ClusterVersion>,
+    /// Rises with each change of users and roles. It begins at 1.
+    pub(crate) auth_revision: u64,
+}
+
+/// A member, as etcd stores it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct StoredMember {
+    id: u64,
+    #[serde(rename = "peerURLs", default)]
+    peer_urls: Option<Vec<String>>,
+    #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
+    is_learner: bool,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    name: String,
+    #[serde(rename = "clientURLs", default, skip_serializing_if = "Vec::is_empty")]
+    client_urls: Vec<String>,
+}
+
+impl Cluster {
+    /// Reads it from the database.
+    pub(super) fn load(store: &Store) -> Result<Self, Error> {
+        let invalid =
+            |bucket, key: &[u8], reason| Error::Invalid { bucket, key: key.into(), reason };
+        let mut members = BTreeMap::new();
+        for (key, value) in store.values(MEMBERS)? {
+            let member: StoredMember = serde_json::from_slice(&value)
+                .map_err(|_| invalid(MEMBERS, &key, "the value is not a member"))?;
+            members.insert(member.id, member);
+        }
+        let auth_revision = match store.value(AUTH, &AUTH_REVISION.into())? {
+            None => 1,
+            Some(value) => u64::from_be_bytes(value[..].try_into().map_err(|_| {
+                invalid(AUTH, AUTH_REVISION.as_bytes(), "the value is not a number of 8 bytes")
+            })?),
+        };
+        let version = store.value(CLUSTER, &CLUSTER_VERSION.into())?;
+        let version = version.and_then(|text| ClusterVersion::parse(str::from_utf8(&text).ok()?));
+        Ok(Self { members, version, auth_revision })
+    }
+
+    /// Returns the members, ordered by id.
+    pub(crate) fn members(&self) -> Vec<ClusterMember> {
+        let member = |StoredMember { id, peer_urls, is_learner, name, client_urls }| {
+            let peer_urls = peer_urls.unwrap_or_default();
+            ClusterMember { id, name, peer_urls, client_urls, is_learner }
+        };
+        self.members.values().cloned().map(member).collect()
+    }
+
+    /// Returns the addresses at which a member accepts the others.
+    pub(crate) fn peer_urls(&self, id: MemberId) -> Vec<PeerUrl> {
+        let urls = self.members.get(&id.0).and_then(|member| member.peer_urls.as_ref());
+        urls.into_iter().flatten().filter_map(|url| url.parse().ok()).collect()
+    }
+
+    /// Returns the members as a JSON array, as etcd's members tell each other.
+    pub(crate) fn members_json(&self) -> String {
+        json(&self.members.values().collect::<Vec<_>>()) + "\n"
+    }
+
+    /// Takes over the members after a change.
+    pub(super) fn set_members(&mut self, store: &Store, members: &Members) {
+        let mut old = mem::take(&mut self.members);
+        for (MemberId(id), info) in members.iter() {
+            let peer_urls = Some(info.urls.iter().map(ToString::to_string).collect());
+            let (is_learner, known) = (info.is_learner, old.remove(&id).unwrap_or_default());
+            self.set_member(store, StoredMember { id, peer_urls, is_learner, ..known });
+        }
+        for gone in old.into_keys() {
+            store.set_value(MEMBERS, key(MemberId(gone)), None);
+        }
+        for id in members.removed() {
+            store.set_value(REMOVED, key(id), Some(Bytes::from_static(b"removed")));
+        }
+    }
+
+    pub(super) fn set_attributes(&mut self, store: &Store, id: u64, attributes: MemberAttributes) {
+        // A removed member may have published itself too late.
+        if let Some(known) = self.members.remove(&id) {
+            let MemberAttributes { name, client_urls } = attributes;
+            self.set_member(store, StoredMember { name, client_urls, ..known });
+        }
+    }
+
+    pub(super) fn set_version(&mut self, store: &Store, version: String) {
+        self.version = ClusterVersion::parse(&version);
+        store.set_value(CLUSTER, CLUSTER_VERSION.into(), Some(version.into()));
+    }
+
+    fn set_member(&mut self, store: &Store, member: StoredMember) {
+        store.set_value(MEMBERS, key(MemberId(member.id)), Some(json(&member).into()));
+        self.members.insert(member.id, member);
+    }
+}
+
+fn key(id: MemberId) -> Bytes {
+    id.to_string().into()
+}
+
+fn json(members: &impl Serialize) -> String {
+    // JSON can hold any member.
+    serde_json::to_string(members).unwrap_or_default()
+}

@@ -1,0 +1,42 @@
+//! What depends on the version of the cluster.
+
+use std::fmt;
+
+/// The etcd release that clients see. They choose features by it.
+pub const ETCD_VERSION: &str = "3.7.4";
+
+/// The release of etcd that all members understand, without its last number, such as 3.7.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClusterVersion(u32, u32);
+
+impl ClusterVersion {
+    /// The version of a cluster in which not all members answer yet.
+    pub(crate) const UNDECIDED: Self = Self(3, 0);
+    /// The newest version that this member understands.
+    pub(super) const NEWEST: Self = Self(3, 7);
+
+    pub(crate) fn parse(version: &str) -> Option<Self> {
+        let mut numbers = version.split('.').map(|number| number.parse().ok());
+        Some(Self(numbers.next()??, numbers.next()??))
+    }
+
+    /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
+    ///
+    /// etcd 3.4 panics if it gets the newer requests. etcd 3.7 panics if it gets the old ones.
+    pub(crate) fn needs_v2_requests(self) -> bool {
+        self > Self::UNDECIDED && self < Self(3, 5)
+    }
+
+    /// Returns whether a transaction takes effect although one of its ranges has an invalid revision.
+    ///
+    /// Up to etcd 3.6, only the member with the client executes the ranges.
+    pub(super) fn ignores_failed_ranges(self) -> bool {
+        self > Self::UNDECIDED && self < Self(3, 7)
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.0", self.0, self.1)
+    }
+}

@@ -1,0 +1,44 @@
+//! The replicated state, and what an entry of the log does to it. It reads no clock and no socket.
+//!
+//! ```text
+//! wire, txn         read protobuf as leniently as Go does
+//! request           the requests in the log
+//! v2_request        those of etcd 3.4 and 3.5
+//! cluster_version   what depends on the version of the cluster
+//! unsupported       what the member refuses
+//! entry             decides what an entry means
+//! cluster           the members and the version
+//! file              opens the database
+//! apply             State: executes an entry
+//! v2_dump           the members in a snapshot
+//! ids               the ids of members and clusters
+//! ```
+
+mod apply;
+mod cluster;
+mod cluster_version;
+pub(crate) mod entry;
+mod file;
+mod ids;
+mod request;
+#[cfg(test)]
+mod tests;
+pub(crate) mod txn;
+pub(crate) mod unsupported;
+pub(crate) mod v2_dump;
+mod v2_request;
+pub(crate) mod wire;
+
+pub use apply::Reply;
+pub(crate) use apply::State;
+pub(crate) use cluster::Cluster;
+pub(crate) use cluster_version::ClusterVersion;
+pub use cluster_version::ETCD_VERSION;
+pub(crate) use file::{check_database, io_error};
+pub use ids::{cluster_id, member_id};
+pub use request::{
+    ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,
+    Operation, RequestHeader,
+};
+pub(crate) use request::{User, encode_entry, reads_range};
+pub(crate) use v2_request::V2Request;

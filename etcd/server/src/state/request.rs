@@ -1,0 +1,185 @@
+//! The requests in the log, in etcd's format.
+
+use super::txn::{RANGE_END, TxnSize};
+use super::wire::{Field, fields, has_bytes};
+use crate::messages::{
+    CompactionRequest, EntryHeader, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
+};
+use bytes::BytesMut;
+use prost::encoding::message;
+use prost::{Message, Oneof};
+use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, TxnRequest};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The tag of the header in an entry.
+pub(super) const HEADER: u32 = 100;
+
+/// The data of a log entry.
+#[derive(Clone, PartialEq, Message)]
+pub struct InternalRaftRequest {
+    /// What to do. It is `None` for the operations of etcd that this crate lacks.
+    #[prost(oneof = "Operation", tags = "4, 5, 6, 7, 8, 9, 11, 1300, 1301")]
+    pub operation: Option<Operation>,
+    /// Who sent the request.
+    #[prost(message, optional, tag = "100")]
+    pub header: Option<RequestHeader>,
+}
+
+/// An operation in the log.
+#[derive(Clone, PartialEq, Oneof)]
+pub enum Operation {
+    /// Puts a value.
+    #[prost(message, tag = "4")]
+    Put(PutRequest),
+    /// Deletes keys.
+    #[prost(message, tag = "5")]
+    DeleteRange(DeleteRangeRequest),
+    /// Executes several requests, depending on conditions.
+    #[prost(message, tag = "6")]
+    Txn(TxnRequest),
+    /// Removes old versions.
+    #[prost(message, tag = "7")]
+    Compaction(CompactionRequest),
+    /// Grants a lease.
+    #[prost(message, tag = "8")]
+    LeaseGrant(LeaseGrantRequest),
+    /// Deletes a lease and its keys.
+    #[prost(message, tag = "9")]
+    LeaseRevoke(LeaseRevokeRequest),
+    /// Says how long leases live after an election.
+    #[prost(message, tag = "11")]
+    LeaseCheckpoint(LeaseCheckpointRequest),
+    /// Sets the version that all members understand.
+    #[prost(message, tag = "1300")]
+    ClusterVersion(ClusterVersionSetRequest),
+    /// Publishes the name and the addresses of a member.
+    #[prost(message, tag = "1301")]
+    MemberAttributes(ClusterMemberAttrSetRequest),
+}
+
+/// The sender of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct RequestHeader {
+    /// The id by which the client gets its answer.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+
+/// Sets the version that all members understand.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ClusterVersionSetRequest {
+    /// The version, such as `3.6.0`.
+    #[prost(string, tag = "1")]
+    pub version: String,
+}
+
+/// Publishes the name and the addresses of a member.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ClusterMemberAttrSetRequest {
+    /// The id of the member.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    /// Its attributes.
+    #[prost(message, optional, tag = "2")]
+    pub attributes: Option<MemberAttributes>,
+}
+
+/// What a member tells clients about itself.
+#[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberAttributes {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its addresses for clients.
+    #[prost(string, repeated, tag = "2")]
+    #[serde(rename = "clientURLs")]
+    pub client_urls: Vec<String>,
+}
+
+/// The user for whom a member proposes a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct User {
+    pub(crate) name: Arc<str>,
+    /// The revision of the users and roles at which the member has recognised this user.
+    pub(crate) auth_revision: u64,
+}
+
+/// Writes the data of an entry. Unlike an [`InternalRaftRequest`], it can name a user.
+pub(crate) fn encode_entry(
+    operation: &Operation,
+    id: u64,
+    user: Option<&User>,
+    out: &mut BytesMut,
+) {
+    let header = EntryHeader {
+        id,
+        username: user.map(|user| user.name.to_string()).unwrap_or_default(),
+        auth_revision: user.map_or(0, |user| user.auth_revision),
+    };
+    out.reserve(operation.encoded_len() + message::encoded_len(HEADER, &header));
+    operation.encode(out);
+    message::encode(HEADER, &header, out);
+}
+
+/// Returns whether a request reads or deletes a range of keys, which may be large.
+pub(crate) fn reads_range(request: &[u8]) -> bool {
+    // The operation is the first field, so this does not look at a put.
+    let Some(Ok(Field { tag, bytes: Some(operation), .. })) = fields(request).next() else {
+        return false;
+    };
+    match tag {
+        5 => has_bytes(operation, RANGE_END),
+        6 => TxnSize::of(operation).is_ok_and(|size| size.has_range),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+
+    #[test]
+    fn requests_are_those_of_etcd() {
+        // From a log of etcd 3.5. The header is the last field.
+        let data = b"\x22\x0c\x0a\x04key1\x12\x04val1\xa2\x06\x03\x08\x87\x0e";
+        let data = Bytes::from_static(data);
+        let put = PutRequest { key: "key1".into(), value: "val1".into(), ..Default::default() };
+        let request = InternalRaftRequest {
+            operation: Some(Operation::Put(put)),
+            header: Some(RequestHeader { id: 0x707 }),
+        };
+        assert_eq!(request.encode_to_vec(), data);
+        let encoded = |user| {
+            let mut out = BytesMut::new();
+            encode_entry(request.operation.as_ref().unwrap(), 0x707, user, &mut out);
+            out
+        };
+        assert_eq!(encoded(None), data);
+        let user = User { name: "ann".into(), auth_revision: 9 };
+        assert_eq!(encoded(Some(&user))[14..], *b"\xa2\x06\x0a\x08\x87\x0e\x12\x03ann\x18\x09");
+        assert_eq!(InternalRaftRequest::decode(data).unwrap(), request);
+        // Request 2 enables the authentication (field 1000).
+        let unknown = Bytes::from_static(b"\xc2\x3e\x00\xa2\x06\x02\x08\x02");
+        let unknown = InternalRaftRequest::decode(unknown).unwrap();
+        assert_eq!((unknown.operation, unknown.header), (None, Some(RequestHeader { id: 2 })));
+        assert!(InternalRaftRequest::decode(Bytes::from_static(b"\xff")).is_err());
+    }
+
+    #[test]
+    fn tells_ranges_from_single_keys() {
+        let delete = |range_end: &'static str| {
+            let range = DeleteRangeRequest {
+                key: "a".into(),
+                range_end: range_end.into(),
+                ..Default::default()
+            };
+            let operation = Some(Operation::DeleteRange(range));
+            let header = Some(RequestHeader { id: 1 });
+            Bytes::from(InternalRaftRequest { operation, header }.encode_to_vec())
+        };
+        assert_eq!(["", "b"].map(|end| reads_range(&delete(end))), [false, true]);
+    }
+}

@@ -1,0 +1,44 @@
+//! A leader revokes the leases that have expired.
+
+use crate::member::Member;
+use crate::member::leadership::{confirm_term, led_term};
+use crate::messages::LeaseRevokeRequest;
+use crate::state::Operation;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How often the member looks for work.
+const PERIOD: Duration = Duration::from_millis(100);
+/// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
+const REVOKED_MAX: usize = 100;
+
+pub(super) async fn run(member: &Member) {
+    let node = &member.server.node;
+    let (machine, store) = (node.machine(), node.machine().store());
+    let mut timed_term = None;
+    loop {
+        sleep(PERIOD).await;
+        let term = led_term(member).await.ok();
+        if term != timed_term {
+            store.stop_leases();
+            timed_term = None;
+        }
+        let Some(term) = term else { continue };
+        // A new leader must have all leases of the one before.
+        if timed_term.is_none() && confirm_term(member, term).await.is_ok() {
+            store.start_leases_in(term, machine.now(), node.config().election_timeout());
+            timed_term = Some(term);
+        }
+        let expired = store.expired_leases(machine.now(), REVOKED_MAX);
+        // If this member was replaced before the leases expired, their clients may have renewed them elsewhere.
+        if expired.is_empty() || confirm_term(member, term).await.is_err() {
+            continue;
+        }
+        for id in expired {
+            let server = member.server.clone();
+            tokio::spawn(async move {
+                let _ = server.propose(Operation::LeaseRevoke(LeaseRevokeRequest { id })).await;
+            });
+        }
+    }
+}

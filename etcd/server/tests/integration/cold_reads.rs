@@ -1,0 +1,152 @@
+//! A read that waits for the disk does not stop the other connections of its thread.
+
+use prost::Message;
+use raftwire_bolt::File as Database;
+use raftwire_etcd::api::{Api, serve};
+use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{
+    PutRequest, RangeRequest, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest,
+    WatchResponse,
+};
+use raftwire_storage::disk::{Disk, DiskError, File, OsDisk};
+use raftwire_testkit::client::Client;
+use raftwire_testkit::servers::{self, until};
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
+use tokio::net::TcpListener;
+use tonic::Streaming;
+
+/// A disk that has nothing of the database in the page cache.
+#[derive(Debug, Default)]
+struct ColdDisk {
+    disk: OsDisk,
+    gate: Arc<Gate>,
+}
+
+#[derive(Debug, Default)]
+struct Gate {
+    /// While this is set, reads hang. This thread must not be one that reads.
+    closed_by: Mutex<Option<ThreadId>>,
+    waiting: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct ColdFile(Box<dyn Database>, Arc<Gate>);
+
+impl Database for ColdFile {
+    fn read_cached_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::WouldBlock.into())
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let closed_by = || *self.1.closed_by.lock().unwrap();
+        assert_ne!(closed_by(), Some(thread::current().id()), "the thread of the clients reads");
+        self.1.waiting.fetch_add(1, SeqCst);
+        while closed_by().is_some() {
+            thread::yield_now();
+        }
+        self.1.waiting.fetch_sub(1, SeqCst);
+        self.0.read_at(buffer, offset)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        self.0.length()
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_at(bytes, offset)
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.0.truncate(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.0.sync()
+    }
+}
+
+/// Passes methods on to the real disk.
+macro_rules! forward {
+    ($($name:ident($($path:ident),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $($path: &Path),*) -> Result<$result, DiskError> {
+            self.disk.$name($($path),*)
+        })*
+    };
+}
+
+impl Disk for ColdDisk {
+    fn open_database(&self, path: &Path) -> Result<Box<dyn Database>, DiskError> {
+        Ok(Box::new(ColdFile(self.disk.open_database(path)?, self.gate.clone())))
+    }
+
+    forward! {
+        create(path) -> Box<dyn File>;
+        open(path) -> Box<dyn File>;
+        open_to_read(path) -> Box<dyn File>;
+        list(dir) -> Vec<String>;
+        rename(from, to) -> ();
+        remove(path) -> ();
+        create_dir(path) -> ();
+        remove_dir_all(path) -> ();
+        sync_dir(path) -> ();
+    }
+}
+
+/// Opens the gate when it is dropped, so that a failed test ends.
+struct Closed(Arc<Gate>);
+
+impl Drop for Closed {
+    fn drop(&mut self) {
+        *self.0.closed_by.lock().unwrap() = None;
+    }
+}
+
+#[tokio::test]
+async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_the_disk() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), Arc::new(ColdDisk::default()));
+    let server = servers::start_all(&[dir.path()], |_| {}, |_| disk.clone()).remove(0);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(serve(Arc::new(Api::new(server.clone())), listener, None));
+    let (client, other) = (Client::new(&address), Client::new(&address));
+    until(|| server.node.status().leader).await;
+    for key in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        let put =
+            PutRequest { key: key.into(), value: key.repeat(100_000).into(), ..Default::default() };
+        client.put(put).await.unwrap();
+    }
+    until(|| (server.node.machine().store().unsaved().0 == 0).then_some(())).await;
+
+    let closed = Closed(disk.gate.clone());
+    *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
+    let range = RangeRequest { key: "c".into(), serializable: true, ..Default::default() };
+    let success = vec![RequestOp { request: Some(Request::Range(range)) }];
+    let txn = client.call::<_, TxnResponse>(
+        "/etcdserverpb.KV/Txn",
+        TxnRequest { success, ..Default::default() },
+    );
+    let watch = async {
+        let create =
+            WatchCreateRequest { key: "e".into(), start_revision: 1, ..Default::default() };
+        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+        let mut watch: Streaming<WatchResponse> =
+            client.open("/etcdserverpb.Watch/Watch", vec![create]).await;
+        assert!(watch.message().await.unwrap().unwrap().created);
+        watch.message().await.unwrap().unwrap().events.remove(0).kv
+    };
+    let meanwhile = async {
+        until(|| (disk.gate.waiting.load(SeqCst) >= 3).then_some(())).await;
+        assert_eq!(other.range("missing", true).await.unwrap().count, 0);
+        drop(closed);
+    };
+    let (range, txn, event, ()) = tokio::join!(client.range("a", true), txn, watch, meanwhile);
+    let value = |pair| KeyValue::decode(pair).unwrap().value;
+    assert_eq!(value(range.unwrap().kvs.remove(0)), "a".repeat(100_000));
+    assert!(txn.unwrap().encoded_len() > 100_000);
+    assert_eq!(value(event), "e".repeat(100_000));
+}
