@@ -53,8 +53,8 @@ impl Budgets {
             txn_parts: Budget::new((1 << 17) / divisor),
             range_mib: Budget::new(512 / divisor),
             ranges_in_parts: Budget::new(256 / divisor),
-            // Each takes a quarter of `range_mib` while it reads.
-            long_reads: Turns::new((host.processors / 2).clamp(2, 4)),
+            // Each takes up to half of `range_mib` while it reads.
+            long_reads: Turns::new(2),
             cold_reads: Turns::new(16),
             hashes: Turns::new(1),
         }
@@ -76,7 +76,7 @@ pub(crate) struct Share {
     pub(crate) txn_parts: Budget,
 }
 
-/// An amount of something. A request that needs more than there is takes all of it.
+/// An amount of something. A request that needs more than its size takes all of it.
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
     pub(crate) size: u32,
