@@ -15,6 +15,9 @@ const DIVISOR_MAX: u32 = 8;
 /// How many long responses a connection may have.
 const CONNECTION_RESPONSES: u32 = 32;
 
+/// How many reads from the disk a connection may have that are not collected. Each has up to 2 MiB.
+const CONNECTION_COLD_READS: u32 = 8;
+
 /// The budgets of a member.
 #[derive(Debug)]
 pub(crate) struct Budgets {
@@ -63,7 +66,11 @@ impl Budgets {
     /// Returns the share of a new connection.
     pub(crate) fn share(&self) -> Share {
         let responses = Budget::new(CONNECTION_RESPONSES.min(self.ranges_in_parts.size / 4));
-        Share { responses, txn_parts: Budget::new(self.txn_parts.size / 4) }
+        Share {
+            responses,
+            cold_reads: Budget::new(CONNECTION_COLD_READS),
+            txn_parts: Budget::new(self.txn_parts.size / 4),
+        }
     }
 }
 
@@ -72,6 +79,8 @@ impl Budgets {
 pub(crate) struct Share {
     /// Its long responses.
     pub(crate) responses: Budget,
+    /// Its short reads that wait for the disk, until the connection has collected their results.
+    pub(crate) cold_reads: Budget,
     /// The operations and conditions of its open transactions.
     pub(crate) txn_parts: Budget,
 }

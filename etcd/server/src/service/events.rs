@@ -1,25 +1,26 @@
 //! Takes the responses of watches from the store. Another thread reads those that need the disk.
 
 use crate::error::Error;
-use crate::member::Member;
+use crate::member::{Member, Share};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use raftwire_mvcc::WatchStream;
 use raftwire_mvcc::messages::WatchResponse;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 /// The responses to the watches of one stream.
 pub(super) struct Events {
     member: Arc<Member>,
+    share: Arc<Share>,
     stream: Arc<WatchStream>,
     /// A step that waits for the disk.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
 }
 
 impl Events {
-    pub(super) fn new(member: Arc<Member>) -> Self {
-        Self { stream: Arc::new(member.store().watch_stream()), member, reading: None }
+    pub(super) fn new(member: Arc<Member>, share: Arc<Share>) -> Self {
+        Self { stream: Arc::new(member.store().watch_stream()), member, share, reading: None }
     }
 
     /// Returns the watches, unless another thread reads for them.
@@ -42,10 +43,21 @@ impl Events {
                 break response;
             }
             let (turns, stream) = (self.member.budgets.cold_reads.clone(), self.stream.clone());
-            self.reading =
-                Some(async move { Ok(turns.run(move || stream.next()).await??) }.boxed());
+            let share = self.share.clone();
+            self.reading = Some(Box::pin(async move {
+                let _place = share.cold_reads.take(1).await;
+                Ok(turns.run(move || step(&stream)).await??)
+            }));
         };
         response.iter_mut().for_each(|response| self.member.complete(&mut response.header));
         Poll::Ready(Ok(response))
+    }
+}
+
+/// Reads one step of the history, so that a long one does not keep other reads waiting.
+fn step(stream: &WatchStream) -> Result<Option<WatchResponse>, raftwire_mvcc::Error> {
+    match stream.poll_next(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(response) => response.map(Some),
+        Poll::Pending => Ok(None),
     }
 }

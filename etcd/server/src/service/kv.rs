@@ -59,7 +59,7 @@ impl Kv {
         if !request.serializable {
             self.member.check_not_learner()?;
         }
-        match range::short(&self.member, &request).await? {
+        match range::short(&self.member, &request, &caller.share).await? {
             Some(response) => Prepared::whole(&response),
             None => LongRange::open(&self.member, request, &caller.share).await?.encode().await,
         }
@@ -68,10 +68,10 @@ impl Kv {
     /// Answers another service, which asks for few keys.
     pub(super) async fn range_of_few(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: RangeRequest,
     ) -> Result<RangeResponse, Error> {
-        range::few(&self.member, request).await
+        range::few(&self.member, request, &caller.share).await
     }
 
     pub(super) async fn range_stream(
@@ -85,7 +85,7 @@ impl Kv {
         if request.has_revision_filters() {
             return Err(Error::StreamFilters);
         }
-        let responses = match range::short(&self.member, &request).await? {
+        let responses = match range::short(&self.member, &request, &caller.share).await? {
             Some(response) => stream::iter([Ok(response)]).left_stream(),
             None => LongRange::open(&self.member, request, &caller.share)
                 .await?

@@ -28,20 +28,25 @@ const PAIRS: u32 = 2;
 pub(super) async fn short(
     member: &Member,
     request: &RangeRequest,
+    share: &Share,
 ) -> Result<Option<RangeResponse>, Error> {
     request.check()?;
     if !request.serializable {
         member.read().await?;
     }
     let mut response =
-        read_short(member, request, Store::range_if_cached, Store::range_if_short).await?;
+        read_short(member, share, request, Store::range_if_cached, Store::range_if_short).await?;
     response.iter_mut().for_each(|response| member.complete(&mut response.header));
     Ok(response)
 }
 
 /// Returns a response that has few keys, although the range may have many.
-pub(super) async fn few(member: &Member, request: RangeRequest) -> Result<RangeResponse, Error> {
-    if let Some(response) = short(member, &request).await? {
+pub(super) async fn few(
+    member: &Member,
+    request: RangeRequest,
+    share: &Share,
+) -> Result<RangeResponse, Error> {
+    if let Some(response) = short(member, &request, share).await? {
         return Ok(response);
     }
     let store = member.store().clone();
@@ -56,7 +61,8 @@ pub(super) async fn txn(
     request: TxnRequest,
     share: &Share,
 ) -> Result<Prepared<TxnResponse>, Error> {
-    let short = read_short(member, &request, Store::read_txn_if_cached, Store::read_txn_if_short);
+    let short =
+        read_short(member, share, &request, Store::read_txn_if_cached, Store::read_txn_if_short);
     if let Some(mut response) = short.await? {
         member.complete(&mut response.header);
         return Prepared::whole(&response);
@@ -85,6 +91,7 @@ pub(super) async fn txn(
 /// long read.
 async fn read_short<Q: Clone + Send + 'static, A: Send + 'static>(
     member: &Member,
+    share: &Share,
     request: &Q,
     cached: impl FnOnce(&Store, &Q) -> Result<Option<A>, StoreError>,
     blocking: fn(&Store, &Q) -> Result<A, StoreError>,
@@ -92,6 +99,7 @@ async fn read_short<Q: Clone + Send + 'static, A: Send + 'static>(
     let response = match cached(member.store(), request).transpose() {
         Some(response) => response,
         None => {
+            let _place = share.cold_reads.take(1).await;
             let (store, request) = (member.store().clone(), request.clone());
             member.budgets.cold_reads.run(move || blocking(&store, &request)).await?
         }

@@ -22,16 +22,21 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn watch(&self, _: &Caller, requests: Requests<WatchRequest>) -> Watches {
+    pub(super) fn watch(&self, caller: &Caller, requests: Requests<WatchRequest>) -> Watches {
         let mut progress = interval(self.member.config.progress_period);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         progress.reset();
-        Watches { requests, events: Events::new(self.member.clone()), progress, turn: 0 }
+        Watches {
+            requests,
+            events: Events::new(self.member.clone(), caller.share.clone()),
+            progress,
+            turn: 0,
+        }
     }
 
     /// Creates a watch for another service, on a stream of its own.
-    pub(super) fn watch_alone(&self, _: &Caller, watch: &WatchCreateRequest) -> Events {
-        let events = Events::new(self.member.clone());
+    pub(super) fn watch_alone(&self, caller: &Caller, watch: &WatchCreateRequest) -> Events {
+        let events = Events::new(self.member.clone(), caller.share.clone());
         events.watches().into_iter().for_each(|watches| watches.create(watch));
         events
     }
@@ -52,6 +57,7 @@ pub(super) struct Watches {
 impl Watches {
     /// Executes the requests that have arrived, and notifies about the progress when it is time.
     fn begin_turn(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+        // The end of a read from the disk wakes the task, which then begins another turn.
         let Some(watches) = self.events.watches() else { return Ok(()) };
         // Each cancellation searches the queue, so the responses must not pile up there.
         let mut requests = 0..TURN;
@@ -95,7 +101,7 @@ impl Stream for Watches {
                 Poll::Ready(None) => self.turn = 0,
                 Poll::Pending => {
                     self.turn = 0;
-                    // A new request wakes the task only if the task has found no request before.
+                    // The requests wake the task only after they have returned `Pending`. So poll them before sleeping.
                     if is_new_turn {
                         return Poll::Pending;
                     }

@@ -1,5 +1,6 @@
 //! A read that waits for the disk does not stop the other connections of its thread.
 
+use futures_util::future::join_all;
 use prost::Message;
 use raftwire_bolt::File as Database;
 use raftwire_etcd::api::{Api, serve};
@@ -17,6 +18,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
+use std::time::Duration;
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tonic::Streaming;
 
@@ -47,7 +50,7 @@ impl Database for ColdFile {
         assert_ne!(closed_by(), Some(thread::current().id()), "the thread of the clients reads");
         self.1.waiting.fetch_add(1, SeqCst);
         while closed_by().is_some() {
-            thread::yield_now();
+            thread::park_timeout(Duration::from_millis(1));
         }
         self.1.waiting.fetch_sub(1, SeqCst);
         self.0.read_at(buffer, offset)
@@ -106,8 +109,8 @@ impl Drop for Closed {
     }
 }
 
-#[tokio::test]
-async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_the_disk() {
+/// Starts a member whose values are on the disk. Returns two clients with their own connections.
+async fn start() -> (Arc<ColdDisk>, [Client; 2], TempDir) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), Arc::new(ColdDisk::default()));
     let server = servers::start_all(&[dir.path()], |_| {}, |_| disk.clone()).remove(0);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -122,6 +125,12 @@ async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_th
     }
     until(|| (server.node.machine().store().unsaved().0 == 0).then_some(())).await;
 
+    (disk, [client, other], dir)
+}
+
+#[tokio::test]
+async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_the_disk() {
+    let (disk, [client, other], _dir) = start().await;
     let closed = Closed(disk.gate.clone());
     *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
     let range = RangeRequest { key: "c".into(), serializable: true, ..Default::default() };
@@ -149,4 +158,26 @@ async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_th
     assert_eq!(value(range.unwrap().kvs.remove(0)), "a".repeat(100_000));
     assert!(txn.unwrap().encoded_len() > 100_000);
     assert_eq!(value(event), "e".repeat(100_000));
+}
+
+#[tokio::test]
+async fn a_connection_has_few_reads_from_the_disk() {
+    let (disk, [client, other], _dir) = start().await;
+    let closed = Closed(disk.gate.clone());
+    *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
+    let waiting = || disk.gate.waiting.load(SeqCst);
+    let burst = join_all((0..100).map(|_| client.range("a", true)));
+    let meanwhile = async {
+        until(|| (waiting() >= 8).then_some(())).await;
+        // This answer shows that the member has begun the requests before it.
+        client.range("missing", true).await.unwrap();
+        let opened = async {
+            until(|| (waiting() > 8).then_some(())).await;
+            assert!(waiting() < 12, "one connection has taken the turns of all");
+            drop(closed);
+        };
+        tokio::join!(other.range("c", true), opened).0.unwrap();
+    };
+    let (answers, ()) = tokio::join!(burst, meanwhile);
+    assert!(answers.into_iter().all(|answer| answer.unwrap().count == 1));
 }
