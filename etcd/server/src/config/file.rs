@@ -33,6 +33,10 @@ const RENAMED: [(&str, &str, &str); 3] = [
     (PEER, "allowed-cn", "peer-cert-allowed-cn"),
 ];
 
+/// The keys of etcd for the TLS of clients that change nothing here.
+const WITHOUT_EFFECT: [&str; 3] =
+    ["client-cert-file", "client-key-file", "skip-client-san-verification"];
+
 /// The flags for TLS whose keys are in no section.
 const SHARED_TLS: [&str; 4] =
     ["cipher-suites", "tls-min-version", "tls-max-version", "self-signed-cert-validity"];
@@ -69,6 +73,15 @@ pub(super) fn read(
         if values.len() > 1 && arg.get_value_delimiter().is_none() && !arg.is_hide_set() {
             return Err(invalid(format!("{origin} needs one value, and has a list")));
         }
+        if flag == "peer-cert-allowed-cn" && values.iter().any(|name| name.contains(',')) {
+            return Err(invalid(format!(
+                "cannot honour {origin}: a name has a comma. Write several names as a list"
+            )));
+        }
+        // As in etcd, 0 stands for the default. A certificate would expire at once.
+        if flag == "self-signed-cert-validity" && values == ["0"] {
+            continue;
+        }
         all.push(Given { text: text(arg, &values.join(",")).into(), flag, origin });
     }
     Ok(all)
@@ -87,7 +100,7 @@ fn read_text(path: &Path) -> Result<String, String> {
         .to_owned())
 }
 
-/// Returns the flag of a key. Fails for a key that asks for protection, and would give none.
+/// Returns the flag of a key. Fails for a key that may ask for protection which the member would not give.
 fn find<'a>(command: &'a Command, keys: &[String]) -> Result<Option<&'a Arg>, String> {
     let named = |flag: &str| {
         let arg = command.get_arguments().find(|arg| names(arg).any(|name| name == flag));
@@ -95,6 +108,8 @@ fn find<'a>(command: &'a Command, keys: &[String]) -> Result<Option<&'a Arg>, St
     };
     let is_for_tls = |arg: &Arg| arg.get_help_heading() == Some("TLS") && !arg.is_hide_set();
     let is_of_port = |arg: &Arg| is_for_tls(arg) && names(arg).all(|it| !SHARED_TLS.contains(&it));
+    let not_of_port =
+        || "the TLS of a port has no such key. Check its name and its indentation".to_owned();
     match keys {
         [key] if [CLIENT, PEER].contains(&&**key) => {
             Err("it needs keys, such as cert-file".to_owned())
@@ -105,18 +120,27 @@ fn find<'a>(command: &'a Command, keys: &[String]) -> Result<Option<&'a Arg>, St
             "etcd would ignore it. The settings of a port belong below {CLIENT} or {PEER}"
         )),
         [key] => Ok(named(key)),
+        [section, ..] if ["clienttlsinfo", "peertlsinfo"].contains(&&**section) => Err(format!(
+            "move it below {CLIENT} or {PEER}. The keys for revoked certificates are client-crl-file \
+            and crl-file there"
+        )),
         [section, key] if section == CLIENT && key == "allowed-cn" => {
             Err("this member does not check the common names of clients".to_owned())
         }
+        [section, key] if section == CLIENT && WITHOUT_EFFECT.contains(&&**key) => Ok(None),
         [section, key] => {
             let renamed = RENAMED.iter().find(|it| (it.0, it.1) == (section, key));
             let prefix = SECTIONS.iter().find(|it| it.0 == section);
             let flag =
                 renamed.map(|it| it.2.to_owned()).or_else(|| Some(format!("{}{key}", prefix?.1)));
             let arg = flag.and_then(|flag| named(&flag));
-            // Without a prefix, the key of any flag would count.
-            Ok(arg.filter(|arg| section != CLIENT || is_of_port(arg) && !key.starts_with("peer-")))
+            let is_of_section = |arg: &&Arg| is_of_port(arg) && !key.starts_with("peer-");
+            match [CLIENT, PEER].contains(&&**section) {
+                true => arg.filter(is_of_section).map(Some).ok_or_else(not_of_port),
+                false => Ok(arg),
+            }
         }
+        [section, ..] if [CLIENT, PEER].contains(&&**section) => Err(not_of_port()),
         _ => Ok(None),
     }
 }

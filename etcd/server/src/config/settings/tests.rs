@@ -137,6 +137,7 @@ listen-client-urls: http://a:1, http://b:2,
 experimental-snapshot-catchup-entries: '7'
 watch-progress-notify-interval: 5000000000
 Pre-Vote: no
+self-signed-cert-validity: 0
 force-new-cluster: off
 cipher-suites:
   - A
@@ -176,11 +177,14 @@ fn a_file_says_the_same_as_flags_however_it_is_saved() {
 
 #[test]
 fn a_file_replaces_all_flags_with_a_word() {
-    let text = "name: a\nwings: 2\nclient-transport-security:\n  data-dir: b\n";
+    let text = "name: a\nwings: 2\nclient-transport-security:\n  client-key-file: b\n";
     let Settings { values, warnings, .. } = with_file(text, &["--max-txn-ops=3"]).unwrap();
     assert_eq!(values, parse(&["--name=a"]).unwrap().values);
-    let begins =
-        ["--max-txn-ops: ", "wings in line 2 of ", "client-transport-security.data-dir in line 4"];
+    let begins = [
+        "--max-txn-ops: ",
+        "wings in line 2 of ",
+        "client-transport-security.client-key-file in line 4",
+    ];
     assert_eq!(warnings.len(), begins.len());
     for (warning, begin) in warnings.iter().zip(begins) {
         assert!(warning.starts_with(&format!("ignored {begin}")), "{warning}");
@@ -197,6 +201,11 @@ fn an_error_in_a_file_names_its_line() {
         ("\nclient-cert-auth: true", "cannot honour client-cert-auth in line 2"),
         ("client-transport-security:\n  allowed-cn: [a]", ".allowed-cn in line 2"),
         ("peer-transport-security: true", "cannot honour peer-transport-security in line 1"),
+        ("ClientTLSInfo:\n  CRLFile: a", "cannot honour clienttlsinfo.crlfile in line 2"),
+        ("peer-transport-security:\n  allowed-cn: ['Acme, Inc']", "a name has a comma"),
+        ("peer-transport-security:\n  tls-min-version: TLS1.3", "has no such key"),
+        ("client-transport-security:\n  data-dir: a", "has no such key"),
+        ("client-transport-security:\n  tls:\n    cert-file: a", "has no such key"),
         ("name: a\nname: b", "repeats name in line 1"),
         ("data-dir: [a, b]", "needs one value"),
         ("name: &n a\ndata-dir: *n", "line 2 has an alias"),
