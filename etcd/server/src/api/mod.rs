@@ -93,6 +93,9 @@ impl PeerHandler {
 }
 
 /// Answers clients that connect to `listener`, until [`Api::stop`] is called.
+///
+/// The clients of each member may take all but 150 of the files that the process may open. So raise that limit
+/// if one process has several members.
 pub async fn serve(api: Arc<Api>, listener: TcpListener, tls: Option<Tls>) {
     api.parts().clients.clone().serve(listener, tls).await;
 }

@@ -121,7 +121,7 @@ impl Applier {
     ///
     /// # Errors
     ///
-    /// None, because the members are in memory.
+    /// It never fails, because the members are in memory. The `Result` stays for older programs.
     pub fn members(&self) -> Result<Vec<ClusterMember>, Error> {
         Ok(self.state.cluster().members())
     }
