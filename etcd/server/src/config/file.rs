@@ -37,6 +37,9 @@ const RENAMED: [(&str, &str, &str); 3] = [
 const WITHOUT_EFFECT: [&str; 3] =
     ["client-cert-file", "client-key-file", "skip-client-san-verification"];
 
+/// The keys whose values are texts that may have only digits.
+const TEXTS: [&str; 2] = ["name", "initial-cluster-token"];
+
 /// The flags for TLS whose keys are in no section.
 const SHARED_TLS: [&str; 4] =
     ["cipher-suites", "tls-min-version", "tls-max-version", "self-signed-cert-validity"];
@@ -55,13 +58,21 @@ pub(super) fn read(
     let mut all: Vec<Given> = Vec::new();
     for Entry { keys, line, values } in entries {
         let origin = Origin::File { path: path.to_owned(), line, key: keys.join(".") };
+        let refuse = |why: &str| invalid(format!("cannot honour {origin}: {why}"));
+        check_values(&keys, &values).map_err(refuse)?;
         // As in etcd, an empty value stands for the default.
         if values.iter().all(String::is_empty) {
+            if keys.len() > 1 && [CLIENT, PEER].contains(&&*keys[0]) {
+                warnings.push(format!("ignored {origin}: its value is empty"));
+            }
             continue;
         }
-        let arg = find(command, &keys)
-            .map_err(|why| invalid(format!("cannot honour {origin}: {why}")))?;
-        let Some(arg) = arg else {
+        let Some(arg) = find(command, &keys).map_err(|why| refuse(&why))? else {
+            if is_about_tls(&keys) {
+                return Err(refuse(
+                    "it looks like a key for TLS. Check its name and its indentation",
+                ));
+            }
             warnings
                 .push(format!("ignored {origin}: etcd has no such key, or it has no effect here"));
             continue;
@@ -72,11 +83,6 @@ pub(super) fn read(
         }
         if values.len() > 1 && arg.get_value_delimiter().is_none() && !arg.is_hide_set() {
             return Err(invalid(format!("{origin} needs one value, and has a list")));
-        }
-        if flag == "peer-cert-allowed-cn" && values.iter().any(|name| name.contains(',')) {
-            return Err(invalid(format!(
-                "cannot honour {origin}: a name has a comma. Write several names as a list"
-            )));
         }
         // As in etcd, 0 stands for the default. A certificate would expire at once.
         if flag == "self-signed-cert-validity" && values == ["0"] {
@@ -98,6 +104,30 @@ fn read_text(path: &Path) -> Result<String, String> {
         .ok_or("it is not UTF-8. Save it in that encoding")?
         .trim_start_matches('\u{feff}')
         .to_owned())
+}
+
+/// Refuses values that would mean something else here than in etcd.
+fn check_values(keys: &[String], values: &[String]) -> Result<(), &'static str> {
+    let are_names = keys.last().is_some_and(|key| key.starts_with("allowed-"));
+    if are_names && values.iter().any(|name| name.is_empty() || name.contains(',')) {
+        return Err("a name has a comma, or is empty. Write several names as a list");
+    }
+    let is_octal =
+        |text: &String| text.len() > 1 && text.starts_with('0') && text.parse::<u64>().is_ok();
+    if values.iter().any(is_octal) && keys.last().is_some_and(|key| !TEXTS.contains(&&**key)) {
+        return Err("etcd reads a number that begins with 0 as octal. Write it without the zeros");
+    }
+    Ok(())
+}
+
+/// Returns whether an unknown key may be meant to protect a port.
+fn is_about_tls(keys: &[String]) -> bool {
+    let words = ["ca", "cert", "crl", "tls", "security", "allowed"];
+    let has_word = |key: &String| key.split(['-', '_', '.']).any(|word| words.contains(&word));
+    match keys {
+        [section, key] if section == CLIENT && WITHOUT_EFFECT.contains(&&**key) => false,
+        _ => keys.iter().any(has_word),
+    }
 }
 
 /// Returns the flag of a key. Fails for a key that may ask for protection which the member would not give.

@@ -11,7 +11,7 @@ pub(super) struct Entry {
     /// The keys above it, and its own. They are in lower case, because etcd accepts any case.
     pub(super) keys: Vec<String>,
     pub(super) line: usize,
-    /// Its value, or the items of its list.
+    /// Its value, or the items of its list. Null has none.
     pub(super) values: Vec<String>,
 }
 
@@ -26,16 +26,22 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
         let (line, is_value) = (span.start.line(), levels > 0 && keys.len() == levels);
         let mut values = None;
         match (event, &mut list) {
-            (Event::Scalar(text, style, ..), Some(items)) => items.push(scalar(&text, style)),
+            (Event::Scalar(text, style, ..), Some(items)) => {
+                items.push(scalar(&text, style).unwrap_or_default())
+            }
             (Event::Scalar(text, style, ..), None) if is_value => {
-                values = Some(vec![scalar(&text, style)])
+                values = Some(scalar(&text, style).into_iter().collect())
             }
             (Event::Scalar(text, ..), None) if levels > 0 => {
+                // These are a merge with `<<`, a comment in JSON, or an indentation that is not made of spaces.
+                if !text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it)) {
+                    return Err(format!("line {line} has the key {text:?}, which is no name"));
+                }
                 keys.push(text.to_lowercase());
                 key_line = line;
             }
             // An empty document.
-            (Event::Scalar(text, style, ..), None) if scalar(&text, style).is_empty() => {}
+            (Event::Scalar(text, style, ..), None) if scalar(&text, style).is_none() => {}
             (Event::SequenceStart(..), None) if is_value => list = Some(Vec::new()),
             (Event::SequenceEnd, _) => values = list.take(),
             (Event::MappingStart(..), _) if is_over => {
@@ -65,8 +71,9 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
     Ok(entries)
 }
 
-/// Returns the text of a value. It is empty for null.
-fn scalar(text: &str, style: ScalarStyle) -> String {
-    let is_null = style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL");
-    if is_null { String::new() } else { text.trim_end_matches('\n').to_owned() }
+/// Returns the text of a value, unless it is null.
+fn scalar(text: &str, style: ScalarStyle) -> Option<String> {
+    let is_null =
+        style == ScalarStyle::Plain && matches!(text, "" | "~" | "null" | "Null" | "NULL");
+    (!is_null).then(|| text.trim_end_matches('\n').to_owned())
 }

@@ -145,7 +145,6 @@ cipher-suites:
 client-transport-security:
   cert-file: c # Another one.
   key-file: \"k\"
-  trusted-ca-file: ''
   client-cert-auth: yes
 peer-transport-security:
   allowed-cn: [x, y]
@@ -177,13 +176,15 @@ fn a_file_says_the_same_as_flags_however_it_is_saved() {
 
 #[test]
 fn a_file_replaces_all_flags_with_a_word() {
-    let text = "name: a\nwings: 2\nclient-transport-security:\n  client-key-file: b\n";
+    let text =
+        "name: a\nwings: 2\nclient-transport-security:\n  client-key-file: b\n  trusted-ca-file:\n";
     let Settings { values, warnings, .. } = with_file(text, &["--max-txn-ops=3"]).unwrap();
     assert_eq!(values, parse(&["--name=a"]).unwrap().values);
     let begins = [
         "--max-txn-ops: ",
         "wings in line 2 of ",
         "client-transport-security.client-key-file in line 4",
+        "client-transport-security.trusted-ca-file in line 5",
     ];
     assert_eq!(warnings.len(), begins.len());
     for (warning, begin) in warnings.iter().zip(begins) {
@@ -206,6 +207,13 @@ fn an_error_in_a_file_names_its_line() {
         ("peer-transport-security:\n  tls-min-version: TLS1.3", "has no such key"),
         ("client-transport-security:\n  data-dir: a", "has no such key"),
         ("client-transport-security:\n  tls:\n    cert-file: a", "has no such key"),
+        ("client-transport-security:\n  allowed-hostname: ['']", "or is empty"),
+        ("<<: {wal-dir: a}", "which is no name"),
+        ("name: a\n\u{a0}\u{a0}client-cert-auth: true", "line 2 has the key"),
+        ("{\n// Small.\n\"max-txn-ops\": 1}", "names: line "),
+        ("client-transports-security:\n  auto-tls: true", "looks like a key for TLS"),
+        ("socket-options:\n  trusted-ca-file: a", "looks like a key for TLS"),
+        ("quota-backend-bytes: 010", "as octal"),
         ("name: a\nname: b", "repeats name in line 1"),
         ("data-dir: [a, b]", "needs one value"),
         ("name: &n a\ndata-dir: *n", "line 2 has an alias"),
