@@ -36,6 +36,8 @@ enum StartError {
     Cluster(#[from] ClusterError),
     #[error("{0}")]
     Config(#[from] ConfigError),
+    #[error("--max-request-bytes is too small for the name and the addresses of this member")]
+    RequestLimit,
     #[error("cannot listen on {url}: {error}")]
     Listen { url: ListenUrl, error: io::Error },
     #[error("{0}")]
@@ -140,7 +142,10 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, ClientListe
 async fn serve(config: &Config, parts: &Parts, clients: ClientListeners) -> Result<(), StartError> {
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
     let attributes = MemberAttributes { name, client_urls };
-    while publish(&parts.member, &parts.others, attributes.clone()).await.is_err() {
+    while let Err(error) = publish(&parts.member, &parts.others, attributes.clone()).await {
+        if error == crate::error::Error::RequestTooLarge {
+            return Err(StartError::RequestLimit);
+        }
         sleep(PUBLISH_PAUSE).await;
     }
     info!("ready to serve client requests");

@@ -92,6 +92,12 @@ fn a_file_has_all_settings_and_errors_name_their_lines() {
 }
 
 #[test]
+fn a_limit_that_no_request_fits_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    refused(member(dir.path()).arg("--max-request-bytes=0"), "--max-request-bytes is too small");
+}
+
+#[test]
 fn several_threads_serve_the_clients() {
     let dir = tempfile::tempdir().unwrap();
     let started = Started::new(member(dir.path()).env("RAFTWIRE_CLIENT_THREADS", "4"));
