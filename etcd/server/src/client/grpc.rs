@@ -130,6 +130,7 @@ impl Stream for Requests {
 }
 
 /// Returns the answer of a method for the connection.
+#[expect(clippy::result_large_err, reason = "the connection takes this type")]
 pub(super) fn reply(answer: Result<Encoded, Error>) -> Reply<Body> {
     Err(match answer {
         Ok(Encoded::Whole(message)) => return Ok(message),

@@ -58,6 +58,7 @@ impl Handler for Http2 {
         Some(CallHead { method, metadata, encoding, open })
     }
 
+    #[expect(clippy::result_large_err, reason = "the connection takes this type")]
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply<Body>> {
         let CallHead { method, mut metadata, encoding, open } = head;
         (metadata.received_bytes, metadata.unpacked_bytes) =
@@ -68,12 +69,11 @@ impl Handler for Http2 {
         let answer = self.dispatcher.call(method, caller, metadata, read);
         Box::pin(answer.map(move |answer| {
             drop(open);
-            grpc::reply(answer).map_err(|mut response| {
-                if method.row().kind == Kind::Subscription {
-                    response.extensions_mut().insert(Subscription);
-                }
-                response
-            })
+            let mut reply = grpc::reply(answer);
+            if let (Err(response), Kind::Subscription) = (&mut reply, method.row().kind) {
+                response.extensions_mut().insert(Subscription);
+            }
+            reply
         }))
     }
 

@@ -38,11 +38,13 @@ pub(crate) struct Method {
     pub(super) served_by: ServedBy,
     pub(super) priority: Priority,
     /// Decodes the requests, calls the function of the service, and encodes the responses.
-    pub(super) run: fn(Arc<Services>, Caller, Input) -> BoxFuture<'static, Result<Encoded, Error>>,
+    pub(super) run: Run,
     /// Holds the types of the request and of the response against their descriptors.
     #[cfg(test)]
     pub(super) assert_types: [fn(&prost_reflect::MessageDescriptor); 2],
 }
+
+type Run = fn(Arc<Services>, Caller, Input) -> BoxFuture<'static, Result<Encoded, Error>>;
 
 /// How many messages a method takes and returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
