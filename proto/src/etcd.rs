@@ -44,12 +44,12 @@ pub(crate) fn generate(protos: &Path) -> Result<Vec<Output>> {
     Ok(outputs)
 }
 
-/// The types that have their code, by their names in Rust.
+/// The types that were already generated, by their names in Rust.
 #[derive(Default)]
 struct Types(HashMap<String, Item>);
 
 impl Types {
-    /// Appends a message and the types of its fields to `code`, unless they have their code.
+    /// Appends a message and the types of its fields to `code`, unless they were already generated.
     fn add_message(&mut self, message: &MessageDescriptor, code: &mut String) -> Result<()> {
         if !self.add(rust::message(message)?, code)? {
             return Ok(());

@@ -83,7 +83,7 @@ pub(crate) fn enumeration(enumeration: &EnumDescriptor) -> Item {
     Item::new(source, &head, "enum", type_name(source), &body)
 }
 
-/// Returns the fields of a message that Rust has.
+/// Returns the fields of a protobuf message that the generated struct gets.
 pub(crate) fn fields(message: &MessageDescriptor) -> impl Iterator<Item = FieldDescriptor> {
     message.fields().filter(|field| !view::LACKING.contains(&field.full_name()))
 }

@@ -11,7 +11,7 @@ pub(crate) struct Module {
     pub(crate) messages: &'static [&'static str],
 }
 
-/// The messages that Rust has. To generate another one, add its name.
+/// The messages that get a type in Rust. To generate another one, add its name.
 pub(crate) const MODULES: &[Module] = &[
     Module {
         path: "etcd/mvcc/src/messages/generated.rs",
@@ -165,7 +165,7 @@ pub(crate) const SHARED: &[Shared] = &[
 /// Fields of this type stay encoded, so that a stored pair reaches the client as it is.
 pub(crate) const PAIR: &str = "mvccpb.KeyValue";
 
-/// The pairs that are always there. They are `Bytes` instead of `Option<Bytes>`.
+/// The fields whose pair is never missing. They are `Bytes` instead of `Option<Bytes>`.
 pub(crate) const REQUIRED_PAIRS: &[&str] = &["mvccpb.Event.kv", "v3electionpb.LeaderResponse.kv"];
 
 /// The fields that a released struct lacks. A new field would break programs.

@@ -263,7 +263,7 @@ impl WatchStream {
             if prev_kv {
                 event.prev_kv = match self.previous(&event, &pair, on_miss) {
                     Err(error) if error.is_miss() => {
-                        // The queue does not count the size of previous pairs.
+                        // Drop the previous pairs before the response is queued again. The queue's limit does not count them.
                         response.events.iter_mut().for_each(|event| event.prev_kv = None);
                         response.events.extend(events);
                         self.queue.lock().respond_first(vec![response]);

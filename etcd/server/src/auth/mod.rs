@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(crate) enum Permission {
     /// Nothing.
     Anyone,
-    /// A user. The rights to keys are for the service to check, because services call each other.
+    /// Any user. The service itself must check the rights to keys, because other services call it too.
     User,
     /// A user with the role `root`.
     Root,
@@ -56,7 +56,7 @@ impl Caller {
         Self { user: None, permission: Permission::Root, share: Arc::new(member.budgets.share()) }
     }
 
-    /// Returns the user that the caller's entries of the log name.
+    /// Returns the user to write into the header of each entry that this caller proposes.
     pub(crate) fn user(&self) -> Option<&User> {
         self.user.as_ref()
     }

@@ -128,7 +128,7 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, ClientListe
     let mut node = threads.handle.block_on(cluster::find(config, &peers, peer_tls))?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
-    // A `Config` has an address for members, and each address has a socket.
+    // `peers` is not empty, because `Config::new` refuses an empty --listen-peer-urls.
     let server =
         Server::start(node, peers.remove(0), Arc::new(OsDisk::default())).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);

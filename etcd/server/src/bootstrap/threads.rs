@@ -5,15 +5,15 @@ use std::io;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// How long the end waits for threads that read the disk or resolve a name.
+/// How long the program waits at its exit for threads that read the disk or resolve a host name.
 const END_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A runtime for clients. Dropping it ends its tasks.
 pub(super) struct ClientThreads {
     pub(super) handle: Handle,
-    /// A single thread needs no synchronization.
+    /// The runtime if there is only one thread. It needs less synchronization.
     _one: Option<Driver>,
-    /// An idle one of these takes connections over from a busy one.
+    /// The runtime with several threads. An idle thread takes connections over from a busy one.
     several: Option<Runtime>,
 }
 

@@ -98,7 +98,7 @@ struct Requests {
     messages: Bytes,
     encoding: Encoding,
     bytes_max: usize,
-    /// How many compressed bytes were unpacked in this turn.
+    /// How many compressed bytes the stream has unpacked since it last let other work run.
     packed_bytes: usize,
 }
 
@@ -129,7 +129,7 @@ impl Stream for Requests {
     }
 }
 
-/// Returns the answer of a method for the connection.
+/// Converts the answer of a method into the reply that the HTTP/2 connection sends.
 #[expect(clippy::result_large_err, reason = "the connection takes this type")]
 pub(super) fn reply(answer: Result<Encoded, Error>) -> Reply<Body> {
     Err(match answer {
@@ -144,7 +144,7 @@ pub(super) fn reply(answer: Result<Encoded, Error>) -> Reply<Body> {
     })
 }
 
-/// Returns the same as a response of HTTP.
+/// Converts the answer of a method with several requests into an HTTP response.
 pub(super) fn stream_response(answer: Result<Encoded, Error>) -> Response<Body> {
     let whole = |message| response(Body::new(Messages(Some(stream::iter([Ok(message)]).boxed()))));
     reply(answer).map_or_else(|response| response, whole)

@@ -15,7 +15,7 @@ pub(super) fn honoured() -> Command {
     command.args_override_self(true).mut_args(like_go)
 }
 
-/// Returns the command for one source. Another source may have the flags that its own ones need.
+/// Returns the command that reads one source. No flag requires another here, since that may be a variable.
 pub(super) fn all() -> Command {
     let text = |name: &'static str| Arg::new(name).long(name).value_parser(value_parser!(OsString));
     let lacking = |Lacking { name, is_switch, .. }| {

@@ -33,11 +33,11 @@ const RENAMED: [(&str, &str, &str); 3] = [
     (PEER, "allowed-cn", "peer-cert-allowed-cn"),
 ];
 
-/// The keys of etcd for the TLS of clients that change nothing here.
+/// The keys in `client-transport-security` that etcd knows, and that have no effect on this member.
 const WITHOUT_EFFECT: [&str; 3] =
     ["client-cert-file", "client-key-file", "skip-client-san-verification"];
 
-/// The keys whose values are texts that may have only digits.
+/// The keys with text values. A value such as `007` is no octal number there.
 const TEXTS: [&str; 2] = ["name", "initial-cluster-token"];
 
 /// The flags for TLS whose keys are in no section.
@@ -144,7 +144,7 @@ fn find<'a>(command: &'a Command, keys: &[String]) -> Result<Option<&'a Arg>, St
         [key] if [CLIENT, PEER].contains(&&**key) => {
             Err("it needs keys, such as cert-file".to_owned())
         }
-        // etcd 3.5 has this old name at the top.
+        // In etcd 3.5, keys with `experimental-` are in no section, even those for TLS.
         [key] if key.starts_with("experimental-") => Ok(named(key)),
         [key] if named(key).is_some_and(is_of_port) => Err(format!(
             "etcd would ignore it. The settings of a port belong below {CLIENT} or {PEER}"
@@ -175,14 +175,14 @@ fn find<'a>(command: &'a Command, keys: &[String]) -> Result<Option<&'a Arg>, St
     }
 }
 
-/// Returns a value as its flag takes it.
+/// Converts a value of the file into the text that its flag accepts.
 fn text(arg: &Arg, value: &str) -> String {
     let is_duration =
         arg.get_value_names().is_some_and(|names| names.iter().any(|it| it == "DURATION"));
     if is_duration && value.bytes().all(|byte| byte.is_ascii_digit()) {
         return format!("{value}ns");
     }
-    // A switch. YAML has more words for it than Go.
+    // A boolean flag. YAML has more words for false than Go's flags have.
     if arg.is_require_equals_set() && ["n", "no", "off"].contains(&&*value.to_lowercase()) {
         return "false".to_owned();
     }

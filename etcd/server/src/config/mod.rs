@@ -5,7 +5,7 @@
 //! tls, values    the settings that the member honours, with their types and defaults
 //! lacking        etcd's other settings, which stop the start or get a warning
 //! source         a setting as it was given, and where it came from
-//! command        all names of settings, for clap
+//! command        tells clap the names of all settings
 //! command_line, variables, file     the three sources
 //! settings       Settings: merges the sources, and parses the values
 //! host           the processors and the memory that the process may use

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thiserror::Error;
 
-/// It is no flag, so that etcd can start with the same command line.
+/// The variable for the number of threads. etcd would refuse a flag for it, but ignores a variable.
 const CLIENT_THREADS: &str = "RAFTWIRE_CLIENT_THREADS";
 /// The member's own thread limits the rate long before more threads would help.
 const CLIENT_THREADS_MAX: usize = 64;
@@ -55,7 +55,7 @@ impl Config {
         Ok(config)
     }
 
-    /// Returns the name under which the operator has given a setting. That is the flag for a default.
+    /// Returns the flag, variable or line that has set a value. Returns the flag if nothing has set it.
     fn origin(&self, flag: &str) -> String {
         let given = self.given.iter().find(|given| given.flag == flag);
         given.map_or_else(|| format!("--{flag}"), |given| given.origin.to_string())

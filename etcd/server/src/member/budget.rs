@@ -7,7 +7,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use tokio::sync::OwnedSemaphorePermit as Permit;
 
-/// From this limit for the memory on, the budgets have their full size. They then take up to half of it.
+/// With this memory limit or a higher one, the budgets have their full size: about half of this limit.
 const FULL_MEMORY_BYTES: u64 = 3 << 30;
 /// The budgets shrink to an eighth at most. With less, usual clients would be refused.
 const DIVISOR_MAX: u32 = 8;
@@ -15,13 +15,13 @@ const DIVISOR_MAX: u32 = 8;
 /// How many long responses a connection may have.
 const CONNECTION_RESPONSES: u32 = 32;
 
-/// How many reads from the disk a connection may have that are not collected. Each has up to 2 MiB.
+/// How many results of disk reads may wait for one connection to take them. Each has up to 2 MiB.
 const CONNECTION_COLD_READS: u32 = 8;
 
 /// The budgets of a member.
 #[derive(Debug)]
 pub(crate) struct Budgets {
-    /// The size of each of the three parts of the memory for the messages of connections.
+    /// The size of each of the three parts of the HTTP/2 server's budget.
     pub(crate) message_bytes: usize,
     /// The bytes of the large requests that are on their way through the log.
     ///
@@ -85,7 +85,7 @@ pub(crate) struct Share {
     pub(crate) txn_parts: Budget,
 }
 
-/// An amount of something. A request that needs more than its size takes all of it.
+/// A limit on bytes or items. A request for more than the whole budget takes the whole budget.
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
     pub(crate) size: u32,
@@ -97,7 +97,7 @@ impl Budget {
         Self { size, free: Arc::new(Semaphore::new(size as usize)) }
     }
 
-    /// Waits in line for an amount. It comes back when the result is dropped.
+    /// Waits until `amount` is free, and takes it. Dropping the permit frees it again.
     pub(crate) async fn take(&self, amount: usize) -> Option<Permit> {
         self.free.clone().acquire_many_owned(self.permits(amount)).await.ok()
     }

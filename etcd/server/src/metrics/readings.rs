@@ -55,7 +55,7 @@ const COUNTERS: &[Row<f64>] = &[
     ("process_cpu_seconds_total", "CPU time of all threads", |_| cpu_seconds()),
 ];
 
-/// These metrics are 1, and have their value in a label.
+/// Each of these gauges is always 1. Its label has the information.
 #[rustfmt::skip]
 const LABELLED: &[(&str, Row<String>)] = &[
     ("server_version", ("etcd_server_version", "The compatible release", |it| it.server_version.clone())),

@@ -97,7 +97,7 @@ async fn answer_hash(member: &Member, body: &[u8]) -> HttpResponse {
             });
             json_response(hash.to_string())
         }
-        // A member of etcd looks for the texts of the store.
+        // A member of etcd recognises these errors by their text.
         Err(Error::Compacted) => HttpResponse::error(400, &StoreError::Compacted.to_string()),
         Err(Error::FutureRevision) => {
             HttpResponse::error(400, &StoreError::FutureRevision.to_string())

@@ -52,7 +52,7 @@ impl Others {
         answers.filter_map(|(id, answer)| Some((id, answer? == hash.to_string()))).collect()
     }
 
-    /// Asks all at once.
+    /// Sends a GET request to all other members at the same time.
     async fn get(&self, path: &str) -> Vec<(MemberId, Option<Bytes>)> {
         let ids = self.member.cluster().members().into_iter().map(|member| MemberId(member.id));
         let others = ids.filter(|id| *id != self.member.id);

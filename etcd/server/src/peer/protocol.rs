@@ -8,9 +8,9 @@ pub(super) const VERSION: &str = "/version";
 pub(super) const MEMBERS: &str = "/members";
 pub(super) const DOWNGRADE: &str = "/downgrade/enabled";
 pub(super) const HASH: &str = "/members/hashkv";
-/// The revision follows.
+/// Asks for a running hash. The path ends with the revision.
 pub(super) const RUNNING_HASH: &str = "/raftwire/running-hash/";
-/// The decimal id of the learner follows.
+/// Promotes a learner. The path ends with its id, in decimal.
 pub(super) const PROMOTE: &str = "/members/promote/";
 /// Asks the leader about a lease.
 pub(super) const TIME_TO_LIVE: &str = "/leases/internal";

@@ -26,7 +26,7 @@ pub(crate) struct Metadata {
     pub(crate) has_invalid_version: bool,
     /// The bytes that have arrived.
     pub(crate) received_bytes: usize,
-    /// The bytes that the request takes besides, once it is unpacked.
+    /// The further bytes that a compressed request takes after it is unpacked.
     pub(crate) unpacked_bytes: usize,
 }
 

@@ -30,7 +30,7 @@ pub(crate) enum Input {
 /// The requests of a stream. They may be polled after their end.
 pub(super) type Requests<Q> = BoxStream<'static, Result<Q, Error>>;
 
-/// What a function takes for the message `Q`.
+/// The argument type of a service function whose request is the protobuf message `Q`.
 pub(super) trait Request<Q>: Sized {
     fn from_client(message: Bytes) -> Result<Self, Error>;
 }

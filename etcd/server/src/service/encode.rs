@@ -16,20 +16,20 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 /// How much is encoded at once if many messages are ready.
 const PART_BYTES: usize = 32 << 10;
 
-/// Bytes that are made while they are sent. An error ends them.
+/// The parts of a response, which are produced while it is sent. No part follows an error.
 pub(crate) type Parts = BoxStream<'static, Result<Bytes, Error>>;
 
 /// The responses to a call.
 pub(crate) enum Encoded {
     /// One message.
     Whole(Bytes),
-    /// One message of so many bytes. After an error it is incomplete.
+    /// One long message that is sent in `parts`. If a part fails, the client gets an incomplete message.
     Long { bytes: usize, parts: Parts },
-    /// Any number of messages. Each part has whole ones.
+    /// Any number of messages. No message is split between two parts.
     Stream(Parts),
 }
 
-/// What a function returns for the message `A`.
+/// The return type of a service function whose response is the protobuf message `A`.
 pub(super) trait Response<A> {
     fn into_encoded(self) -> Result<Encoded, Error>;
 }
@@ -40,7 +40,7 @@ impl<A: Message> Response<A> for A {
     }
 }
 
-/// A message `A` that its function has encoded, because it may be long.
+/// A response `A` that the service has encoded itself, because it may be long.
 pub(super) struct Prepared<A>(Encoded, PhantomData<A>);
 
 impl<A> Response<A> for Prepared<A> {

@@ -54,7 +54,7 @@ impl Events {
     }
 }
 
-/// Reads one step of the history, so that a long one does not keep other reads waiting.
+/// Reads one step of the history. So a watch with a long history does not keep other reads waiting.
 fn step(stream: &WatchStream) -> Result<Option<WatchResponse>, raftwire_mvcc::Error> {
     match stream.poll_next(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(response) => response.map(Some),

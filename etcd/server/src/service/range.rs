@@ -55,7 +55,7 @@ pub(super) async fn few(
     Ok(response)
 }
 
-/// Answers a transaction that only reads. It may take half of the budget, because it has no parts.
+/// Answers a transaction that only reads. It may take half of the budget, because it cannot be sent in parts.
 pub(super) async fn txn(
     member: &Arc<Member>,
     request: TxnRequest,
@@ -192,7 +192,7 @@ impl LongRange {
         Prepared::long(head.encoded_len() + len, &head, parts)
     }
 
-    /// Returns several responses. Only the last one has more than pairs.
+    /// Returns the range as several responses. Only the last one has the header and the count.
     pub(super) fn into_stream(self) -> impl Stream<Item = Result<RangeResponse, Error>> {
         stream::try_unfold(Some((self.head(), self)), |rest| async {
             let Some((last, range)) = rest else { return Ok(None) };

@@ -39,7 +39,7 @@ pub(crate) struct Method {
     pub(super) priority: Priority,
     /// Decodes the requests, calls the function of the service, and encodes the responses.
     pub(super) run: Run,
-    /// Holds the types of the request and of the response against their descriptors.
+    /// Asserts that the types of the request and of the response match their descriptors.
     #[cfg(test)]
     pub(super) assert_types: [fn(&prost_reflect::MessageDescriptor); 2],
 }
@@ -63,7 +63,7 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServedBy {
     Voters,
-    /// Learners too. A range must then be serializable.
+    /// Voters and learners. A learner serves only serializable ranges.
     AnyMember,
 }
 

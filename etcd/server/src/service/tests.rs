@@ -100,6 +100,6 @@ async fn the_entries_of_a_lock_name_its_caller() {
     let mut begin = Vec::new();
     std::io::Read::read_to_end(&mut std::io::Read::take(log.unwrap(), 1 << 16), &mut begin)
         .unwrap();
-    // The lock has granted a lease, and put a key. The revision of the users is 1.
+    // Locking writes two entries: a lease grant and a put. Each header has the user and auth revision 1.
     assert_eq!(begin.windows(7).filter(|bytes| bytes == b"\x12\x03ann\x18\x01").count(), 2);
 }

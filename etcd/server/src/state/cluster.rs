@@ -45,7 +45,7 @@ struct StoredMember {
 }
 
 impl Cluster {
-    /// Reads it from the database.
+    /// Reads the members, the version and the auth revision from the database.
     pub(super) fn load(store: &Store) -> Result<Self, Error> {
         let invalid =
             |bucket, key: &[u8], reason| Error::Invalid { bucket, key: key.into(), reason };
@@ -126,6 +126,6 @@ fn key(id: MemberId) -> Bytes {
 }
 
 fn json(members: &impl Serialize) -> String {
-    // JSON can hold any member.
+    // Serializing a member cannot fail.
     serde_json::to_string(members).unwrap_or_default()
 }

@@ -32,7 +32,7 @@ struct ColdDisk {
 
 #[derive(Debug, Default)]
 struct Gate {
-    /// While this is set, reads hang. This thread must not be one that reads.
+    /// While this is set, reads hang. The test fails if the named thread reads.
     closed_by: Mutex<Option<ThreadId>>,
     waiting: AtomicUsize,
 }

@@ -11,7 +11,7 @@ pub(super) struct Entry {
     /// The keys above it, and its own. They are in lower case, because etcd accepts any case.
     pub(super) keys: Vec<String>,
     pub(super) line: usize,
-    /// Its value, or the items of its list. Null has none.
+    /// The value of the key, or the items of its list. It is empty for null.
     pub(super) values: Vec<String>,
 }
 
@@ -33,7 +33,7 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
                 values = Some(scalar(&text, style).into_iter().collect())
             }
             (Event::Scalar(text, ..), None) if levels > 0 => {
-                // These are a merge with `<<`, a comment in JSON, or an indentation that is not made of spaces.
+                // Such a key comes from a merge with `<<`, a comment in JSON, or an indentation without real spaces.
                 if !text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it)) {
                     return Err(format!("line {line} has the key {text:?}, which is no name"));
                 }
