@@ -8,6 +8,7 @@ pub use crate::state::ETCD_VERSION;
 pub use error::ApiError;
 
 use crate::bootstrap::Parts;
+use crate::client::{Port, Serves};
 use crate::config::{Host, ServiceConfig, Values};
 use crate::member::{Member, Server};
 use raftwire::MemberId;
@@ -97,7 +98,7 @@ impl PeerHandler {
 /// The clients of each member may take all but 150 of the files that the process may open. So raise that limit
 /// if one process has several members.
 pub async fn serve(api: Arc<Api>, listener: TcpListener, tls: Option<Tls>) {
-    api.parts().clients.clone().serve(listener, tls).await;
+    api.parts().clients.clone().serve(Port::tcp(listener, tls), Serves::All).await;
 }
 
 /// Runs the background work of a member.

@@ -9,7 +9,7 @@
 //! A member without a log must be new. One that has lost its log has forgotten its votes and the entries
 //! that it acknowledged. So it refuses to start if another member lists it as started.
 
-use crate::client::{Acceptor, respond, serve_http1};
+use crate::client::{Acceptor, Port, respond, serve_http1};
 use crate::config::{ClusterState, Config};
 use crate::peer::PeerClient;
 use crate::state::{cluster_id, member_id};
@@ -218,7 +218,7 @@ fn introduce(
     let (acceptor, mut tasks) = (Acceptor::default(), JoinSet::new());
     for listener in listeners {
         let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
-        tasks.spawn(acceptor.clone().accept(listener, tls.cloned(), serve.clone()));
+        tasks.spawn(acceptor.clone().accept(Port::tcp(listener, tls.cloned()), serve.clone()));
     }
     Ok(tasks)
 }

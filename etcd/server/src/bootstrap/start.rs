@@ -6,6 +6,7 @@ use super::data_dir::DataDir;
 use super::parts::Parts;
 use super::threads::ClientThreads;
 use super::{format_0, log};
+use crate::client::{Port, Serves};
 use crate::config::protection::{self, ProtectionError};
 use crate::config::{Config, ConfigError, ListenUrl, Settings};
 use crate::member::{Member, Server};
@@ -153,7 +154,7 @@ async fn serve(config: &Config, parts: &Parts, clients: ClientListeners) -> Resu
         let address = listener.local_addr().map_err(StartError::Thread)?.to_string();
         info!(address, "serving client traffic");
         let listener = listener.try_into().map_err(StartError::Thread)?;
-        tokio::spawn(parts.clients.clone().serve(listener, tls));
+        tokio::spawn(parts.clients.clone().serve(Port::tcp(listener, tls), Serves::All));
     }
     std::future::pending().await
 }

@@ -4,6 +4,7 @@ use crate::config::files_max;
 use raftwire::tls::{Tls, common_name};
 use raftwire::transport::{BoxSocket, SocketOptions};
 use std::error::Error;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -15,6 +16,29 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Files that connections must leave for the log, the database and the other members, as in etcd.
 const RESERVED_FILES: u64 = 150;
+
+/// A socket that listens, with its TLS.
+#[derive(Debug)]
+pub(crate) struct Port {
+    listener: TcpListener,
+    tls: Option<Tls>,
+}
+
+impl Port {
+    pub(crate) const fn tcp(listener: TcpListener, tls: Option<Tls>) -> Self {
+        Self { listener, tls }
+    }
+}
+
+/// What is known about the other end of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Remote {
+    /// It is `None` for a Unix socket.
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) is_tls: bool,
+    /// The common name of a certificate that was verified.
+    pub(crate) common_name: Option<String>,
+}
 
 /// Limits the connections to several listeners. Clones share the limit.
 #[derive(Clone, Debug)]
@@ -35,9 +59,8 @@ impl Acceptor {
     /// any thread of the runtime may run.
     pub(crate) async fn accept<F>(
         self,
-        listener: TcpListener,
-        tls: Option<Tls>,
-        serve: impl Fn(BoxSocket, Option<String>) -> F + Clone + Send + Sync + 'static,
+        Port { listener, tls }: Port,
+        serve: impl Fn(BoxSocket, Remote) -> F + Clone + Send + Sync + 'static,
     ) where
         F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
@@ -58,7 +81,7 @@ impl Acceptor {
             let _ = options.apply(&socket);
             let (serve, tls) = (serve.clone(), tls.clone());
             tokio::spawn(async move {
-                let _permit = permit;
+                let (_permit, is_tls) = (permit, tls.is_some());
                 let (socket, name): (BoxSocket, _) = match tls {
                     None => (Box::new(socket), None),
                     Some(tls) => match tls.accept(socket, Some(from.ip())).await {
@@ -72,7 +95,9 @@ impl Acceptor {
                         }
                     },
                 };
-                if let Err(error) = serve(socket, name).await {
+                if let Err(error) =
+                    serve(socket, Remote { address: Some(from), is_tls, common_name: name }).await
+                {
                     debug!(%from, "the connection of a client ended: {error}");
                 }
             });

@@ -1,6 +1,6 @@
 //! Serves the connections of clients until the member stops.
 
-use super::accept::Acceptor;
+use super::accept::{Acceptor, Port, Remote};
 use super::http;
 use super::http1::{HEAD_TIME_MAX, serve_http1};
 use super::http2::Http2;
@@ -10,7 +10,6 @@ use crate::service::Dispatcher;
 use bytes::BytesMut;
 use hyper::Request;
 use hyper::body::Incoming;
-use raftwire::tls::Tls;
 use raftwire::transport::BoxSocket;
 use raftwire_http2::{Budget, Limits, PREFACE, serve_within};
 use std::error::Error;
@@ -18,7 +17,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -28,6 +26,19 @@ const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How long open calls may take to end. A call for a lock may wait forever.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(200);
+
+/// What a port is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Serves {
+    /// gRPC and HTTP.
+    All,
+    /// gRPC alone, because HTTP has its own port.
+    Grpc,
+    /// The JSON gateway, metrics and probes.
+    Http,
+    /// Metrics and probes.
+    Metrics,
+}
 
 /// The clients of one member, at all its addresses.
 #[derive(Debug)]
@@ -70,11 +81,11 @@ impl Clients {
         }
     }
 
-    /// Answers the clients that connect to `listener`, until [`drain`](Self::drain) is called.
-    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener, tls: Option<Tls>) {
+    /// Answers the clients that connect to `port`, until [`drain`](Self::drain) is called.
+    pub(crate) async fn serve(self: Arc<Self>, port: Port, _: Serves) {
         let this = self.clone();
-        let serve = move |socket, common_name| this.clone().serve_connection(socket, common_name);
-        self.stopping.run_until_cancelled(self.acceptor.clone().accept(listener, tls, serve)).await;
+        let serve = move |socket, remote| this.clone().serve_connection(socket, remote);
+        self.stopping.run_until_cancelled(self.acceptor.clone().accept(port, serve)).await;
     }
 
     /// Sends the clients to other members, and waits a little for the open calls.
@@ -87,7 +98,7 @@ impl Clients {
     async fn serve_connection(
         self: Arc<Self>,
         mut socket: BoxSocket,
-        common_name: Option<String>,
+        Remote { common_name, .. }: Remote,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let received = read_preface(&mut socket).await?;
         if !received.starts_with(PREFACE) {

@@ -20,7 +20,7 @@ mod http1;
 mod http2;
 mod listener;
 
-pub(crate) use accept::Acceptor;
+pub(crate) use accept::{Acceptor, Port};
 pub(crate) use grpc::status;
 pub(crate) use http1::{respond, serve_http1};
-pub(crate) use listener::Clients;
+pub(crate) use listener::{Clients, Serves};

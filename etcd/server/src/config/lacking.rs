@@ -110,12 +110,16 @@ impl Lacking {
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let groups =
             REFUSED.iter().map(|it| (it, true)).chain(IGNORED.iter().map(|it| (it, false)));
-        groups.flat_map(|(&Group { names, honoured, instead }, is_refused)| {
+        let command = super::command::honoured();
+        let honoured: Vec<String> =
+            command.get_arguments().flat_map(super::command::names).map(str::to_owned).collect();
+        let all = groups.flat_map(|(&Group { names, honoured, instead }, is_refused)| {
             names.split_whitespace().map(move |word| {
                 let name = word.trim_end_matches('?');
                 Self { name, is_switch: name != word, honoured, is_refused, instead }
             })
-        })
+        });
+        all.filter(move |it| !honoured.iter().any(|name| name == it.name))
     }
 
     /// Returns whether a value asks for what the member does anyway. As in etcd, an empty value

@@ -27,7 +27,7 @@ mod settings;
 mod source;
 mod tls;
 mod validated;
-mod values;
+pub(crate) mod values;
 mod variables;
 
 pub(crate) use command::like_go;
@@ -37,4 +37,5 @@ pub use settings::Settings;
 pub use tls::TlsFlags;
 pub(crate) use validated::{Config, ConfigError};
 pub use values::ClusterState;
-pub(crate) use values::{ClientConfig, ServiceConfig, Values, parsers};
+pub(crate) use values::client::ClientConfig;
+pub(crate) use values::{ServiceConfig, Values, parsers};

@@ -70,11 +70,7 @@ impl Settings {
     /// Returns a line for each setting without effect.
     pub(crate) fn all_warnings(&self) -> Vec<String> {
         let (mut warnings, tls) = (self.warnings.clone(), &self.values.tls);
-        for gate in self.values.feature_gates.iter().filter(|gate| !gate.is_empty()) {
-            warnings.push(format!(
-                "ignored {gate} in --feature-gates: this member has no feature gates"
-            ));
-        }
+        warnings.extend(self.values.service.upkeep.warnings());
         if tls.cert_file.is_none()
             && tls.peer_cert_file.is_none()
             && !tls.auto_tls

@@ -2,6 +2,13 @@
 //!
 //! Each part of the member gets its group of fields as it is.
 
+pub(crate) mod auth;
+pub(crate) mod client;
+pub(crate) mod founding;
+pub(crate) mod observing;
+pub(crate) mod ports;
+pub(crate) mod upkeep;
+
 use super::listen_url::ListenUrl;
 use super::tls::TlsFlags;
 use clap::builder::RangedU64ValueParser;
@@ -91,10 +98,11 @@ pub(crate) struct Values {
     #[command(flatten)]
     pub(crate) service: ServiceConfig,
     #[command(flatten)]
-    pub(crate) clients: ClientConfig,
-    /// Features of etcd to turn on or off. The member has none of them, and warns about each
-    #[arg(long, value_name = "NAME=BOOL,...", value_delimiter = ',')]
-    pub(crate) feature_gates: Vec<String>,
+    pub(crate) clients: client::ClientConfig,
+    #[command(flatten)]
+    pub(crate) ports: ports::PortsConfig,
+    #[command(flatten)]
+    pub(crate) founding: founding::FoundingConfig,
     /// Lowest level of log lines: debug, info, warn or error
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level)]
     pub(crate) log_level: Level,
@@ -129,21 +137,12 @@ pub(crate) struct ServiceConfig {
     #[arg(alias = "experimental-watch-progress-notify-interval", value_name = "DURATION")]
     #[arg(default_value = "10m", value_parser = |text: &str| duration(text).map(progress_period))]
     pub(crate) progress_period: Duration,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Args)]
-pub(crate) struct ClientConfig {
-    /// How many requests may be open on a client's connection. 0 is the default of 10000
-    #[arg(long = "max-concurrent-streams", value_name = "COUNT", default_value_t = 0)]
-    pub(crate) streams_max: u32,
-    /// How long a client may be silent before it gets a ping. 0 turns pings off
-    #[arg(long = "grpc-keepalive-interval", value_name = "DURATION")]
-    #[arg(default_value = "2h", value_parser = duration)]
-    pub(crate) keepalive_interval: Duration,
-    /// How long a client may stay silent after a ping. 0 turns pings off
-    #[arg(long = "grpc-keepalive-timeout", value_name = "DURATION")]
-    #[arg(default_value = "20s", value_parser = duration)]
-    pub(crate) keepalive_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) auth: auth::AuthConfig,
+    #[command(flatten)]
+    pub(crate) upkeep: upkeep::UpkeepConfig,
+    #[command(flatten)]
+    pub(crate) observing: observing::ObservingConfig,
 }
 
 /// Whether the cluster exists already.

@@ -151,7 +151,6 @@ impl From<Flags> for Settings {
             snapshot_count: flags.snapshot_count,
             snapshot_catchup_entries: flags.snapshot_catchup_entries,
             max_request_bytes: flags.max_request_bytes,
-            feature_gates: flags.feature_gates,
             log_level: flags.log_level,
             tls: flags.tls,
             service: ServiceConfig {
@@ -159,6 +158,7 @@ impl From<Flags> for Settings {
                 learners_max: flags.max_learners,
                 protects_quorum: flags.strict_reconfig_check,
                 progress_period: progress_period(flags.watch_progress_notify_interval),
+                upkeep: defaults.service.upkeep.with_gates(flags.feature_gates),
                 ..defaults.service
             },
             ..defaults

@@ -2,9 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
+mod alarms;
 mod api;
+mod auth;
 mod cluster;
 mod cold_reads;
+mod damage;
+mod founding;
+mod gateway;
 mod hostile;
 mod interop;
 mod kills;
@@ -13,10 +18,14 @@ mod layers;
 mod leases;
 mod limits;
 mod node;
+mod observing;
+mod ports;
 mod program;
 mod refusals;
 mod released;
+mod runbooks;
 mod scale;
 mod sim;
 mod stolen_ids;
 mod support;
+mod upkeep;

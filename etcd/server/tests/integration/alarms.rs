@@ -1,0 +1,1 @@
+//! Alarms, and the recovery from a full database.

@@ -1,0 +1,1 @@
+//! A member whose data is damaged.

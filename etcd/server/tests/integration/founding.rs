@@ -1,0 +1,1 @@
+//! Discovery, a separate log, and a new cluster from one survivor.

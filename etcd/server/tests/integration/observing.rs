@@ -1,0 +1,1 @@
+//! Metrics, warnings, and what is served first under overload.

@@ -1,0 +1,1 @@
+//! The kinds of addresses that a member listens on.

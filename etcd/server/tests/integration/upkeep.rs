@@ -1,0 +1,1 @@
+//! Compactions that the member starts by itself.
