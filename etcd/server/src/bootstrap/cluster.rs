@@ -9,15 +9,14 @@
 //! A member without a log must be new. One that has lost its log has forgotten its votes and the entries
 //! that it acknowledged. So it refuses to start if another member lists it as started.
 
-use crate::client::{Acceptor, Port, respond, serve_http1};
+use super::ports::Ports;
 use crate::config::{ClusterState, Config};
 use crate::peer::PeerClient;
 use crate::state::{cluster_id, member_id};
-use bytes::BytesMut;
 use futures_util::future::join_all;
 use hyper::body::Incoming;
-use hyper::header::{CONNECTION, HeaderName, HeaderValue};
-use hyper::{Request, StatusCode};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::{Request, Response, StatusCode};
 use raftwire::tls::Tls;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
@@ -28,7 +27,6 @@ use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::TcpListener;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::task::JoinSet;
@@ -99,12 +97,8 @@ impl ListedMember {
     }
 }
 
-/// Returns the settings of the member, which accepts the others at `listeners`.
-pub(super) async fn find(
-    config: &Config,
-    listeners: &[TcpListener],
-    tls: Option<Tls>,
-) -> Result<NodeConfig, ClusterError> {
+/// Returns the settings of the member.
+pub(super) async fn find(config: &Config, ports: &Ports) -> Result<NodeConfig, ClusterError> {
     let dir = config.data_dir();
     let owner = wal::owner(&OsDisk::default(), &dir.join("member").join("wal"))?;
     let (id, cluster, members) = match (owner, config.initial_cluster_state) {
@@ -113,19 +107,15 @@ pub(super) async fn find(
             let this = Founder { id: MemberId(member), urls, is_learner: false };
             (this.id, ClusterId(cluster), vec![this])
         }
-        (None, ClusterState::New) => found(config, listeners, tls.as_ref()).await?,
-        (None, ClusterState::Existing) => join(config, tls.as_ref()).await?,
+        (None, ClusterState::New) => found(config, ports).await?,
+        (None, ClusterState::Existing) => join(config, ports.peer_tls()).await?,
     };
-    Ok(NodeConfig { members, tls, ..config.node(id, cluster) })
+    Ok(NodeConfig { members, ..config.node(id, cluster) })
 }
 
 type Cluster = (MemberId, ClusterId, Vec<Founder>);
 
-async fn found(
-    config: &Config,
-    listeners: &[TcpListener],
-    tls: Option<&Tls>,
-) -> Result<Cluster, ClusterError> {
+async fn found(config: &Config, ports: &Ports) -> Result<Cluster, ClusterError> {
     let own = &config.initial_advertise_peer_urls;
     let mut founders: BTreeMap<&str, Vec<PeerUrl>> = BTreeMap::new();
     for (name, url) in &config.initial_cluster {
@@ -144,9 +134,9 @@ async fn found(
     let cluster = cluster_id(members.iter().map(|founder| founder.id));
     let id = member_id(own, token);
     info!("the data directory has no log, so this member founds a cluster");
-    let _introduction = introduce(listeners, tls, cluster, &members)?;
+    let _introduction = introduce(ports, cluster, &members)?;
     let mut is_logged = false;
-    while !is_first_start(id, cluster, &members, tls).await? {
+    while !is_first_start(id, cluster, &members, ports.peer_tls()).await? {
         if !std::mem::replace(&mut is_logged, true) {
             info!("waiting until most members of --initial-cluster answer");
         }
@@ -193,34 +183,24 @@ fn check_not_started<'a>(
 }
 
 /// Answers other founders that wait, with a list of all founders. Stops when the result is dropped.
-fn introduce(
-    listeners: &[TcpListener],
-    tls: Option<&Tls>,
-    cluster: ClusterId,
-    founders: &[Founder],
-) -> io::Result<JoinSet<()>> {
+fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Result<JoinSet<()>> {
     let urls = |founder: &Founder| founder.urls.iter().map(ToString::to_string).collect::<Vec<_>>();
     let members = founders.iter().map(|it| json!({ "id": it.id.0, "peerURLs": urls(it) }));
     let members = members.collect::<serde_json::Value>().to_string();
-    let answer = move |request: Request<Incoming>| {
+    ports.answer_members(move |request: Request<Incoming>| {
         let (status, text) = match request.uri().path() {
             "/members" => (StatusCode::OK, members.clone()),
             _ => (StatusCode::SERVICE_UNAVAILABLE, "the member is starting\n".to_owned()),
         };
-        let mut response = respond(status, "application/json", text);
+        let mut response = Response::new(text);
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let cluster = HeaderValue::from_str(&cluster.to_string());
         response.headers_mut().extend(cluster.ok().map(|id| (CLUSTER_ID, id)));
         // Later requests must reach the member itself.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        std::future::ready(response)
-    };
-    let serve = move |socket, _| serve_http1(socket, BytesMut::new(), answer.clone());
-    let (acceptor, mut tasks) = (Acceptor::default(), JoinSet::new());
-    for listener in listeners {
-        let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
-        tasks.spawn(acceptor.clone().accept(Port::tcp(listener, tls.cloned()), serve.clone()));
-    }
-    Ok(tasks)
+        response
+    })
 }
 
 async fn join(config: &Config, tls: Option<&Tls>) -> Result<Cluster, ClusterError> {

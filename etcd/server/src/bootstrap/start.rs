@@ -4,21 +4,18 @@ use super::advice::with_advice;
 use super::cluster::{self, ClusterError};
 use super::data_dir::DataDir;
 use super::parts::Parts;
+use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
 use super::{format_0, log};
-use crate::client::{Port, Serves};
-use crate::config::protection::{self, ProtectionError};
-use crate::config::{Config, ConfigError, ListenUrl, Settings};
-use crate::member::{Member, Server};
+use crate::config::{Config, ConfigError, Settings};
+use crate::member::Member;
 use crate::peer::PeerHandler;
 use crate::state::MemberAttributes;
 use crate::tasks::publish;
-use raftwire::tls::Tls;
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
-use std::net::TcpListener;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,10 +36,8 @@ enum StartError {
     Config(#[from] ConfigError),
     #[error("--max-request-bytes is too small for the name and the addresses of this member")]
     RequestLimit,
-    #[error("cannot listen on {url}: {error}")]
-    Listen { url: ListenUrl, error: io::Error },
     #[error("{0}")]
-    Protection(#[from] ProtectionError),
+    Ports(#[from] PortsError),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     /// The text of a [`NodeError`], with advice.
@@ -68,9 +63,6 @@ impl Settings {
     }
 }
 
-/// The sockets for clients, each with its TLS.
-type ClientListeners = Vec<(TcpListener, Option<Tls>)>;
-
 fn run(config: &Config) -> Result<(), StartError> {
     info!(
         "snapshot-catchup-entries" = config.snapshot_catchup_entries,
@@ -86,14 +78,15 @@ fn run(config: &Config) -> Result<(), StartError> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let threads = ClientThreads::start(config.client_threads).map_err(StartError::Thread)?;
-    let (parts, clients) = start(config, &threads)?;
+    let (parts, mut ports) = start(config, &threads)?;
     threads.handle.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Thread)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
+        ports.serve_members(&parts)?;
         tokio::spawn(parts.clone().run_tasks());
         let (node, id) = (&parts.member.server.node, parts.member.id);
         tokio::select! {
-            failed = serve(config, &parts, clients) => failed,
+            failed = serve(config, &parts, &mut ports) => failed,
             _ = terminate.recv() => stop(&parts).await,
             _ = interrupt.recv() => stop(&parts).await,
             ended = node.ended() => {
@@ -107,40 +100,26 @@ fn run(config: &Config) -> Result<(), StartError> {
 }
 
 /// Checks the directory, opens the ports, finds the cluster, and starts the member.
-fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, ClientListeners), StartError> {
+fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), StartError> {
     // This comes before TLS, which may write a certificate into the directory.
     let mut dir = DataDir::new(&config.data_dir());
     let checked = dir.check();
     let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
     checked.map_err(failed)?;
-    let (tls, peer_tls) = (protection::clients(config)?, protection::members(config)?);
-    let (mut peers, mut clients) = (Vec::new(), Vec::new());
-    for url in &config.listen_peer_urls {
-        peers.extend(listen(url)?);
-    }
-    for url in config.listen_client_urls.iter().chain(&config.listen_client_http_urls) {
-        let tls = tls.clone().filter(|_| url.is_tls);
-        clients.extend(listen(url)?.into_iter().map(|listener| (listener, tls.clone())));
-    }
-    for address in peers.iter().filter_map(|listener| listener.local_addr().ok()) {
-        info!(address = address.to_string(), "accepting members");
-    }
+    let mut ports = Ports::open(config)?;
     let handler = PeerHandler::default();
-    let mut node = threads.handle.block_on(cluster::find(config, &peers, peer_tls))?;
+    let mut node = threads.handle.block_on(cluster::find(config, &ports))?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
-    // `peers` is not empty, because `Config::new` refuses an empty --listen-peer-urls.
-    let server =
-        Server::start(node, peers.remove(0), Arc::new(OsDisk::default())).map_err(failed)?;
+    let server = ports.start_server(node, Arc::new(OsDisk::default())).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&parts.member);
-    peers.into_iter().try_for_each(|it| parts.member.server.node.listen(it)).map_err(failed)?;
-    Ok((parts, clients))
+    Ok((parts, ports))
 }
 
 /// Publishes the member, and then serves clients. Returns only after an error.
-async fn serve(config: &Config, parts: &Parts, clients: ClientListeners) -> Result<(), StartError> {
+async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), StartError> {
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
     let attributes = MemberAttributes { name, client_urls };
     while let Err(error) = publish(&parts.member, &parts.others, attributes.clone()).await {
@@ -150,17 +129,8 @@ async fn serve(config: &Config, parts: &Parts, clients: ClientListeners) -> Resu
         sleep(PUBLISH_PAUSE).await;
     }
     info!("ready to serve client requests");
-    for (listener, tls) in clients {
-        let address = listener.local_addr().map_err(StartError::Thread)?.to_string();
-        info!(address, "serving client traffic");
-        let listener = listener.try_into().map_err(StartError::Thread)?;
-        tokio::spawn(parts.clients.clone().serve(Port::tcp(listener, tls), Serves::All));
-    }
+    ports.serve_clients(parts)?;
     std::future::pending().await
-}
-
-fn listen(url: &ListenUrl) -> Result<Vec<TcpListener>, StartError> {
-    url.listen().map_err(|error| StartError::Listen { url: url.clone(), error })
 }
 
 async fn stop(parts: &Parts) -> Result<(), StartError> {

@@ -1,6 +1,10 @@
 //! Accepts connections.
 
+use super::http1::serve_http1;
 use crate::config::files_max;
+use bytes::BytesMut;
+use hyper::body::Incoming;
+use hyper::{Request, Response};
 use raftwire::tls::{Tls, common_name};
 use raftwire::transport::{BoxSocket, SocketOptions};
 use std::error::Error;
@@ -9,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tonic::body::Body;
 use tracing::{debug, warn};
 
 /// How long to wait after a connection could not be accepted, for example because there are too many.
@@ -55,6 +60,17 @@ impl Default for Acceptor {
 }
 
 impl Acceptor {
+    /// Answers each request with a text, in HTTP/1.1.
+    pub(crate) async fn answer(
+        self,
+        port: Port,
+        answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
+    ) {
+        let answer = move |request| std::future::ready(answer(request).map(Body::new));
+        let serve = move |socket, _| serve_http1(socket, BytesMut::new(), answer.clone());
+        self.accept(port, serve).await;
+    }
+
     /// Passes each connection to `serve`, with the common name of its certificate. Each gets a task, which
     /// any thread of the runtime may run.
     pub(crate) async fn accept<F>(
