@@ -2,12 +2,23 @@
 
 use super::lacking::Lacking;
 use super::values::Values;
+use super::variables::OWN;
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::{Arg, ArgAction, Args, Command, value_parser};
 use std::ffi::OsString;
 
 /// The flag that names the configuration file.
 pub(super) const CONFIG_FILE: &str = "config-file";
+
+const ABOUT: &str = "A member of an etcd cluster, with etcd's flags
+
+With `check`, the program starts no member and changes nothing. It tells whether the settings, the
+certificates and the data directory will work, and whether etcd can take the directory back.";
+
+const AFTER_FLAGS: &str = "Each flag can also come from a variable, such as ETCD_DATA_DIR.
+The member knows the other flags of etcd 3.4 to 3.7 too. Most get a warning, and a few stop the start.
+
+Variables that etcd does not have:";
 
 /// Returns the command that parses the merged settings.
 pub(super) fn honoured() -> Command {
@@ -23,18 +34,21 @@ pub(super) fn all() -> Command {
         if is_switch { with_optional_value(arg) } else { arg.allow_hyphen_values(true) }
     };
     let file = text(CONFIG_FILE).value_name("FILE").help_heading(None);
+    let own: Vec<_> = OWN.iter().map(|(name, _, help)| format!("\n  {name}  {help}")).collect();
     honoured()
         .mut_args(|arg| arg.requires(Resettable::Reset))
         .arg(file.help("Settings in YAML or JSON. They replace all flags and ETCD_ variables"))
         .args(Lacking::all().map(lacking))
         .version(concat!(env!("CARGO_PKG_VERSION"), "\netcd Version: 3.7.4"))
-        .about("A member of an etcd cluster, with etcd's flags")
+        .about(ABOUT)
         .long_about(None)
-        .after_help(
-            "Each flag can also come from a variable, such as ETCD_DATA_DIR.\nThe member knows etcd's \
-            other flags too. Those that concern data, access or limits stop the start. The others get \
-            a warning.\nRAFTWIRE_CLIENT_THREADS sets the number of threads that serve clients.",
-        )
+        .override_usage("raftwire-etcd [FLAGS]\n       raftwire-etcd check [FLAGS]")
+        .after_help(format!("{AFTER_FLAGS}{}", own.concat()))
+}
+
+/// Returns the flag that has this name, or had it in an older etcd.
+pub(super) fn find<'a>(command: &'a Command, flag: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|arg| names(arg).any(|name| name == flag))
 }
 
 /// Returns the names of a flag, the newest first.

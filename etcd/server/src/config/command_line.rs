@@ -1,23 +1,37 @@
 //! Reads the command line.
 
 use super::source::{Given, Origin, invalid};
+use super::spelling::CARRIAGE_RETURN;
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command, value_parser};
 use std::ffi::{OsStr, OsString};
+
+/// The other programs in etcd's executable.
+const PROXIES: [&str; 2] = ["gateway", "grpc-proxy"];
 
 /// Returns the flags. As in etcd, a flag may be repeated, and `-name` is the same as `--name`.
 pub(super) fn read(
     command: &Command,
     args: impl Iterator<Item = OsString>,
-    warnings: &mut Vec<String>,
 ) -> Result<Vec<Given>, clap::Error> {
     let args: Vec<_> = args.map(with_two_dashes).collect();
-    if let Some(position) = args.iter().position(|arg| has_return(arg)) {
-        return Err(carriage_return(&format!("argument {position}")));
+    if let Some(proxy) = PROXIES.iter().find(|proxy| args.get(1).is_some_and(|it| it == **proxy)) {
+        return Err(invalid(format!("this program has no {proxy}. Run it with etcd")));
     }
-    let (args, empty) = without_empty(args);
-    warnings.extend(empty.iter().map(|flag| format!("ignored --{flag}: its value is empty")));
-    let matches = command.clone().try_get_matches_from(args)?;
+    let matches = command.clone().mut_args(unparsed).try_get_matches_from(&args);
+    let matches = matches.map_err(|error| {
+        let with_return = args.iter().position(|arg| arg.as_encoded_bytes().ends_with(b"\r"));
+        match (error.kind(), with_return) {
+            // Only the command with the parsers knows the possible values.
+            (ErrorKind::DisplayHelp, _) => {
+                let help = if args.iter().any(|arg| arg == "-h") { "-h" } else { "--help" };
+                command.clone().try_get_matches_from(["raftwire-etcd", help]).err().unwrap_or(error)
+            }
+            (_, Some(position)) => invalid(format!("argument {position} {CARRIAGE_RETURN}")),
+            (_, None) => error,
+        }
+    })?;
     let given = |arg: &Arg| {
         let (id, flag) = (arg.get_id().as_str(), arg.get_long()?.to_owned());
         matches.value_source(id).filter(|source| *source == ValueSource::CommandLine)?;
@@ -27,41 +41,12 @@ pub(super) fn read(
     Ok(command.get_arguments().filter_map(given).collect())
 }
 
-/// Returns whether a value is from a file with the line ends of Windows. As a path it would name another directory.
-pub(super) fn has_return(value: &OsStr) -> bool {
-    value.as_encoded_bytes().ends_with(b"\r")
-}
-
-pub(super) fn carriage_return(source: &str) -> clap::Error {
-    invalid(format!(
-        "{source} ends with a carriage return. Save its file with the line ends of Unix"
-    ))
-}
-
-/// Takes out the flags with an empty value for which that means none, as templates write them. Returns
-/// their names too.
-fn without_empty(args: Vec<OsString>) -> (Vec<OsString>, Vec<String>) {
-    let may_be_empty = |flag: &&str| {
-        let endings =
-            ["-file", "-allowed-cn", "-allowed-hostname", "-version", "-suites", "-http-urls"];
-        matches!(*flag, "data-dir" | "initial-cluster")
-            || endings.iter().any(|it| flag.ends_with(it))
-    };
-    let (mut args, mut kept, mut empty) = (args.into_iter().peekable(), Vec::new(), Vec::new());
-    while let Some(arg) = args.next() {
-        let flag = arg.to_str().and_then(|arg| arg.strip_prefix("--"));
-        let flag =
-            flag.map(|flag| flag.strip_suffix('=').unwrap_or(flag)).filter(|it| !it.contains('='));
-        match flag.filter(may_be_empty) {
-            Some(flag)
-                if arg.as_encoded_bytes().ends_with(b"=") || args.next_if_eq("").is_some() =>
-            {
-                empty.push(flag.to_owned());
-            }
-            _ => kept.push(arg),
-        }
-    }
-    (kept, empty)
+/// Lets a flag take any text. The values are parsed when all sources are merged.
+fn unparsed(arg: Arg) -> Arg {
+    // In etcd only this flag adds up when it is repeated.
+    let adds_up = arg.get_long() == Some("feature-gates");
+    let arg = arg.value_parser(value_parser!(OsString)).allow_negative_numbers(true);
+    if adds_up { arg.action(ArgAction::Append) } else { arg }
 }
 
 fn with_two_dashes(arg: OsString) -> OsString {

@@ -10,15 +10,15 @@ pub(super) struct Lacking {
     /// Whether the flag may stand without a value.
     pub(super) is_switch: bool,
     /// Values that ask for what the member does anyway.
-    honoured: &'static [&'static str],
+    pub(super) honoured: &'static [&'static str],
     /// Whether another value stops the start.
     pub(super) is_refused: bool,
     /// What the member does instead.
     pub(super) instead: &'static str,
 }
 
-/// The values with which Go turns a switch off.
-const OFF: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
+/// A switch that is turned off, in the plain form.
+const OFF: &[&str] = &["false"];
 
 /// Settings that get the same treatment. A name that ends with `?` is that of a switch.
 struct Group {
@@ -42,12 +42,10 @@ const REFUSED: &[Group] = &[
     group("auto-compaction-retention", &["0", "0s", "0m", "0h", "0h0m0s"],
         "never compacts by itself. Run `etcdctl compact` regularly"),
     group("force-new-cluster?", OFF, "cannot drop the other members. Do that with etcd, or restore a backup"),
-    group("next-cluster-version-compatible?", OFF, "cannot downgrade"),
     group("max-snapshots max-wals", &["5"], "keeps 5 old files of each kind"),
     group("discovery discovery-srv discovery-endpoints discovery-token", &[],
         "has no discovery. List the members in --initial-cluster"),
     group("proxy", &["off"], "is no proxy"),
-    group("enable-v2?", OFF, "has no v2 API"),
     group("experimental-enable-v2v3", &[], "has no v2 API"),
     group("listen-metrics-urls", &[],
         "serves metrics and probes only at its addresses for clients. Point Prometheus and probes there"),
@@ -80,17 +78,16 @@ const IGNORED: &[Group] = &[
         discovery-cacert discovery-user discovery-password", &[], "has no discovery"),
     group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
         &[], "is no proxy"),
-    group("v2-deprecation", &[], "has no v2 API, and refuses data that has its keys"),
+    group("enable-v2? v2-deprecation", OFF, "has no v2 API, and refuses data that has its keys"),
+    group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
     group("enable-grpc-gateway?", OFF, "has no JSON gateway"),
     group("client-cert-file client-key-file", &[], "has no JSON gateway, which would use this file"),
     group("grpc-keepalive-min-time", &[], "answers every ping of a client"),
     group("raft-read-timeout raft-write-timeout initial-election-tick-advance? \
         experimental-wait-cluster-ready-timeout", &[], "has fixed times for this"),
     group("socket-reuse-port? socket-reuse-address?", OFF, "always sets SO_REUSEADDR, and never SO_REUSEPORT"),
-    group("logger log-format log-outputs log-output", &["zap", "json", "default", "stderr"],
-        "logs JSON to standard error"),
-    group("enable-log-rotation? log-rotation-config-json log-package-levels debug?", OFF,
-        "logs JSON to standard error, from --log-level on"),
+    group("logger", &["zap"], "logs in the forms of etcd's logger zap. See --log-format"),
+    group("log-package-levels", &[], "has one level for all lines. See --log-level"),
     group("warning-apply-duration experimental-warning-apply-duration warning-unary-request-duration \
         experimental-warning-unary-request-duration", &[], "does not log slow requests"),
     group("metrics", &["basic"], "has one set of metrics"),
@@ -122,9 +119,8 @@ impl Lacking {
         all.filter(move |it| !honoured.iter().any(|name| name == it.name))
     }
 
-    /// Returns whether a value asks for what the member does anyway. As in etcd, an empty value
-    /// asks for nothing.
+    /// Returns whether a value asks for what the member does anyway.
     pub(super) fn is_honoured(&self, value: &str) -> bool {
-        value.is_empty() || self.honoured.contains(&value)
+        self.honoured.contains(&value)
     }
 }

@@ -6,11 +6,13 @@
 //! lacking        etcd's other settings, which stop the start or get a warning
 //! source         a setting as it was given, and where it came from
 //! command        tells clap the names of all settings
+//! spelling       a value as people type it becomes the text that its flag parses
 //! command_line, variables, file     the three sources
 //! settings       Settings: merges the sources, and parses the values
 //! host           the processors and the memory that the process may use
 //! validated      Config: checks the settings against each other
 //! protection     TLS for both ports
+//! reference      generates docs/flags.md, and compares the flags with those of etcd
 //! ```
 //!
 //! To honour another flag, give it a field in `values.rs`, and take it out of `lacking.rs`. All three
@@ -23,8 +25,11 @@ mod host;
 mod lacking;
 mod listen_url;
 pub(crate) mod protection;
+#[cfg(test)]
+mod reference;
 mod settings;
 mod source;
+mod spelling;
 mod tls;
 mod validated;
 pub(crate) mod values;

@@ -2,12 +2,23 @@
 
 use super::command::{self, CONFIG_FILE};
 use super::lacking::Lacking;
-use super::source::{Given, invalid};
+use super::source::{Given, Origin, invalid, origin};
+use super::spelling::plain;
 use super::values::Values;
 use super::{command_line, file, variables};
-use clap::FromArgMatches;
+use clap::{Command, FromArgMatches};
 use raftwire::tls::TlsVersion;
 use std::ffi::OsString;
+
+/// What etcd says about the flags that it will remove. Tools wait for these texts.
+const DEPRECATED: [(&str, &str); 2] = [
+    ("max-snapshots", "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."),
+    (
+        "v2-deprecation",
+        "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is \
+        enforced, ignoring user input.",
+    ),
+];
 
 /// All settings of the program.
 #[derive(Clone, Debug)]
@@ -31,30 +42,34 @@ impl Settings {
         Self::read(args, std::env::vars_os())
     }
 
-    fn read(
+    pub(super) fn read(
         args: impl Iterator<Item = OsString>,
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<Self, clap::Error> {
         let (command, mut warnings) = (command::all(), Vec::new());
-        let mut all = command_line::read(&command, args, &mut warnings)?;
-        all.extend(variables::read(&command, environment, &mut warnings)?);
-        if let Some(position) = all.iter().position(|it| it.flag == CONFIG_FILE) {
-            let named = all.remove(position);
-            let replaced = |it: &Given| {
-                format!("ignored {}: the file of {} replaces it", it.origin, named.origin)
-            };
-            warnings.extend(all.iter().map(replaced));
-            all = file::read(&command, &named, &mut warnings)?;
-        }
-        let mut given: Vec<Given> = Vec::new();
-        for setting in without_lacking(all, &mut warnings)? {
-            match given.iter().find(|earlier| earlier.flag == setting.flag) {
-                Some(flag) => warnings
-                    .push(format!("ignored {}: {} replaces it", setting.origin, flag.origin)),
-                None => given.push(setting),
+        let mut all = command_line::read(&command, args)?;
+        all.extend(variables::read(&command, environment, &mut warnings));
+        let is_file = |it: &Given| it.flag == CONFIG_FILE && !it.text.is_empty();
+        let all = match all.iter().position(is_file) {
+            Some(position) => {
+                let named = all.remove(position);
+                let replaced = |it: &Given| {
+                    format!("ignored {}: the file of {} replaces it", it.origin, named.origin)
+                };
+                warnings.extend(all.iter().map(replaced));
+                // This refuses a carriage return in the path.
+                in_plain_form(&command, vec![named.clone()], &mut warnings)?;
+                file::read(&command, &named, &mut warnings)?
             }
+            None => in_plain_form(&command, first_of_each(all, &mut warnings), &mut warnings)?,
+        };
+        warn_of_deprecated(&all, &mut warnings)?;
+        let given = without_lacking(all, &mut warnings)?;
+        let values = parse_values(&given)?;
+        if let Err(why) = values.log.rotation() {
+            return Err(invalid(format!("{} {why}", origin(&given, "log-rotation-config-json"))));
         }
-        Ok(Self { values: parse_values(&given)?, given, warnings })
+        Ok(Self { values, given, warnings })
     }
 
     /// Returns the settings of a program that has its values from elsewhere.
@@ -71,6 +86,7 @@ impl Settings {
     pub(crate) fn all_warnings(&self) -> Vec<String> {
         let (mut warnings, tls) = (self.warnings.clone(), &self.values.tls);
         warnings.extend(self.values.service.upkeep.warnings());
+        warnings.extend(self.values.log.warnings());
         if tls.cert_file.is_none()
             && tls.peer_cert_file.is_none()
             && !tls.auto_tls
@@ -90,6 +106,57 @@ impl Settings {
     }
 }
 
+/// Lets a flag replace its variable. An empty flag does not, because it stands for the default.
+fn first_of_each(all: Vec<Given>, warnings: &mut Vec<String>) -> Vec<Given> {
+    let mut kept: Vec<Given> = Vec::new();
+    for setting in all {
+        match kept.iter_mut().find(|earlier| earlier.flag == setting.flag) {
+            Some(flag) if flag.text.is_empty() => {
+                warnings.push(format!("ignored {}: its value is empty", flag.origin));
+                *flag = setting;
+            }
+            Some(flag) => {
+                warnings.push(format!("ignored {}: {} replaces it", setting.origin, flag.origin));
+            }
+            None => kept.push(setting),
+        }
+    }
+    kept
+}
+
+/// Brings the values of flags and variables into the plain form. Takes out those that mean the default.
+fn in_plain_form(
+    command: &Command,
+    all: Vec<Given>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Given>, clap::Error> {
+    let mut kept = Vec::new();
+    for setting in all {
+        let Some(arg) = command::find(command, &setting.flag) else { continue };
+        let empty = setting.text.is_empty().then(|| setting.origin.clone());
+        match (plain(arg, setting)?, empty) {
+            (Some(setting), _) => kept.push(setting),
+            (None, Some(origin @ Origin::Flag(_))) if !arg.is_hide_set() => {
+                warnings.push(format!("ignored {origin}: its value is empty"));
+            }
+            (None, _) => {}
+        }
+    }
+    Ok(kept)
+}
+
+/// Says what etcd 3.7 says about its deprecated flags.
+fn warn_of_deprecated(all: &[Given], warnings: &mut Vec<String>) -> Result<(), clap::Error> {
+    // In etcd 3.5, this value keeps the store of the v2 API.
+    if let Some(stage) = all.iter().find(|it| it.flag == "v2-deprecation" && it.text == "not-yet") {
+        let etcd = r#"invalid value "not-yet" for flag -v2-deprecation: invalid value "not-yet""#;
+        return Err(invalid(format!("{etcd}. The v2 store is gone. Remove {}", stage.origin)));
+    }
+    let used = DEPRECATED.iter().filter(|(flag, _)| all.iter().any(|it| it.flag == *flag));
+    warnings.extend(used.map(|(_, text)| (*text).to_owned()));
+    Ok(())
+}
+
 /// Takes out the settings that the member lacks. Fails if one of them stops the start.
 ///
 /// No message has a value, because that may be a password.
@@ -97,12 +164,13 @@ fn without_lacking(
     mut given: Vec<Given>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Given>, clap::Error> {
-    let mut refusals = Vec::new();
+    let (lacking, mut refusals) = (Lacking::all().collect::<Vec<_>>(), Vec::new());
     given.retain(|Given { flag, text, origin }| {
-        let Some(setting) = Lacking::all().find(|it| it.name == flag) else { return true };
+        let Some(setting) = lacking.iter().find(|it| it.name == flag) else { return true };
         let instead = setting.instead;
         match (setting.is_honoured(&text.to_string_lossy()), setting.is_refused) {
             (true, _) => {}
+            _ if DEPRECATED.iter().any(|(other, _)| other == flag) && !setting.is_refused => {}
             (false, true) => {
                 refusals.push(format!("cannot honour {origin}: this member {instead}."))
             }

@@ -42,6 +42,12 @@ impl fmt::Display for Origin {
     }
 }
 
+/// Returns the flag, variable or line that has set a value. Returns the flag if nothing has set it.
+pub(super) fn origin(all: &[Given], flag: &str) -> String {
+    let given = all.iter().find(|given| given.flag == flag);
+    given.map_or_else(|| format!("--{flag}"), |given| given.origin.to_string())
+}
+
 /// Returns the error for a setting with which the member does not start.
 pub(super) fn invalid(text: impl fmt::Display) -> clap::Error {
     clap::Error::raw(clap::error::ErrorKind::InvalidValue, format!("{text}\n"))

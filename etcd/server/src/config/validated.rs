@@ -2,7 +2,7 @@
 
 use super::host::Host;
 use super::settings::Settings;
-use super::source::Given;
+use super::source::{Given, origin};
 use super::values::{ClusterState, Values};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeConfig;
@@ -16,6 +16,9 @@ use thiserror::Error;
 const CLIENT_THREADS: &str = "RAFTWIRE_CLIENT_THREADS";
 /// The member's own thread limits the rate long before more threads would help.
 const CLIENT_THREADS_MAX: usize = 64;
+
+/// etcd's default for `--initial-cluster`.
+const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 
 /// Why the settings do not fit together.
 #[derive(Debug, Error)]
@@ -42,7 +45,13 @@ impl Config {
     pub(crate) fn new(settings: &Settings) -> Result<Self, ConfigError> {
         let host = Host::detect();
         let client_threads = client_threads(&host, std::env::var_os(CLIENT_THREADS))?;
-        let (values, given) = (settings.values.clone(), settings.given.clone());
+        let (mut values, given) = (settings.values.clone(), settings.given.clone());
+        // Samples spell out this default. As in etcd, it follows the name of the member.
+        if given.iter().any(|it| it.flag == "initial-cluster" && it.text == DEFAULT_CLUSTER)
+            && values.name != "default"
+        {
+            values.initial_cluster.clear();
+        }
         let config = Self { values, given, host, client_threads };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
@@ -57,8 +66,7 @@ impl Config {
 
     /// Returns the flag, variable or line that has set a value. Returns the flag if nothing has set it.
     fn origin(&self, flag: &str) -> String {
-        let given = self.given.iter().find(|given| given.flag == flag);
-        given.map_or_else(|| format!("--{flag}"), |given| given.origin.to_string())
+        origin(&self.given, flag)
     }
 
     /// Returns where each setting came from that does not have its default.

@@ -5,6 +5,7 @@
 pub(crate) mod auth;
 pub(crate) mod client;
 pub(crate) mod founding;
+pub(crate) mod log;
 pub(crate) mod observing;
 pub(crate) mod ports;
 pub(crate) mod upkeep;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use tracing::Level;
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
+#[command(next_help_heading = "Member")]
 pub(crate) struct Values {
     /// Name of this member
     #[arg(long, default_value = "default")]
@@ -54,6 +56,7 @@ pub(crate) struct Values {
         value_delimiter = ',',
         default_value = "http://localhost:2380"
     )]
+    #[arg(help_heading = "Cluster")]
     pub(crate) initial_advertise_peer_urls: Vec<PeerUrl>,
     /// Addresses of this member for clients
     #[arg(
@@ -62,21 +65,27 @@ pub(crate) struct Values {
         value_delimiter = ',',
         default_value = "http://localhost:2379"
     )]
+    #[arg(help_heading = "Cluster")]
     pub(crate) advertise_client_urls: Vec<String>,
     /// Founding members [default: this member alone]
     #[arg(long, value_name = "NAME=URL,...", value_delimiter = ',', value_parser = founder)]
+    #[arg(help_heading = "Cluster")]
     pub(crate) initial_cluster: Vec<(String, PeerUrl)>,
     /// Keeps clusters with the same addresses apart
     #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
+    #[arg(help_heading = "Cluster")]
     pub(crate) initial_cluster_token: String,
     /// Whether to found a new cluster, or to join an existing one. Ignored if the data directory has data
-    #[arg(long, value_enum, default_value = "new")]
+    #[arg(long, value_enum, value_name = "STATE", default_value = "new")]
+    #[arg(help_heading = "Cluster")]
     pub(crate) initial_cluster_state: ClusterState,
     /// Milliseconds between two heartbeats of a leader
     #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    #[arg(help_heading = "Cluster")]
     pub(crate) heartbeat_interval: u64,
     /// Milliseconds without a heartbeat after which a member starts an election
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=50_000))]
+    #[arg(help_heading = "Cluster")]
     pub(crate) election_timeout: u64,
     /// How many entries are applied between two snapshots
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
@@ -91,21 +100,26 @@ pub(crate) struct Values {
     pub(crate) snapshot_catchup_entries: u64,
     /// Maximum size of a request, up to 32 MiB
     #[arg(long, value_name = "BYTES", default_value_t = 3 << 19, value_parser = RangedU64ValueParser::<usize>::new().range(..=32 << 20))]
+    #[arg(help_heading = "Limits")]
     pub(crate) max_request_bytes: usize,
     /// Ask the others before starting an election
     #[arg(long, default_value_t = true)]
+    #[arg(help_heading = "Cluster")]
     pub(crate) pre_vote: bool,
-    #[command(flatten)]
-    pub(crate) service: ServiceConfig,
-    #[command(flatten)]
-    pub(crate) clients: client::ClientConfig,
-    #[command(flatten)]
-    pub(crate) ports: ports::PortsConfig,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Founding and recovery")]
     pub(crate) founding: founding::FoundingConfig,
+    #[command(flatten, next_help_heading = "Ports")]
+    pub(crate) ports: ports::PortsConfig,
+    #[command(flatten, next_help_heading = "Clients")]
+    pub(crate) clients: client::ClientConfig,
+    #[command(flatten, next_help_heading = "Limits")]
+    pub(crate) service: ServiceConfig,
     /// Lowest level of log lines: debug, info, warn or error
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level)]
+    #[arg(help_heading = "Log")]
     pub(crate) log_level: Level,
+    #[command(flatten, next_help_heading = "Log")]
+    pub(crate) log: log::LogConfig,
     #[command(flatten)]
     pub(crate) tls: TlsFlags,
     /// Host names or addresses of which each client's certificate must have one
@@ -128,20 +142,23 @@ pub(crate) struct ServiceConfig {
     /// How many learners the cluster may have
     #[arg(long = "max-learners", alias = "experimental-max-learners")]
     #[arg(value_name = "COUNT", default_value_t = 1)]
+    #[arg(help_heading = "Cluster")]
     pub(crate) learners_max: usize,
     /// Refuse changes of the members that would endanger the quorum
     #[arg(long = "strict-reconfig-check", default_value_t = true)]
+    #[arg(help_heading = "Cluster")]
     pub(crate) protects_quorum: bool,
     /// How often a watch without events learns the current revision
     #[arg(long = "watch-progress-notify-interval")]
     #[arg(alias = "experimental-watch-progress-notify-interval", value_name = "DURATION")]
     #[arg(default_value = "10m", value_parser = |text: &str| duration(text).map(progress_period))]
+    #[arg(help_heading = "Clients")]
     pub(crate) progress_period: Duration,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Authentication")]
     pub(crate) auth: auth::AuthConfig,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Compaction and checks")]
     pub(crate) upkeep: upkeep::UpkeepConfig,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Metrics and slow requests")]
     pub(crate) observing: observing::ObservingConfig,
 }
 
@@ -174,9 +191,9 @@ pub(crate) mod parsers {
         text.parse::<SignedDuration>()?.try_into()
     }
 
-    /// Parses a level of the log. etcd has two more above `error`, for the lines with which it ends.
+    /// Parses a level of the log. etcd has three more above `error`, for the lines with which it ends.
     pub(crate) fn level(text: &str) -> Result<Level, tracing::metadata::ParseLevelError> {
-        if matches!(text, "panic" | "fatal") { Ok(Level::ERROR) } else { text.parse() }
+        if matches!(text, "dpanic" | "panic" | "fatal") { Ok(Level::ERROR) } else { text.parse() }
     }
 
     pub(crate) fn founder(text: &str) -> Result<(String, PeerUrl), String> {

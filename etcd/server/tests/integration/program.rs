@@ -33,13 +33,8 @@ fn address(log: &mut impl BufRead) -> String {
 }
 
 fn get(address: &str, path: &str) -> String {
-    ask(address, "GET", path)
-}
-
-fn ask(address: &str, method: &str, path: &str) -> String {
     let mut socket = TcpStream::connect(address).unwrap();
-    write!(socket, "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")
-        .unwrap();
+    write!(socket, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     socket.read_to_string(&mut answer).unwrap();
     answer
@@ -74,8 +69,6 @@ fn serves_http_and_continues_after_a_restart() {
         ] {
             assert!(metrics.contains(metric), "{metric}: {metrics}");
         }
-        let gateway = ask(&address, "POST", "/v3/kv/put");
-        assert!(gateway.contains("no JSON gateway. Call /etcdserverpb.KV/Put"), "{gateway}");
         assert!(get(&address, "/wings").starts_with("HTTP/1.1 404"));
         stop(child);
     }

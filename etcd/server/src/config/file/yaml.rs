@@ -1,9 +1,12 @@
 //! Lists the keys of a document in YAML, with their lines.
 
 use saphyr_parser::{Event, Parser, ScalarStyle};
+use std::collections::HashMap;
 
 /// How deep keys may be nested.
 const LEVELS_MAX: usize = 8;
+/// Each entry has a copy of the keys above it.
+const KEY_BYTES_MAX: usize = 100;
 
 /// A key that has no keys below it.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,6 +22,7 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
     let (mut entries, mut is_over) = (Vec::new(), false);
     // The keys of the open mappings, and the key whose value comes next.
     let (mut keys, mut levels, mut key_line) = (Vec::new(), 0, 0);
+    let mut lines = HashMap::new();
     let mut list: Option<Vec<String>> = None;
     for event in Parser::new_from_str(text) {
         let (event, span) =
@@ -37,7 +41,15 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
                 if !text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it)) {
                     return Err(format!("line {line} has the key {text:?}, which is no name"));
                 }
+                if text.len() > KEY_BYTES_MAX {
+                    return Err(format!("line {line} has a key that is too long"));
+                }
                 keys.push(text.to_lowercase());
+                // etcd would take the second one, and drop all keys of a first section.
+                if let Some(first) = lines.insert(keys.join("."), line) {
+                    let repeats = format!("line {line} repeats {text} in line {first}");
+                    return Err(format!("{repeats}. Make one of the two"));
+                }
                 key_line = line;
             }
             // An empty document.

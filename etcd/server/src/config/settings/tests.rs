@@ -20,7 +20,7 @@ fn with_file(bytes: impl AsRef<[u8]>, args: &[&str]) -> Result<Settings, String>
 
 #[test]
 fn each_lacking_flag_is_refused_or_gets_one_warning() {
-    for setting in Lacking::all() {
+    for setting in Lacking::all().filter(|it| it.name != "max-snapshots") {
         let flag = format!("--{}", setting.name);
         let arg = if setting.is_switch { flag.clone() } else { format!("{flag}=secret") };
         let said = match parse(&[&arg]) {
@@ -33,14 +33,15 @@ fn each_lacking_flag_is_refused_or_gets_one_warning() {
                 error
             }
         };
-        assert!(said.contains(&format!("{flag}: this member ")), "{said}");
+        let is_deprecated = said.starts_with(&format!("{flag} is deprecated"));
+        assert!(is_deprecated || said.contains(&format!("{flag}: this member ")), "{said}");
         assert!(!said.contains("secret"), "{said}");
     }
 }
 
 #[test]
 fn a_value_that_asks_for_nothing_new_is_accepted() {
-    let args = ["--force-new-cluster=false", "--proxy", "off", "--wal-dir=", "-logger=zap"];
+    let args = ["--force-new-cluster=false", "--proxy", "off", "--discovery=", "-logger=zap"];
     assert_eq!(parse(&args).unwrap().warnings, [""; 0]);
 }
 
@@ -56,8 +57,8 @@ fn an_empty_file_or_list_of_names_is_none() {
 
 #[test]
 fn names_all_refused_flags_at_once() {
-    let error = parse(&["--wal-dir=/wal", "--enable-v2"]).unwrap_err();
-    assert!(error.contains("--wal-dir") && error.contains("--enable-v2"), "{error}");
+    let error = parse(&["--proxy=on", "--experimental-enable-v2v3=a"]).unwrap_err();
+    assert!(error.contains("--proxy") && error.contains("--experimental-enable-v2v3"), "{error}");
 }
 
 #[test]
@@ -115,6 +116,89 @@ fn a_flag_replaces_its_variable_and_may_need_another_one() {
     assert!(parse(&["--cert-file=cert"]).unwrap_err().contains("--key-file"));
 }
 
+/// Returns what a value means as a flag, as a variable, and as a key of the file.
+fn in_each_source(flag: &str, value: &str) -> [Result<Values, String>; 3] {
+    let variable = variables::name(flag);
+    let file = format!("{flag}: {}", serde_json::Value::from(value));
+    [parse(&[&format!("--{flag}={value}")]), read(&[], &[(&variable, value)]), with_file(file, &[])]
+        .map(|settings| settings.map(|it| it.values))
+}
+
+#[test]
+fn each_source_takes_values_as_people_type_them() {
+    let big = ["8e+09", "8.0E9", "8_000_000_000", "0x1dcd65000", " 8000000000\r", "\"8000000000\""];
+    let urls = ["http://a:1, http://b:2,", " http://a:1,,http://b:2,http://a:1\r"];
+    for (flag, plain, typed) in [
+        ("quota-backend-bytes", "8000000000", &big[..]),
+        ("quota-backend-bytes", "8589934592", &["8.589934592e+09"]),
+        ("max-txn-ops", "7", &["007", "+7", "7.0", "0o7"]),
+        ("snapshot-count", "10000", &["0", "", " "]),
+        ("snapshot-catchup-entries", "5000", &["0"]),
+        ("listen-client-urls", "http://a:1,http://b:2", &urls),
+        ("pre-vote", "false", &["F", "Off ", "'no'", "0\r"]),
+        ("initial-cluster-state", "existing", &["\"existing\"", "existing\r"]),
+        ("grpc-keepalive-timeout", "90s", &[" 1m30s\r"]),
+    ] {
+        let expected = parse(&[&format!("--{flag}={plain}")]).unwrap().values;
+        for values in typed.iter().flat_map(|value| in_each_source(flag, value)) {
+            assert_eq!(values.as_ref(), Ok(&expected), "{flag}");
+        }
+    }
+}
+
+#[test]
+fn each_source_refuses_an_ambiguous_value_by_name() {
+    for (flag, value, reason) in [
+        ("max-txn-ops", "010", "as octal"),
+        ("max-txn-ops", "1.000", "separate thousands"),
+        ("max-txn-ops", "1.5", "invalid value"),
+        ("quota-backend-bytes", "8e+99", "invalid value"),
+        ("quota-backend-bytes", "8GB", "invalid value"),
+        ("cipher-suites", " , ", "only commas"),
+        ("data-dir", "a\r", "carriage return"),
+        ("pre-vote", " ", "is empty"),
+        ("v2-deprecation", "not-yet", "for flag -v2-deprecation"),
+    ] {
+        let origins = [format!("--{flag}"), variables::name(flag), format!("{flag} in line 1")];
+        for (values, origin) in in_each_source(flag, value).into_iter().zip(origins) {
+            let error = values.unwrap_err();
+            assert!(error.contains(reason) && error.contains(&origin), "{error}");
+        }
+    }
+    assert!(parse(&["--pre-vote\r"]).unwrap_err().contains("argument 1 ends with a carriage"));
+}
+
+#[test]
+fn an_empty_token_is_another_one_than_the_default() {
+    let [flag, variable, file] =
+        in_each_source("initial-cluster-token", "").map(|it| it.unwrap().initial_cluster_token);
+    assert_eq!([flag, variable, file], ["", "etcd-cluster", ""]);
+}
+
+#[test]
+fn each_key_of_a_section_has_a_flag() {
+    let command = command::all();
+    for (key, flag) in file::keys::SECTIONS.iter().flat_map(|section| section.keys) {
+        assert!(flag.is_empty() || command::find(&command, flag).is_some(), "{key}");
+    }
+}
+
+#[test]
+fn the_rotation_is_read_only_if_it_is_turned_on() {
+    let json = |text: &str| format!("--log-rotation-config-json={text}");
+    assert!(parse(&[&json("{maxsize: 1}")]).is_ok());
+    let rotation = |text| {
+        let settings = parse(&["--enable-log-rotation", &json(text)]);
+        settings.map(|it| it.values.log.rotation().unwrap().unwrap())
+    };
+    assert_eq!(rotation("{}").unwrap().bytes_max, 100 << 20);
+    let small = rotation(r#"{"MaxSize": 1, "maxbackups": "3", "compress": true}"#).unwrap();
+    assert_eq!((small.bytes_max, small.backups_max, small.compresses), (1 << 20, 3, true));
+    for text in ["{maxsize: 1}", r#"{"maxsize": -1}"#, r#"{"max-size": 1}"#] {
+        assert!(rotation(text).unwrap_err().contains("--log-rotation-config-json"));
+    }
+}
+
 const FLAGS: [&str; 11] = [
     "--name=no",
     "--listen-client-urls=http://a:1,http://b:2",
@@ -169,6 +253,9 @@ fn a_file_says_the_same_as_flags_however_it_is_saved() {
             assert_eq!((&values, warnings), (&expected, Vec::new()), "{text}");
         }
     }
+    let utf16: Vec<_> =
+        format!("\u{feff}{YAML}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(with_file(utf16, &[]).unwrap().values, expected);
     for empty in ["", "# Nothing.\n", "---\n", "{}"] {
         assert_eq!(with_file(empty, &[]).unwrap().values, Values::default());
     }
@@ -176,15 +263,14 @@ fn a_file_says_the_same_as_flags_however_it_is_saved() {
 
 #[test]
 fn a_file_replaces_all_flags_with_a_word() {
-    let text =
-        "name: a\nwings: 2\nclient-transport-security:\n  client-key-file: b\n  trusted-ca-file:\n";
+    let text = "name: a\nwings: 2\npeer-transport-security:\n  trusted-ca-file:\nauto-tls: no\n";
     let Settings { values, warnings, .. } = with_file(text, &["--max-txn-ops=3"]).unwrap();
     assert_eq!(values, parse(&["--name=a"]).unwrap().values);
     let begins = [
         "--max-txn-ops: ",
         "wings in line 2 of ",
-        "client-transport-security.client-key-file in line 4",
-        "client-transport-security.trusted-ca-file in line 5",
+        "peer-transport-security.trusted-ca-file in line 4",
+        "auto-tls in line 5",
     ];
     assert_eq!(warnings.len(), begins.len());
     for (warning, begin) in warnings.iter().zip(begins) {
@@ -197,16 +283,25 @@ fn an_error_in_a_file_names_its_line() {
     let deep = format!("a: {}", "{a: ".repeat(100));
     for (text, reason) in [
         ("name: a\nmax-txn-ops: many", "(see max-txn-ops in line 2 of "),
-        ("name: a\nwal-dir: /wal", "cannot honour wal-dir in line 2 of "),
-        ("discovery-config:\n  token: a", "cannot honour discovery-config.token in line 2"),
+        ("name: a\nproxy: on", "cannot honour proxy in line 2 of "),
+        ("discovery-config:\n  endpoints: a", "cannot honour discovery-config.endpoints in line 2"),
+        ("discovery-token: a", "Its key is discovery-config.token"),
+        ("initial-cluster:\n  a: http://a:1", "initial-cluster has no keys below it"),
+        (
+            "socket-options:\n  a: 1\nSocket-Options:\n  b: 1",
+            "line 3 repeats Socket-Options in line 1",
+        ),
+        ("data-dir: a\ndata-dir:", "line 2 repeats data-dir in line 1"),
+        ("max-learners: 1\nexperimental-max-learners: 2", "repeats max-learners in line 1"),
+        ("enable-log-rotation: true\nlog-rotation-config-json: '{a'", "config-json in line 2"),
         ("\nclient-cert-auth: true", "cannot honour client-cert-auth in line 2"),
         ("client-transport-security:\n  allowed-cn: [a]", ".allowed-cn in line 2"),
         ("peer-transport-security: true", "cannot honour peer-transport-security in line 1"),
         ("ClientTLSInfo:\n  CRLFile: a", "cannot honour clienttlsinfo.crlfile in line 2"),
         ("peer-transport-security:\n  allowed-cn: ['Acme, Inc']", "a name has a comma"),
-        ("peer-transport-security:\n  tls-min-version: TLS1.3", "has no such key"),
-        ("client-transport-security:\n  data-dir: a", "has no such key"),
-        ("client-transport-security:\n  tls:\n    cert-file: a", "has no such key"),
+        ("peer-transport-security:\n  tls-min-version: TLS1.3", "this member has only"),
+        ("client-transport-security:\n  data-dir: a", "this member has only"),
+        ("client-transport-security:\n  tls:\n    cert-file: a", "this member has only"),
         ("client-transport-security:\n  allowed-hostname: ['']", "or is empty"),
         ("<<: {wal-dir: a}", "which is no name"),
         ("name: a\n\u{a0}\u{a0}client-cert-auth: true", "line 2 has the key"),

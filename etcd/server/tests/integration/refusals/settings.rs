@@ -8,19 +8,15 @@ use prost::Message;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::client::Client;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 #[test]
 fn a_variable_about_data_access_or_limits_stops_the_start() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("data");
     for (variable, value) in [
-        ("ETCD_WAL_DIR", "/wal"),
-        ("ETCD_AUTO_COMPACTION_RETENTION", "1h"),
-        ("ETCD_FORCE_NEW_CLUSTER", "true"),
-        ("ETCD_DISCOVERY_SRV", "example.com"),
-        ("ETCD_HOST_WHITELIST", "localhost"),
+        ("ETCD_PROXY", "on"),
+        ("ETCD_EXPERIMENTAL_ENABLE_V2V3", "/v2"),
         // The member honours these, but not these values.
         ("ETCD_CONFIG_FILE", "/no/such/file"),
         ("RAFTWIRE_CLIENT_THREADS", "0"),
@@ -37,20 +33,13 @@ fn a_variable_about_data_access_or_limits_stops_the_start() {
 fn any_other_setting_gets_one_warning() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = member(dir.path());
-    command.args(["--feature-gates=InitialCorruptCheck=true", "--enable-pprof", "--name=default"]);
-    command
-        .envs(["ETCD_DISCOVERY_PASSWORD", "ETCD_WINGS", "ETCD_NAME"].map(|name| (name, "secret")));
+    command.args(["--logger=capnslog", "--enable-pprof", "--name=default"]);
+    command.envs(["ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "ETCD_NAME"].map(|name| (name, "secret")));
     command.envs([("ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES", "77"), ("ETCD_PROXY", "off")]);
     let started = Started::new(&mut command);
     let log = started.log();
     let warnings: Vec<_> = log.lines().filter(|line| line.contains(r#""msg":"ignored "#)).collect();
-    let names = [
-        "InitialCorruptCheck",
-        "--enable-pprof",
-        "ETCD_DISCOVERY_PASSWORD",
-        "ETCD_WINGS",
-        "ETCD_NAME",
-    ];
+    let names = ["--logger", "--enable-pprof", "ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "ETCD_NAME"];
     for name in names {
         assert_eq!(warnings.iter().filter(|line| line.contains(name)).count(), 1, "{name}: {log}");
     }
@@ -129,26 +118,4 @@ fn several_threads_serve_the_clients() {
         assert!(versions.into_iter().eq(1..=400));
     });
     started.stop();
-}
-
-#[test]
-#[ignore = "needs real etcd: .ci/run interop"]
-fn knows_each_flag_of_real_etcd() {
-    let peers = std::env::var_os("RAFTWIRE_PEERS").expect("RAFTWIRE_PEERS names the Go programs");
-    for release in ["3.4", "3.6", "3.7"] {
-        let program = Path::new(&peers).join(format!("member-{release}"));
-        let output = Command::new(program).args(["etcd", "--help"]).output().unwrap();
-        let help = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        let flags = help.lines().filter_map(|line| line.split_whitespace().next());
-        let flags: Vec<_> =
-            flags.filter(|word| word.starts_with("--") && !word.ends_with(')')).collect();
-        assert!(flags.len() >= 80, "{help}");
-        for flag in flags {
-            let args = ["raftwire-etcd", flag].into_iter().map(Into::into);
-            let error = raftwire_etcd::program::Settings::parse(args).err();
-            let is_unknown =
-                error.is_some_and(|it| it.kind() == clap::error::ErrorKind::UnknownArgument);
-            assert!(!is_unknown, "{flag} of etcd {release}");
-        }
-    }
 }

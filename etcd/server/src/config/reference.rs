@@ -1,0 +1,138 @@
+//! Generates `docs/flags.md`, and compares the flags with those of real etcd.
+
+use super::command::{self, CONFIG_FILE, names};
+use super::file::keys::in_section;
+use super::lacking::Lacking;
+use super::settings::Settings;
+use super::values::Values;
+use super::variables::{self, OWN};
+use clap::Arg;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/flags.md");
+/// The text above this line is written, and the text below it is generated.
+const MARK: &str =
+    "<!-- generated: UPDATE=1 cargo test -p raftwire-etcd --lib config::reference -->\n";
+
+fn code(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("`{text}`") }
+}
+
+fn row(cells: &[&str]) -> String {
+    let cells: Vec<_> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
+    format!("| {} |\n", cells.join(" | "))
+}
+
+fn table(title: &str, columns: &[&str], rows: impl Iterator<Item = String>) -> String {
+    let (head, rule) = (row(columns), "|---".repeat(columns.len()));
+    format!("\n## {title}\n\n{head}{rule}|\n{}", rows.collect::<String>())
+}
+
+/// Returns the flag, the variable and the key of a setting.
+fn spellings(flag: &str) -> [String; 3] {
+    let key = in_section(flag).or_else(|| (flag != CONFIG_FILE).then(|| flag.to_owned()));
+    [format!("--{flag}"), variables::name(flag), key.unwrap_or_default()].map(|it| code(&it))
+}
+
+fn honoured_row(arg: &Arg) -> String {
+    let help = arg.get_help().unwrap().to_string();
+    let defaults: Vec<_> = arg.get_default_values().iter().map(|it| it.to_str().unwrap()).collect();
+    let (mut meaning, default) = match help.split_once(" [default: ") {
+        Some((help, default)) => (help.to_owned(), default.trim_end_matches(']').to_owned()),
+        None => (help, code(&defaults.join(","))),
+    };
+    let words: Vec<_> = arg.get_possible_values().iter().map(|it| code(it.get_name())).collect();
+    if !words.is_empty() && !arg.is_hide_possible_values_set() {
+        meaning += &format!(". One of {}", words.join(", "));
+    }
+    meaning.extend(names(arg).skip(1).map(|name| format!(". Older name: `--{name}`")));
+    let [flag, variable, key] = spellings(arg.get_long().unwrap());
+    row(&[&flag, &default, &variable, &key, &meaning])
+}
+
+fn lacking_row(setting: Lacking) -> String {
+    let [flag, variable, key] = spellings(setting.name);
+    let honoured: Vec<_> = setting.honoured.iter().map(|it| code(it)).collect();
+    row(&[&flag, &honoured.join(", "), &variable, &key, setting.instead])
+}
+
+fn tables() -> String {
+    let command = command::all();
+    let is_lacking = |arg: &Arg| arg.get_help().is_none();
+    let honoured: Vec<_> = command.get_arguments().filter(|arg| !is_lacking(arg)).collect();
+    let heading = |arg: &Arg| arg.get_help_heading().unwrap_or("Member").to_owned();
+    let (mut headings, mut text) = (Vec::new(), String::new());
+    for title in honoured.iter().map(|arg| heading(arg)) {
+        if !headings.contains(&title) {
+            let rows = honoured.iter().filter(|it| heading(it) == title).map(|it| honoured_row(it));
+            text += &table(&title, &["flag", "default", "variable", "key", "meaning"], rows);
+            headings.push(title);
+        }
+    }
+    let own = OWN.iter().map(|&(name, default, meaning)| row(&[&code(name), default, meaning]));
+    text += &table("Settings that etcd does not have", &["variable", "default", "meaning"], own);
+    for (title, is_refused) in [("Accepted with a warning", false), ("Refused", true)] {
+        let rows = Lacking::all().filter(|it| it.is_refused == is_refused).map(lacking_row);
+        let columns = ["flag", "except for", "variable", "key", "because this member"];
+        text += &table(title, &columns, rows);
+    }
+    text
+}
+
+#[test]
+fn the_page_has_the_flags_of_the_program() {
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let (written, _) = page.split_once(MARK).unwrap();
+    let expected = format!("{written}{MARK}{}", tables());
+    if std::env::var_os("UPDATE").is_some() {
+        return std::fs::write(PAGE, expected).unwrap();
+    }
+    assert!(page == expected, "docs/flags.md is stale. Run the command in this line: {MARK}");
+}
+
+/// Returns each flag in the help of a release, with its default if the help has one.
+fn flags_of_etcd(release: &str) -> BTreeMap<String, String> {
+    let peers = std::env::var_os("RAFTWIRE_PEERS").expect("RAFTWIRE_PEERS names the Go programs");
+    let program = Path::new(&peers).join(format!("member-{release}"));
+    let output = Command::new(program).args(["etcd", "--help"]).output().unwrap();
+    let help = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let flag = |line: &str| {
+        let line = line.strip_prefix("  --")?;
+        let (flag, default) = line.split_once(' ').unwrap_or((line, ""));
+        Some((flag.to_owned(), default.trim().trim_matches('\'').to_owned()))
+    };
+    let flags: BTreeMap<_, _> = help.lines().filter_map(flag).collect();
+    assert!(flags.len() >= 80, "{help}");
+    flags
+}
+
+#[test]
+#[ignore = "needs real etcd: .ci/run interop"]
+fn the_page_has_each_flag_of_real_etcd_and_the_program_has_no_other() {
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let flags = ["3.4", "3.6", "3.7"].into_iter().flat_map(flags_of_etcd);
+    let flags: BTreeMap<_, _> = flags.collect();
+    let missing: Vec<_> = flags.keys().filter(|it| !page.contains(&format!("`--{it}`"))).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+    // etcd would not start from a unit file that has such a flag.
+    let command = command::honoured();
+    let shown = command.get_arguments().filter(|arg| !arg.is_hide_set());
+    let own = shown.filter_map(Arg::get_long).filter(|flag| !flags.contains_key(*flag));
+    assert_eq!(own.collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs real etcd: .ci/run interop"]
+fn the_defaults_are_those_of_real_etcd() {
+    let differs = |(flag, default): &(String, String)| {
+        let args = ["raftwire-etcd".to_owned(), format!("--{flag}={default}")];
+        let settings = Settings::read(args.into_iter().map(Into::into), std::iter::empty());
+        !default.is_empty() && !settings.is_ok_and(|it| it.values == Values::default())
+    };
+    let different = flags_of_etcd("3.7").into_iter().filter(differs).map(|(flag, _)| flag);
+    // The first two follow the name, as in etcd. The third is 10000, to bound the memory of a connection.
+    let expected = ["data-dir", "initial-cluster", "max-concurrent-streams"];
+    assert_eq!(different.collect::<Vec<_>>(), expected);
+}
