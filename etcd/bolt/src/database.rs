@@ -3,13 +3,14 @@
 use crate::batch::{Action, Change};
 use crate::edit::{BUFFER_BYTES, Editor, Run};
 use crate::file::open_file;
-use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
+use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
 use crate::page::{self, Content, HEADER_BYTES, Page, u64_at};
 use crate::scan::scan;
 use crate::shrink::Sweep;
 use crate::snapshot::Version;
 use crate::space::Space;
 use crate::store::{OnMiss, Store};
+use crate::sums::{CONDEMNED, sum_of};
 use crate::tree::{BUCKET_BYTES, Tree, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
 use std::collections::VecDeque;
@@ -70,6 +71,8 @@ struct Writer {
     sweep: Sweep,
     /// The editor's buffer, which is allocated once.
     buffer: Vec<u8>,
+    /// The seal of the last commit. It may be known although the file lacks it.
+    seal: Seal,
     has_failed: bool,
 }
 
@@ -96,12 +99,9 @@ impl Database {
             Some(meta) => meta,
             None => create(&*file, options.page_bytes)?,
         };
-        let page_bytes = u64::from(meta.page_bytes);
         // If the sync of this page failed, only the system's cache has it, and another sync does not
         // write it.
-        let (bytes, page) = meta.write();
-        file.write_at(&bytes, page * page_bytes)?;
-        file.sync()?;
+        write_meta(&*file, &meta)?;
         Self::at(file, meta, options)
     }
 
@@ -137,6 +137,7 @@ impl Database {
             file_bytes,
             sweep: Sweep::default(),
             buffer: Vec::new(),
+            seal: meta.seal,
             has_failed: false,
         };
         Ok(Self { store, current: Mutex::new(current), writer: Mutex::new(writer) })
@@ -165,12 +166,9 @@ impl Database {
     /// them. The database then refuses further commits. After other errors nothing has changed.
     pub fn commit(&self, mut batch: Batch) -> Result<(), Error> {
         check_lengths(&batch)?;
-        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        if writer.has_failed {
-            return Err(Error::Failed);
-        }
+        let mut writer = self.writer()?;
         let before = self.current().clone();
-        writer.reuse_old_pages()?;
+        writer.reuse_old_pages(&self.store)?;
 
         let end = before.meta.page_count;
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
@@ -191,6 +189,7 @@ impl Database {
             Ok(root) => root,
             Err(error) => {
                 for (page, count) in written {
+                    self.store.sums.forget((page, count));
                     writer.has_failed |= !writer.space.release(page, count);
                 }
                 return Err(error);
@@ -201,12 +200,15 @@ impl Database {
         writer.buffer.shrink_to(BUFFER_BYTES);
         let page_count = writer.space.end();
         let commit = before.meta.commit + 1;
-        let meta = Meta { root, free_list: NO_FREE_LIST, page_count, commit, ..before.meta };
+        if let Seal::Total(total) = &mut writer.seal {
+            let sums = &self.store.sums;
+            *total = total.wrapping_add(sums.total(&written)).wrapping_sub(sums.total(&freed));
+        }
+        let (free_list, seal) = (NO_FREE_LIST, writer.seal);
+        let meta = Meta { root, free_list, page_count, commit, seal, ..before.meta };
         writer.has_failed = true;
         self.store.file.sync()?;
-        let (bytes, page) = meta.write();
-        self.store.file.write_at(&bytes, page * self.store.page_bytes as u64)?;
-        self.store.file.sync()?;
+        write_meta(&*self.store.file, &meta)?;
         writer.has_failed = false;
 
         let used_pages = before.used_pages + page_sum(&written);
@@ -216,6 +218,49 @@ impl Database {
         *self.current() = Arc::new(version);
         writer.cut_file(&self.store, page_count);
         Ok(())
+    }
+
+    /// Checks that no page has changed while the file was closed. Call it once after opening.
+    ///
+    /// It reads only the pages that nobody has read yet. From then on, each page has a checksum.
+    /// Returns false if another program made the last commit. Its pages are taken as they are.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the file is damaged or [condemned](Self::condemn).
+    pub fn verify(&self) -> Result<bool, Error> {
+        let mut writer = self.writer()?;
+        let meta = Meta { seal: writer.seal, ..self.current().meta };
+        let old = writer.old.iter().flat_map(|(_, pages)| pages);
+        writer.seal = self.store.check_seal(&meta, &writer.space, old)?;
+        Ok(meta.seal != Seal::None)
+    }
+
+    /// Marks the file as damaged, because its content is wrong.
+    ///
+    /// Reads and commits go on. But [`Snapshot::reader`] fails, and so does [`verify`](Self::verify),
+    /// also after a restart. A commit of bbolt removes the mark.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be written. Later commits still have the mark.
+    pub fn condemn(&self) -> Result<(), Error> {
+        let mut writer = self.writer()?;
+        writer.seal = Seal::Condemned;
+        let meta = Meta { seal: writer.seal, ..self.current().meta };
+        self.store.sums.report(meta.commit % 2, CONDEMNED);
+        write_meta(&*self.store.file, &meta)
+    }
+
+    /// Returns the first damage that a checksum has shown, or that the file is condemned.
+    #[must_use]
+    pub fn damage(&self) -> Option<Error> {
+        self.store.sums.damage()
+    }
+
+    fn writer(&self) -> Result<MutexGuard<'_, Writer>, Error> {
+        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        if writer.has_failed { Err(Error::Failed) } else { Ok(writer) }
     }
 
     /// Returns the size of the file in bytes, without free pages at its end.
@@ -237,9 +282,10 @@ impl Database {
 
 impl Writer {
     /// Frees the pages that only dropped snapshots have used.
-    fn reuse_old_pages(&mut self) -> Result<(), Error> {
+    fn reuse_old_pages(&mut self, store: &Store) -> Result<(), Error> {
         while self.old.front().is_some_and(|(version, _)| version.strong_count() == 0) {
             for (page, count) in self.old.pop_front().into_iter().flat_map(|(_, pages)| pages) {
+                store.sums.forget((page, count));
                 if !self.space.release(page, count) {
                     self.has_failed = true;
                     return Err(Error::InvalidPage { page, problem: "freed twice" });
@@ -314,6 +360,13 @@ fn page_sum(runs: &[Run]) -> u64 {
     runs.iter().map(|(_, count)| u64::from(*count)).sum()
 }
 
+/// Writes a meta page, and waits for the disk.
+fn write_meta(file: &dyn File, meta: &Meta) -> Result<(), Error> {
+    let (bytes, page) = meta.write();
+    file.write_at(&bytes, page * u64::from(meta.page_bytes))?;
+    Ok(file.sync()?)
+}
+
 /// Returns the newer valid meta page. Returns `None` if the creation of the file is incomplete.
 fn find_meta(file: &dyn File) -> Result<Option<Meta>, Error> {
     let read = |offset| -> Result<_, Error> {
@@ -357,8 +410,8 @@ fn create(file: &dyn File, page_bytes: u32) -> Result<Meta, Error> {
     leaf.resize(page_bytes as usize, 0);
     file.write_at(&leaf, root * u64::from(page_bytes))?;
     file.sync()?;
-    let free_list = NO_FREE_LIST;
-    let first = Meta { page_bytes, root, sequence: 0, free_list, page_count: 3, commit: 0 };
+    let (free_list, seal) = (NO_FREE_LIST, Seal::Total(sum_of(&leaf)));
+    let first = Meta { page_bytes, root, sequence: 0, free_list, page_count: 3, commit: 0, seal };
     let second = Meta { commit: 1, ..first };
     for meta in [first, second] {
         let (bytes, page) = meta.write();

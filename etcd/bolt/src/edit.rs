@@ -178,8 +178,7 @@ impl<'a> Editor<'a> {
     /// Writes the buffered pages to the file.
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
         if !self.buffer.is_empty() {
-            let offset = self.buffer_page * self.store.page_bytes as u64;
-            self.store.file.write_at(self.buffer, offset)?;
+            self.store.write(self.buffer_page, self.buffer)?;
             self.buffer.clear();
         }
         Ok(())

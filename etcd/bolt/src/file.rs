@@ -41,6 +41,16 @@ pub trait File: Send + Sync + fmt::Debug {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Does what [`read_at`](Self::read_at) does, but reads the disk itself if the system allows that.
+    /// The cache of the system then stays as it is.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error.
+    fn read_uncached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read_at(buffer, offset)
+    }
+
     /// Writes all of `bytes`. They are durable after [`sync`](Self::sync).
     ///
     /// # Errors
@@ -136,6 +146,13 @@ impl File for std::fs::File {
         }
     }
 
+    #[cfg(target_os = "linux")]
+    fn read_uncached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        // Not every file system has direct reads. The ordinary read also reports errors of the disk.
+        let read = read_directly(self, buffer, offset).unwrap_or(0);
+        Ok(read + self.read_at(&mut buffer[read..], offset + read as u64)?)
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         std::os::unix::fs::FileExt::write_all_at(self, bytes, offset)
     }
@@ -147,6 +164,26 @@ impl File for std::fs::File {
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
     }
+}
+
+/// Reads some bytes past the cache of the system.
+#[cfg(target_os = "linux")]
+fn read_directly(file: &std::fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    use rustix::fs::{Mode, OFlags};
+    use std::os::fd::AsRawFd;
+    /// The address, the length and the offset of such a read must be multiples of this.
+    const BLOCK_BYTES: usize = 4096;
+    // The flag would apply to all users of `file`, so this opens it again. It may have another name by now.
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let direct = rustix::fs::open(path, flags, Mode::empty())?;
+    let length = buffer.len() / BLOCK_BYTES * BLOCK_BYTES;
+    let mut memory = vec![0; length + BLOCK_BYTES];
+    let start = memory.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+    let blocks = &mut memory[start..start + length];
+    let read = rustix::io::pread(direct, &mut *blocks, offset)?;
+    buffer[..read].copy_from_slice(&blocks[..read]);
+    Ok(read)
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -28,8 +28,10 @@
 //! - **A crash loses nothing.** The file has the last commit that returned, or the next one.
 //! - **No maintenance.** Free pages are used again, and the file shrinks while it is used.
 //! - **Files from strangers are safe to open.** Damage is an error that names the page.
-//! - **The memory is bounded** by the cache, the changes of a commit, and what readers keep. The file
-//!   is not mapped into memory.
+//! - **A page that has changed on the disk is an error**, although bbolt has no checksums. See
+//!   [`Database::verify`] and [`Snapshot::scrub`].
+//! - **The memory is bounded** by the cache, the changes of a commit, what readers keep, and 4 bytes
+//!   for each page. The file is not mapped into memory.
 //!
 //! # The file
 //!
@@ -67,10 +69,13 @@ mod shrink;
 mod snapshot;
 mod space;
 mod store;
+mod sums;
 mod tree;
+mod whole;
 
 pub use batch::Batch;
 pub use database::{Database, Options};
 pub use error::Error;
 pub use file::{File, open_file};
-pub use snapshot::{Bucket, Lookup, Range, Snapshot, SnapshotReader};
+pub use snapshot::{Bucket, Lookup, Range, Snapshot};
+pub use whole::SnapshotReader;

@@ -3,16 +3,21 @@
 //! ```text
 //! page header | magic u32 | version u32 | page size u32 | flags u32
 //! | root page u64 | sequence u64 | free-list page u64 | page count u64 | commit u64 | checksum u64
+//! | seal u64 | checksum u64
 //! ```
 //!
 //! Commit `N` writes meta page `N % 2`, so that the other one stays valid until the disk has the
 //! new one.
+//!
+//! bbolt does not read the last two numbers, and writes zeros to their place. So a commit of bbolt has no seal.
 
 use crate::page::{HEADER_BYTES, Header, META, u32_at, u64_at};
 
 /// The size of a meta page's content with its header.
-pub(crate) const META_BYTES: usize = HEADER_BYTES + 64;
+pub(crate) const META_BYTES: usize = HEADER_BYTES + 80;
 const CHECKSUM_AT: usize = HEADER_BYTES + 56;
+const SEAL_AT: usize = CHECKSUM_AT + 8;
+const SEAL_CHECKSUM_AT: usize = SEAL_AT + 8;
 const MAGIC: u32 = 0xed0c_daed;
 const VERSION: u32 = 2;
 /// The number of the free-list page if the file has none.
@@ -31,6 +36,41 @@ pub(crate) struct Meta {
     pub(crate) page_count: u64,
     /// The number of the commit.
     pub(crate) commit: u64,
+    pub(crate) seal: Seal,
+}
+
+/// What a commit says about the content of its pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Seal {
+    /// Nothing, because another program has made the commit.
+    None,
+    /// The total of their checksums.
+    Total(u32),
+    /// The content is wrong.
+    Condemned,
+}
+
+impl Seal {
+    fn read(meta: &[u8]) -> Self {
+        if u64_at(meta, SEAL_CHECKSUM_AT) != checksum(&meta[HEADER_BYTES..SEAL_CHECKSUM_AT]) {
+            return Self::None;
+        }
+        match u64_at(meta, SEAL_AT) {
+            u64::MAX => Self::Condemned,
+            total => total.try_into().map_or(Self::None, Self::Total),
+        }
+    }
+
+    /// Appends the seal to the rest of a meta page.
+    fn write(self, meta: &mut Vec<u8>) {
+        let number = match self {
+            Self::None => return meta.resize(META_BYTES, 0),
+            Self::Total(total) => total.into(),
+            Self::Condemned => u64::MAX,
+        };
+        meta.extend_from_slice(&number.to_le_bytes());
+        meta.extend_from_slice(&checksum(&meta[HEADER_BYTES..]).to_le_bytes());
+    }
 }
 
 impl Meta {
@@ -47,6 +87,7 @@ impl Meta {
             free_list: u64_at(bytes, 48),
             page_count: u64_at(bytes, 56),
             commit: u64_at(bytes, 64),
+            seal: Seal::read(bytes),
         })
     }
 
@@ -63,6 +104,7 @@ impl Meta {
             out.extend_from_slice(&number.to_le_bytes());
         }
         out.extend_from_slice(&checksum(&out[HEADER_BYTES..]).to_le_bytes());
+        self.seal.write(&mut out);
         (out, page)
     }
 }

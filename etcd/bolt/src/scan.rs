@@ -144,6 +144,7 @@ impl Scan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::meta::Seal;
     use crate::page::{Item, write_node};
     use crate::{Database, File, Options};
     use std::io;
@@ -201,7 +202,8 @@ mod tests {
         }
         let page_count = (file.len() / PAGE_BYTES) as u64;
         let free_list = NO_FREE_LIST;
-        let meta = Meta { page_bytes: 1024, root: 2, sequence: 0, free_list, page_count, commit };
+        let (page_bytes, seal) = (1024, Seal::None);
+        let meta = Meta { page_bytes, root: 2, sequence: 0, free_list, page_count, commit, seal };
         let (bytes, page) = meta.write();
         let start = if page == 0 { 0 } else { PAGE_BYTES };
         file[start..start + bytes.len()].copy_from_slice(&bytes);

@@ -1,13 +1,12 @@
 //! Reading one state of a database.
 
 use crate::Error;
-use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
+use crate::meta::Meta;
 use crate::page::{Content, Item, Page};
 use crate::scan::scan;
 use crate::store::{OnMiss, Store};
 use crate::tree::{Cursor, Tree, open_bucket};
 use bytes::Bytes;
-use std::io::{self, Read};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
@@ -45,15 +44,17 @@ impl Snapshot {
         self.root()?.buckets()
     }
 
-    /// Reads the whole state, and checks that it is valid.
+    /// Reads the whole state, and checks that it is valid, and as it was committed.
     ///
-    /// [`Options::is_nested`](crate::Options::is_nested) does the same when a database is opened.
+    /// [`Options::is_nested`](crate::Options::is_nested) checks the former when a database is opened.
     ///
     /// # Errors
     ///
     /// An I/O error, or the damage that was found.
     pub fn check(&self) -> Result<(), Error> {
-        scan(&self.version.store, &self.version.meta, true).map(drop)
+        let Version { store, meta, .. } = &*self.version;
+        let scan = scan(store, meta, true)?;
+        store.check_seal(meta, &scan.space, &scan.free_list).map(drop)
     }
 
     /// Returns the bucket with the buckets of the top level.
@@ -62,22 +63,6 @@ impl Snapshot {
         let root = store.page(meta.root, meta.page_count)?;
         let tree = Tree::open(store, root, meta.page_count)?;
         Ok(Bucket { version: self.version.clone(), tree })
-    }
-
-    /// Returns a reader of a whole database file with this state.
-    ///
-    /// Commits go on while the reader exists, but the file cannot reuse the pages of this state.
-    #[must_use]
-    pub fn reader(&self) -> SnapshotReader {
-        let Version { store, meta, .. } = &*self.version;
-        let mut metas = vec![0; 2 * store.page_bytes];
-        // Both pages have the same state, as in the files that bbolt copies.
-        for commit in [meta.commit, meta.commit.saturating_sub(1)] {
-            let (bytes, page) = Meta { commit, free_list: NO_FREE_LIST, ..*meta }.write();
-            let start = if page == 0 { 0 } else { store.page_bytes };
-            metas[start..start + META_BYTES].copy_from_slice(&bytes);
-        }
-        SnapshotReader { version: self.version.clone(), metas, position: 0 }
     }
 }
 
@@ -295,41 +280,5 @@ impl Iterator for Range {
 impl DoubleEndedIterator for Range {
     fn next_back(&mut self) -> Option<Self::Item> {
         self.next_value(false)
-    }
-}
-
-/// Reads a whole database file with the state of a [`Snapshot`].
-#[derive(Debug)]
-pub struct SnapshotReader {
-    version: Arc<Version>,
-    metas: Vec<u8>,
-    position: u64,
-}
-
-impl SnapshotReader {
-    /// Returns the length of the file in bytes.
-    #[must_use]
-    pub fn length(&self) -> u64 {
-        self.version.meta.page_count * self.version.store.page_bytes as u64
-    }
-}
-
-impl Read for SnapshotReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = usize::try_from(self.length() - self.position).unwrap_or(usize::MAX);
-        let count = buffer.len().min(left);
-        let buffer = &mut buffer[..count];
-        let metas = usize::try_from(self.position).ok().and_then(|start| self.metas.get(start..));
-        let read = match metas {
-            Some(mut metas) if !metas.is_empty() => metas.read(buffer)?,
-            _ => {
-                let read = self.version.store.file.read_at(buffer, self.position)?;
-                // The writer may have cut off free pages at the end of the file.
-                buffer[read..].fill(0);
-                count
-            }
-        };
-        self.position += read as u64;
-        Ok(read)
     }
 }

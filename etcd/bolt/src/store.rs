@@ -1,6 +1,7 @@
 //! Reading pages from the file, through a cache of branch pages.
 
 use crate::page::{HEADER_BYTES, Header, LEAF, Page};
+use crate::sums::Sums;
 use crate::{Error, File};
 use bytes::Bytes;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -11,6 +12,7 @@ use std::{fmt, io};
 pub(crate) struct Store {
     pub(crate) file: Box<dyn File>,
     pub(crate) page_bytes: usize,
+    pub(crate) sums: Sums,
     /// Each page has one slot that it can be in. A page that is loaded replaces the page before it,
     /// but a leaf does not replace a branch, because each lookup reads several branches.
     slots: Vec<Mutex<Option<Page>>>,
@@ -43,7 +45,8 @@ impl Store {
         let slots = (cache_bytes / page_bytes).max(1);
         let slots = (0..slots).map(|_| Mutex::default()).collect();
         let old_nodes = (0..page_count.div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
-        Self { file, page_bytes, slots, old_nodes, has_cached_reads: AtomicBool::new(true) }
+        let (sums, has_cached_reads) = (Sums::default(), AtomicBool::new(true));
+        Self { file, page_bytes, sums, slots, old_nodes, has_cached_reads }
     }
 
     /// Returns the page `id` of a tree. `end` is the first page after those that the tree may use.
@@ -130,6 +133,9 @@ impl Store {
 
     fn load(&self, id: u64, end: u64, on_miss: OnMiss) -> Result<Page, Error> {
         let mut bytes = self.read(id, self.page_bytes, on_miss)?;
+        if (2..end).contains(&id) {
+            self.check_used(id, &bytes)?;
+        }
         let header = self.checked_header(id, end, &bytes)?;
         let pages = header.overflow.saturating_add(1);
         let node_bytes = self.page_bytes.saturating_mul(pages as usize);
@@ -138,6 +144,7 @@ impl Store {
                 return Err(Error::InvalidPage { page: id, problem: "overlaps with another page" });
             }
             bytes = self.read(id, node_bytes, on_miss)?;
+            self.check_used(id, &bytes)?;
         }
         if bytes.len() < node_bytes {
             return Err(Error::InvalidPage { page: id, problem: "the file ends inside the page" });

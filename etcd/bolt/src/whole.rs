@@ -1,0 +1,101 @@
+//! Reading the whole file from its start to its end: to copy it, or to find damage.
+
+use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
+use crate::snapshot::Version;
+use crate::{Error, Snapshot};
+use std::io::{self, Read};
+use std::sync::Arc;
+
+/// How much a [`SnapshotReader`] reads at a time. No page is larger.
+const PART_BYTES: usize = 64 << 10;
+
+impl Snapshot {
+    /// Returns a reader of a whole database file with this state. It fails if the database is damaged.
+    ///
+    /// Commits go on while the reader exists, but the file cannot reuse the pages of this state.
+    #[must_use]
+    pub fn reader(&self) -> SnapshotReader {
+        let Version { store, meta, .. } = &*self.version;
+        let mut metas = vec![0; 2 * store.page_bytes];
+        // Both pages have the same state, as in the files that bbolt copies.
+        for commit in [meta.commit, meta.commit.saturating_sub(1)] {
+            let (bytes, page) = Meta { commit, free_list: NO_FREE_LIST, ..*meta }.write();
+            let start = if page == 0 { 0 } else { store.page_bytes };
+            metas[start..start + META_BYTES].copy_from_slice(&bytes);
+        }
+        SnapshotReader { version: self.version.clone(), part: metas, taken: 0, next_page: 2 }
+    }
+
+    /// Compares about `bytes` of the file with their checksums, from `offset` on. Returns the offset
+    /// to go on with, or `None` at the end of the file.
+    ///
+    /// It [reads the disk itself](crate::File::read_uncached_at), and changes no cache. Call
+    /// [`Database::verify`](crate::Database::verify) first, so that each page has a checksum.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the damage that was found.
+    pub fn scrub(&self, offset: u64, bytes: usize) -> Result<Option<u64>, Error> {
+        let Version { store, meta, .. } = &*self.version;
+        let first = offset / store.page_bytes as u64;
+        let count = self.version.pages_from(first).min(bytes.div_ceil(store.page_bytes));
+        let read = |pages: &mut [u8], offset| store.file.read_uncached_at(pages, offset);
+        store.read_checked(first, &mut vec![0; count * store.page_bytes], read)?;
+        let next = first + count as u64;
+        Ok((next < meta.page_count).then(|| next * store.page_bytes as u64))
+    }
+}
+
+impl Version {
+    /// Returns how many pages the file has from `first` on.
+    fn pages_from(&self, first: u64) -> usize {
+        self.meta.page_count.saturating_sub(first).try_into().unwrap_or(usize::MAX)
+    }
+}
+
+/// Reads a whole database file with the state of a [`Snapshot`].
+#[derive(Debug)]
+pub struct SnapshotReader {
+    version: Arc<Version>,
+    /// The pages before `next_page`, of which `taken` bytes were returned.
+    part: Vec<u8>,
+    taken: usize,
+    next_page: u64,
+}
+
+impl SnapshotReader {
+    /// Returns the length of the file in bytes.
+    #[must_use]
+    pub fn length(&self) -> u64 {
+        self.version.meta.page_count * self.version.store.page_bytes as u64
+    }
+
+    fn read_part(&mut self) -> Result<(), Error> {
+        let store = &self.version.store;
+        let count = self.version.pages_from(self.next_page).min(PART_BYTES / store.page_bytes);
+        self.part.resize(count * store.page_bytes, 0);
+        // After an error, nothing of this part is returned.
+        self.taken = self.part.len();
+        let read = |pages: &mut [u8], offset| store.file.read_at(pages, offset);
+        store.read_checked(self.next_page, &mut self.part, read)?;
+        (self.taken, self.next_page) = (0, self.next_page + count as u64);
+        Ok(())
+    }
+}
+
+impl Read for SnapshotReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let ready = match self.version.store.sums.damage() {
+            Some(damage) => Err(damage),
+            None if self.taken == self.part.len() => self.read_part(),
+            None => Ok(()),
+        };
+        ready.map_err(|error| match error {
+            Error::Io(error) => error,
+            damage => io::Error::new(io::ErrorKind::InvalidData, damage),
+        })?;
+        let count = (&self.part[self.taken..]).read(buffer)?;
+        self.taken += count;
+        Ok(count)
+    }
+}
