@@ -6,6 +6,7 @@ use crate::schema;
 use crate::state::State;
 use crate::store::Store;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How many keys a step looks at, and how many versions it removes. It usually takes less than 1 ms.
 const COUNT_PER_STEP: usize = 1000;
@@ -38,6 +39,22 @@ impl Store {
         state.compaction.finished != state.compacted
     }
 
+    /// Returns the revision of the last compaction that has ended since the store was opened.
+    #[must_use]
+    pub fn finished_compaction(&self) -> Option<i64> {
+        let compaction = &self.shared.read().compaction;
+        compaction.has_finished.then_some(compaction.finished)
+    }
+
+    /// Lets compactions go through about `count` keys and versions, and then wait for the next call.
+    ///
+    /// There is no limit before the first call.
+    pub fn allow_compacting(&self, count: usize) {
+        // A step must not overwrite this.
+        let _state = self.shared.read();
+        self.shared.allowance.store(count, Relaxed);
+    }
+
     /// Does some of the work that requests left for later. Returns whether it can go on at once.
     ///
     /// Call it between writes while it returns true. It usually locks the store for less than 1 ms.
@@ -53,6 +70,10 @@ impl Store {
         if compaction.finished == *compacted || failure.is_some() {
             return false;
         }
+        let allowance = self.shared.allowance.load(Relaxed);
+        if allowance == 0 && compaction.pass.is_some() {
+            return false;
+        }
         let Some((revision, from)) = compaction.pass.take() else {
             let next = &mut compaction.next;
             let ready = next.iter().take_while(|(_, readers)| Arc::strong_count(readers) == 1);
@@ -65,11 +86,15 @@ impl Store {
             return self.hash_some();
         };
         let remove = |removed, deleted| unsaved.remove(removed, deleted);
-        if let Some(next) = index.compact(revision, &from, COUNT_PER_STEP, remove) {
+        let count = allowance.min(COUNT_PER_STEP);
+        if allowance != usize::MAX {
+            self.shared.allowance.store(allowance - count, Relaxed);
+        }
+        if let Some(next) = index.compact(revision, &from, count, remove) {
             compaction.pass = Some((revision, next));
             return true;
         }
-        compaction.finished = revision;
+        (compaction.finished, compaction.has_finished) = (revision, true);
         unsaved.set(
             schema::META,
             schema::FINISHED_COMPACTION.into(),
@@ -85,6 +110,23 @@ mod tests {
     use crate::messages::{PutRequest, RangeRequest};
     use crate::read;
     use crate::store::tests::empty_store;
+
+    #[test]
+    fn goes_no_further_than_it_is_allowed() {
+        let store = empty_store();
+        for _ in 0..10 {
+            store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
+        }
+        store.commit().unwrap();
+        store.compact(11).unwrap();
+        // The first change is the revision of the compaction. The last step adds another one.
+        for (changes, finished) in [(5, None), (9, None), (11, Some(11))] {
+            store.allow_compacting(4);
+            while store.clean_up() {}
+            assert_eq!((store.unsaved().0, store.finished_compaction()), (changes, finished));
+        }
+        assert_eq!(store.hashed_compactions(), [11]);
+    }
 
     #[test]
     fn waits_for_earlier_readers() {

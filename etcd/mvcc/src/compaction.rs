@@ -14,6 +14,8 @@ use std::sync::Arc;
 pub(crate) struct Compaction {
     /// The last compaction whose old versions are gone, or -1.
     pub(crate) finished: i64,
+    /// Whether this store has finished that compaction itself.
+    pub(crate) has_finished: bool,
     /// The revision of the current pass over the index, and the next key.
     pub(crate) pass: Option<(i64, Vec<u8>)>,
     /// The revisions of the next passes, each with the readers that began before that compaction.
@@ -30,7 +32,7 @@ pub(crate) struct Compaction {
 impl Compaction {
     pub(crate) fn new(finished: i64) -> Self {
         let (next, hashes) = (Vec::new(), VecDeque::new());
-        Self { finished, pass: None, next, hashes, hashing: None }
+        Self { finished, has_finished: false, pass: None, next, hashes, hashing: None }
     }
 }
 

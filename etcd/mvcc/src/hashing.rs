@@ -73,6 +73,13 @@ impl Store {
         Ok(HashKv { hash, hash_revision: last, compact_revision: compacted, revision: current })
     }
 
+    /// Returns the last compactions for which [`hash_kv`](Self::hash_kv) has the hash ready, oldest first.
+    #[must_use]
+    pub fn hashed_compactions(&self) -> Vec<i64> {
+        let hashes = &self.shared.read().compaction.hashes;
+        hashes.iter().filter(|hash| hash.hash.is_some()).map(|hash| hash.last).collect()
+    }
+
     /// Computes the hash that etcd's `Hash` returns for the whole database. It may commit, as
     /// [`hash_kv`](Self::hash_kv).
     ///

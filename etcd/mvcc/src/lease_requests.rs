@@ -74,6 +74,14 @@ impl Store {
         }
     }
 
+    /// Returns those of the leases that have a [checkpoint](Self::checkpoint_lease).
+    #[must_use]
+    pub fn checkpointed_leases(&self, ids: &[i64]) -> Vec<i64> {
+        let leases = &self.shared.read().leases;
+        let has_one = |id: &i64| leases.get(*id).is_some_and(|lease| lease.remaining_ttl > 0);
+        ids.iter().copied().filter(has_one).collect()
+    }
+
     /// Starts the time of all leases, because this member became the leader.
     ///
     /// Each lease lives `extension` longer, because its client could not renew it during the election.
@@ -192,6 +200,7 @@ mod tests {
         assert!(matches!(store.renew_lease(7, SECOND), Err(Error::NotPrimary)));
         assert_eq!(store.lease(7, false, SECOND).unwrap().remaining, None);
         store.checkpoint_lease(8, 5, true);
+        assert_eq!(store.checkpointed_leases(&[6, 7, 8]), [8]);
 
         store.start_leases(10 * SECOND, SECOND);
         store.grant_lease(9, 3, 10 * SECOND).unwrap();

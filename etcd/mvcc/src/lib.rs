@@ -62,7 +62,7 @@
 
 // The layers, from the top. No module imports one of a higher layer.
 //
-// 1. Further methods of `Store`: clean_up, commit, hashing, lease_requests, quota, range_reader,
+// 1. Further methods of `Store`: clean_up, commit, damage, hashing, lease_requests, quota, range_reader,
 //    read_txn, watch.
 // 2. The locks: store.
 // 3. Work on the state: load, read, settle, txn, write.
@@ -76,6 +76,7 @@ mod check;
 mod clean_up;
 mod commit;
 mod compaction;
+mod damage;
 mod deletions;
 mod error;
 mod hash;

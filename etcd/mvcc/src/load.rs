@@ -27,6 +27,7 @@ impl State {
         let mut state = Self {
             saved: Saved::new(&database, 0)?,
             database: Arc::new(database),
+            is_verified: false,
             saving: Vec::new(),
             unsaved: Unsaved::default(),
             written: WrittenKeys::default(),
@@ -45,6 +46,8 @@ impl State {
         // Keys refer to leases, so the leases come first.
         state.load_leases(lease_ttl_min)?;
         state.load_records()?;
+        // Now hardly any page is left to read.
+        state.is_verified = state.database.verify()?;
         let snapshot = state.saved.snapshot.clone();
         let finished = compaction_revision(&snapshot, schema::FINISHED_COMPACTION)?;
         let scheduled = compaction_revision(&snapshot, schema::SCHEDULED_COMPACTION)?;

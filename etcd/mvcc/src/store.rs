@@ -19,7 +19,7 @@ use raftwire_bolt::Database;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::task::Waker;
 
@@ -71,6 +71,8 @@ pub(crate) struct Shared {
     clock: Mutex<Option<LeaseClock>>,
     /// The revision that clients see, for watches that do not hold the lock of the state.
     pub(crate) revision: AtomicI64,
+    /// How much work compactions may still do. See [`Store::allow_compacting`].
+    pub(crate) allowance: AtomicUsize,
     pub(crate) options: Options,
 }
 
@@ -175,7 +177,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// The database cannot be read, or is not etcd's.
+    /// The database cannot be read, is damaged, or is not etcd's.
     pub fn open(database: Database, options: Options) -> Result<Self, Error> {
         let state = State::load(database, options.lease_ttl_min)?;
         let shared = Shared {
@@ -186,6 +188,7 @@ impl Store {
             state: RwLock::new(state),
             hub: Mutex::default(),
             clock: Mutex::default(),
+            allowance: AtomicUsize::new(usize::MAX),
             options,
         };
         Ok(Self { shared: Arc::new(shared) })
