@@ -5,6 +5,7 @@ use raftwire::raftpb::Dialect;
 use raftwire::tls::Tls;
 use raftwire::transport::{HttpHandler, PeerUrl, Polling};
 use raftwire::{ClusterId, MemberId};
+use raftwire_storage::snap::SNAPSHOTS_KEPT;
 use raftwire_storage::wal::WalOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -85,6 +86,28 @@ pub struct NodeConfig {
     pub request_timeout: Duration,
     /// The maximum size of a request. The default is 1.5 MiB, as in etcd.
     pub request_bytes_max: usize,
+}
+
+/// More settings of a member, which concern its files.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StartOptions {
+    /// The directory of the log. The default is `DIR/member/wal`.
+    pub wal_dir: Option<PathBuf>,
+    /// How many snapshot files are kept. The default is 5, as in etcd. The newest one always stays.
+    pub kept_snapshots: usize,
+    /// Whether a member with a log removes all other members, without asking them. The default is
+    /// false.
+    ///
+    /// Use it only if the others are lost for good. Writes that this member does not know as committed
+    /// are lost.
+    pub force_new_cluster: bool,
+}
+
+impl Default for StartOptions {
+    fn default() -> Self {
+        Self { wal_dir: None, kept_snapshots: SNAPSHOTS_KEPT, force_new_cluster: false }
+    }
 }
 
 /// A founding member of a cluster.

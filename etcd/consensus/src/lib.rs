@@ -24,7 +24,7 @@ mod state_machine;
 pub mod trace;
 
 pub use conf_change::ChangeError;
-pub use config::{Founder, NodeConfig};
+pub use config::{Founder, NodeConfig, StartOptions};
 pub use member::{
     FinishedJob, Job, Member, NodeError, PeerChange, ProposeError, ReadError, SendTo, Status,
     Updates,

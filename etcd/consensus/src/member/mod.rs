@@ -3,6 +3,7 @@
 mod apply;
 mod commit_notices;
 mod error;
+mod force;
 mod job;
 mod open;
 mod propose;

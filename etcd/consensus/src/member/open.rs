@@ -9,13 +9,14 @@
 //! Source: etcd `server/etcdserver/bootstrap.go`.
 
 use super::commit_notices::CommitNotices;
+use super::force::force_new_cluster;
 use super::job::committed;
 use super::reads::Reads;
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
 use super::{Member, NodeError, Updates};
 use crate::conf_change;
-use crate::config::{Founder, NodeConfig};
+use crate::config::{Founder, NodeConfig, StartOptions};
 use crate::log_limit::LogLimit;
 use crate::membership::{MemberChange, Members};
 use crate::metrics::Metrics;
@@ -29,7 +30,7 @@ use raftwire_raft::{Position, Raft, Role, StoredState};
 use raftwire_storage::disk::{Disk, DiskError};
 use raftwire_storage::wal::{self, Metadata, SnapshotRecord, Wal};
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tracing::warn;
 
@@ -66,19 +67,43 @@ impl<S: StateMachine> Member<S> {
         disk: &Arc<dyn Disk>,
         unix_ms: u64,
     ) -> Result<Self, NodeError> {
+        Self::open_with(config, &StartOptions::default(), open_machine, disk, unix_ms)
+    }
+
+    /// Starts a member like [`open`](Self::open), with more settings.
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open).
+    pub fn open_with(
+        config: NodeConfig,
+        options: &StartOptions,
+        open_machine: impl FnOnce(&Path) -> io::Result<S>,
+        disk: &Arc<dyn Disk>,
+        unix_ms: u64,
+    ) -> Result<Self, NodeError> {
         check(&config)?;
         let member_dir = config.dir.join("member");
         let snap_dir = member_dir.join("snap");
-        for dir in [&config.dir, &member_dir, &snap_dir] {
+        // Collecting the components drops a slash at the end, which would spoil the name `DIR.tmp`.
+        let elsewhere = options.wal_dir.as_ref().map(|dir| dir.components().collect::<PathBuf>());
+        let wal_parent = elsewhere.as_deref().and_then(Path::parent);
+        let wal_parent = wal_parent.filter(|parent| parent.file_name().is_some());
+        for dir in [&*config.dir, &member_dir, &snap_dir].into_iter().chain(wal_parent) {
             create_dir(&**disk, dir).map_err(|error| NodeError::Snap(error.into()))?;
         }
         let machine = open_machine(&snap_dir).map_err(NodeError::OpenState)?;
-        let snapshot_dir = SnapshotDir::new(disk.clone(), snap_dir);
-        let wal_dir = member_dir.join("wal");
+        let snapshot_dir = SnapshotDir::new(disk.clone(), snap_dir, options.kept_snapshots);
+        let wal_dir = elsewhere.unwrap_or_else(|| member_dir.join("wal"));
         let initial = if wal::exists(&**disk, &wal_dir)? {
-            restart(&config, &machine, disk, &snapshot_dir)?
+            let mut initial = restart(&config, &machine, disk, &wal_dir, &snapshot_dir)?;
+            if options.force_new_cluster {
+                let InitialState { wal, stored, members } = &mut initial;
+                force_new_cluster(&config, wal, stored, members)?;
+            }
+            initial
         } else {
-            found(&config, disk)?
+            found(&config, disk, &wal_dir)?
         };
         let InitialState { wal, stored, members } = initial;
         let snapshot = stored.compacted;
@@ -199,7 +224,7 @@ fn raft_config(config: &NodeConfig) -> raftwire_raft::Config {
     }
 }
 
-fn found(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Result<InitialState, NodeError> {
+fn found(config: &NodeConfig, disk: &Arc<dyn Disk>, dir: &Path) -> Result<InitialState, NodeError> {
     let founders = if config.join { &[][..] } else { &config.members };
     if !config.join && founders.iter().all(|founder| founder.id != config.id) {
         return Err(NodeError::Config("this member is not one of the founding members"));
@@ -208,8 +233,7 @@ fn found(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Result<InitialState, Node
     let commit = entries.len() as u64;
     let hard_state = HardState { term: u64::from(commit > 0), vote: MemberId(0), commit };
     let metadata = Metadata { member: config.id.0, cluster: config.cluster.0 };
-    let dir = config.dir.join("member").join("wal");
-    let mut wal = Wal::create(disk.clone(), &dir, metadata, config.wal)?;
+    let mut wal = Wal::create(disk.clone(), dir, metadata, config.wal)?;
     if commit > 0 {
         for entry in &entries {
             wal.append(Message::entry(entry));
@@ -242,10 +266,10 @@ fn restart<S: StateMachine>(
     config: &NodeConfig,
     machine: &S,
     disk: &Arc<dyn Disk>,
+    dir: &Path,
     snapshot_dir: &SnapshotDir,
 ) -> Result<InitialState, NodeError> {
-    let dir = config.dir.join("member").join("wal");
-    let usable = wal::usable_snapshots(&**disk, &dir)?;
+    let usable = wal::usable_snapshots(&**disk, dir)?;
     let (at, conf_state, members) = match snapshot_dir.newest(&usable)? {
         None => (Position::default(), ConfState::default(), Members::default()),
         Some(snapshot) => {
@@ -266,7 +290,7 @@ fn restart<S: StateMachine>(
         term: at.term,
         conf_state: (at.index > 0).then(|| conf_state.clone()),
     };
-    let (wal, replay) = Wal::open(disk.clone(), &dir, &from, config.wal)?;
+    let (wal, replay) = Wal::open(disk.clone(), dir, &from, config.wal)?;
     let Metadata { member, cluster } = replay.metadata;
     if (member, cluster) != (config.id.0, config.cluster.0) {
         return Err(NodeError::OtherMember { dir: config.dir.clone(), member, cluster });

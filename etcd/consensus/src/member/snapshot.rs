@@ -149,6 +149,7 @@ impl<S: StateMachine> Member<S> {
         // Meanwhile the member may have installed a newer snapshot of a leader.
         if metadata.index > self.snapshot.index {
             self.record_snapshot(metadata)?;
+            info!("snapshot-index" = metadata.index, "saved snapshot");
         }
         Ok(())
     }

@@ -14,11 +14,13 @@ use tracing::warn;
 pub(crate) struct SnapshotDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
+    /// How many snapshots are kept.
+    kept: usize,
 }
 
 impl SnapshotDir {
-    pub(super) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
-        Self { disk, path }
+    pub(super) fn new(disk: Arc<dyn Disk>, path: PathBuf, kept: usize) -> Self {
+        Self { disk, path, kept: kept.max(1) }
     }
 
     /// Writes the state of a leader's snapshot into a file of its own, until a job loads it.
@@ -50,6 +52,6 @@ impl SnapshotDir {
     /// Call it only after the log has a record of `newest`. Otherwise no usable snapshot might be
     /// left.
     pub(super) fn purge(&self, newest: &SnapshotMetadata) -> Result<(), NodeError> {
-        Ok(snap::purge(&*self.disk, &self.path, newest, snap::SNAPSHOTS_KEPT)?)
+        Ok(snap::purge(&*self.disk, &self.path, newest, self.kept)?)
     }
 }

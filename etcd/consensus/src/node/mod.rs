@@ -20,7 +20,7 @@ mod run;
 mod tests;
 mod waiters;
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, StartOptions};
 use crate::member::{Member, NodeError, ProposeError, ReadError, Status};
 use crate::membership::MemberChange;
 use crate::metrics::Metrics;
@@ -81,9 +81,24 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     ///
     /// See [`NodeError`].
-    #[expect(clippy::disallowed_methods, reason = "request ids begin with the current time")]
     pub fn start(
         config: NodeConfig,
+        open_machine: impl FnOnce(&Path) -> io::Result<S>,
+        listener: TcpListener,
+        disk: Arc<dyn Disk>,
+    ) -> Result<Self, NodeError> {
+        Self::start_with(config, &StartOptions::default(), open_machine, listener, disk)
+    }
+
+    /// Starts a member like [`start`](Self::start), with more settings.
+    ///
+    /// # Errors
+    ///
+    /// See [`NodeError`].
+    #[expect(clippy::disallowed_methods, reason = "request ids begin with the current time")]
+    pub fn start_with(
+        config: NodeConfig,
+        options: &StartOptions,
         open_machine: impl FnOnce(&Path) -> io::Result<S>,
         listener: TcpListener,
         disk: Arc<dyn Disk>,
@@ -98,7 +113,7 @@ impl<S: StateMachine> Node<S> {
         }
         let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let unix_ms = u64::try_from(unix.as_millis()).unwrap_or_default();
-        let mut member = Member::open(config.clone(), open_machine, &disk, unix_ms)?;
+        let mut member = Member::open_with(config.clone(), options, open_machine, &disk, unix_ms)?;
         let recorder = Recorder::default();
         member.set_recorder(recorder.clone());
         let mailbox = Arc::new(Mailbox::new(&member, recorder));

@@ -8,7 +8,7 @@ use crate::member::Server;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use raftwire::tls::Tls;
-use raftwire_consensus::{NodeConfig, NodeError};
+use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use raftwire_storage::disk::Disk;
 use std::io;
 use std::net::TcpListener;
@@ -89,11 +89,12 @@ impl Ports {
     pub(super) fn start_server(
         &mut self,
         mut node: NodeConfig,
+        options: &StartOptions,
         disk: Arc<dyn Disk>,
     ) -> Result<Server, NodeError> {
         node.tls.clone_from(&self.peer_tls);
         // `peers` is not empty, because `Config::new` refuses an empty --listen-peer-urls.
-        Server::start(node, self.peers.remove(0), disk)
+        Server::start_with(node, options, self.peers.remove(0), disk)
     }
 
     /// Serves what needs no quorum: the other members, metrics and probes. Call it within a runtime.

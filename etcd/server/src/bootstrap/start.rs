@@ -111,7 +111,9 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let mut node = threads.handle.block_on(cluster::find(config, &ports))?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
-    let server = ports.start_server(node, Arc::new(OsDisk::default())).map_err(failed)?;
+    let server = ports
+        .start_server(node, &Default::default(), Arc::new(OsDisk::default()))
+        .map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&parts.member);

@@ -3,7 +3,7 @@
 use super::applier::{Applied, Applier};
 use crate::state::{Operation, User, encode_entry};
 use bytes::{Bytes, BytesMut};
-use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError};
+use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest};
 use raftwire_storage::disk::Disk;
 use std::net::TcpListener;
@@ -27,13 +27,24 @@ impl Server {
         listener: TcpListener,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, NodeError> {
+        Self::start_with(config, &StartOptions::default(), listener, disk)
+    }
+
+    /// Starts a member with more settings.
+    pub(crate) fn start_with(
+        config: NodeConfig,
+        more: &StartOptions,
+        listener: TcpListener,
+        disk: Arc<dyn Disk>,
+    ) -> Result<Self, NodeError> {
         let files = disk.clone();
         let mut options = raftwire_mvcc::Options::default();
         options.watch_fragment_bytes = message_bytes_max(&config);
         // As in etcd, a lease lives for at least 1.5 election timeouts.
         let ttl_min = (config.election_timeout().as_millis() * 3).div_ceil(2000);
         options.lease_ttl_min = ttl_min.try_into().unwrap_or(i64::MAX);
-        let node = Node::start(config, |dir| Applier::open(files, dir, options), listener, disk)?;
+        let open = |dir: &std::path::Path| Applier::open(files, dir, options);
+        let node = Node::start_with(config, more, open, listener, disk)?;
         Ok(Self { node })
     }
 

@@ -28,19 +28,27 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, Debug)]
 pub struct OsDisk {
     direct: bool,
+    /// Whether databases are opened only for reading, and without their lock.
+    is_inspecting: bool,
 }
 
 impl OsDisk {
     /// Uses `O_DIRECT` for files with whole blocks, if the file system supports it.
     #[must_use]
     pub const fn new() -> Self {
-        Self { direct: true }
+        Self { direct: true, is_inspecting: false }
     }
 
     /// Never uses `O_DIRECT`.
     #[must_use]
     pub const fn buffered() -> Self {
-        Self { direct: false }
+        Self { direct: false, is_inspecting: false }
+    }
+
+    /// Opens a database only for reading, and without its lock. Another process may change it meanwhile.
+    #[must_use]
+    pub const fn inspecting() -> Self {
+        Self { direct: false, is_inspecting: true }
     }
 
     fn open_with(
@@ -77,7 +85,8 @@ impl Disk for OsDisk {
     }
 
     fn open_database(&self, path: &Path) -> Result<Box<dyn raftwire_bolt::File>, DiskError> {
-        match raftwire_bolt::open_file(path) {
+        match if self.is_inspecting { fs::File::open(path) } else { raftwire_bolt::open_file(path) }
+        {
             Ok(file) => Ok(Box::new(file)),
             Err(error) => Err(DiskError::new(DiskOperation::Open, path, error)),
         }

@@ -3,6 +3,7 @@
 //! The tests drive one to three members by hand, on real files.
 
 mod changes;
+mod force;
 mod invalid_messages;
 mod requests;
 mod snapshots;

@@ -1,0 +1,72 @@
+//! A member that is forced to be the only one.
+
+use super::*;
+use crate::config::StartOptions;
+
+fn force(config: &NodeConfig) -> Member {
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
+    let options = StartOptions { force_new_cluster: true, ..StartOptions::default() };
+    let mut member = Member::open_with(config.clone(), &options, Tally::open, &disk, 1).unwrap();
+    turns(&mut member);
+    member
+}
+
+fn assert_leads_alone(member: &mut Member) {
+    member.campaign();
+    turns(member);
+    assert_eq!(member.raft.role(), Role::Leader);
+    assert_eq!(member.members.iter().map(|(id, _)| id).collect::<Vec<_>>(), ids(&[1]));
+}
+
+#[test]
+fn a_voter_or_a_learner_keeps_what_is_committed() {
+    for is_learner in [false, true] {
+        let dir = TempDir::new().unwrap();
+        let mut config = config(1, 3, dir.path());
+        config.members[0].is_learner = is_learner;
+        // Raft needs a voter in the first entry.
+        config.join = is_learner;
+        let mut member = open(&config);
+        let mut message = append(2, (3, 1), 9, 5);
+        if is_learner {
+            let (id, urls_of) = (MemberId, urls);
+            let changes = [
+                MemberChange::AddVoter { id: id(2), urls: urls_of(2) },
+                MemberChange::AddVoter { id: id(3), urls: urls_of(3) },
+                MemberChange::AddLearner { id: id(1), urls: urls_of(1) },
+            ];
+            let first = changes.iter().zip(1..).map(|(change, index)| Entry {
+                index,
+                term: 1,
+                ..crate::conf_change::propose(0, change).unwrap()
+            });
+            message.entries = first.chain(message.entries.iter().cloned()).collect();
+            (message.index, message.log_term) = (0, 0);
+        }
+        member.receive(message).unwrap();
+        turns(&mut member);
+        member.close().unwrap();
+
+        let member = force(&config);
+        assert_eq!(member.raft.log().entry(5).unwrap().data, Some(put(5)));
+        assert_eq!(member.raft.log().last().index, 7 + u64::from(is_learner));
+        member.close().unwrap();
+        assert_leads_alone(&mut open(&config));
+        assert_leads_alone(&mut force(&config));
+    }
+}
+
+#[test]
+fn the_only_voter_keeps_entries_after_its_saved_commit_index() {
+    let dir = TempDir::new().unwrap();
+    let config = config(1, 1, dir.path());
+    let mut member = open(&config);
+    assert_leads_alone(&mut member);
+    member.propose([put(7)]).unwrap();
+    turns(&mut member);
+    let last = member.applied;
+    let state = raftwire::raftpb::HardState { term: last.term, vote: MemberId(1), commit: 1 };
+    member.wal.set_hard_state(state);
+    member.close().unwrap();
+    assert_eq!(force(&config).raft.log().entry(last.index).unwrap().data, Some(put(7)));
+}
