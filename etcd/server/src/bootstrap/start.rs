@@ -51,8 +51,10 @@ impl Settings {
     /// Runs a member until it ends or gets a signal.
     #[must_use]
     pub fn run(&self) -> ExitCode {
-        log::warn_always(&self.all_warnings());
-        log::start(self.values.log_level);
+        if let Err(error) = log::start(self) {
+            error!("the member ends: {error}");
+            return ExitCode::FAILURE;
+        }
         match Config::new(self).map_err(StartError::from).and_then(|config| run(&config)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
@@ -71,6 +73,7 @@ fn run(config: &Config) -> Result<(), StartError> {
         "client-threads" = config.client_threads,
         "memory-limit" = config.host.memory_bytes,
         "settings" = config.origins(),
+        "v2-deprecation" = "write-only",
         "starting a member"
     );
     format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
