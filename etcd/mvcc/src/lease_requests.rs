@@ -173,6 +173,25 @@ impl Store {
         })
     }
 
+    /// Passes each key of a lease to `check`, which must not use the store. An unknown lease has no keys.
+    ///
+    /// # Errors
+    ///
+    /// The first error of `check`.
+    pub fn check_lease_keys<E>(
+        &self,
+        id: i64,
+        mut check: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let state = self.shared.read();
+        state
+            .leases
+            .get(id)
+            .into_iter()
+            .flat_map(|lease| lease.keys.iter())
+            .try_for_each(|key| check(key))
+    }
+
     /// Returns the ids of all leases.
     #[must_use]
     pub fn leases(&self) -> Vec<i64> {

@@ -1,6 +1,7 @@
 //! Why a request has no answer, with etcd's codes and texts. Clients compare both.
 
 use raftwire_consensus::{ChangeRefused, ProposeError, ReadError};
+use std::io;
 use tonic::Code;
 
 /// Makes [`Error`] from a table. A row has a name, any fields, the code and the text.
@@ -55,7 +56,26 @@ errors! {
     InvalidUrls = InvalidArgument "etcdserver: given member URLs are invalid";
     StreamOrder = Unimplemented "RangeStream does not support custom sort orders";
     StreamFilters = Unimplemented "RangeStream does not support revision filters";
-    NoAlarms = Unimplemented "etcdserver: this member has no alarms";
+    UnknownAlarm = InvalidArgument "etcdserver: unknown alarm or action";
+    NameTooLong { max: usize } = InvalidArgument "etcdserver: the name has more than {max} bytes";
+
+    // The caller is unknown, or a change of users and roles is invalid.
+    UserEmpty = InvalidArgument "etcdserver: user name is empty";
+    RoleEmpty = InvalidArgument "etcdserver: role name is empty";
+    InvalidToken = Unauthenticated "etcdserver: invalid auth token";
+    AuthFailed = InvalidArgument "etcdserver: authentication failed, invalid user ID or password";
+    AuthNotEnabled = FailedPrecondition "etcdserver: authentication is not enabled";
+    OldAuthRevision = InvalidArgument "etcdserver: revision of auth store is old";
+    InvalidAuthChange = InvalidArgument "etcdserver: invalid auth management";
+    NoRootUser = FailedPrecondition "etcdserver: root user does not exist";
+    NoRootRole = FailedPrecondition "etcdserver: root user does not have root role";
+    UserExists = FailedPrecondition "etcdserver: user name already exists";
+    UserNotFound = FailedPrecondition "etcdserver: user name not found";
+    RoleExists = FailedPrecondition "etcdserver: role name already exists";
+    RoleNotFound = FailedPrecondition "etcdserver: role name not found";
+    RoleNotGranted = FailedPrecondition "etcdserver: role is not granted to the user";
+    PermissionNotGiven = InvalidArgument "etcdserver: permission not given";
+    PermissionNotGranted = FailedPrecondition "etcdserver: permission is not granted to the role";
 
     // The state refuses the request.
     PermissionDenied = PermissionDenied "etcdserver: permission denied";
@@ -63,6 +83,8 @@ errors! {
     FutureRevision = OutOfRange "etcdserver: mvcc: required revision is a future revision";
     KeyNotFound = InvalidArgument "etcdserver: key not found";
     NoSpace = ResourceExhausted "etcdserver: mvcc: database space exceeded";
+    Corrupt = DataLoss "etcdserver: corrupt cluster";
+    AlarmNotRaised = NotFound "etcdserver: the alarm is not raised";
     LeaseNotFound = NotFound "etcdserver: requested lease not found";
     LeaseExists = FailedPrecondition "etcdserver: lease already exists";
     ResponseTooLong = ResourceExhausted "grpc: the response is too long";
@@ -97,15 +119,33 @@ errors! {
     NoElectionLeader = Unknown "election: no leader";
     NotElectionLeader = Unknown "election: not leader";
     NoLeaderKey = Unknown "\"leader\" field must be provided";
+    NoPasswordUser = Unknown "auth: authentication failed, password was given for no password user";
+    PasswordTooLong = Unknown "bcrypt: password length exceeds 72 bytes";
+    VerifyOnly = Unknown "auth: token signing attempted with verify-only key";
 
     // The member has failed.
+    Crypto { cause: String } = Internal "etcdserver: {cause}";
     Database { cause: String } = Internal "etcdserver: {cause}";
     UnexpectedReply = Internal "etcdserver: unexpected reply";
+}
+
+impl Error {
+    /// Wraps the reason for which an entry changes nothing. `From` unwraps it again.
+    ///
+    /// The public result of an entry has an error of the store, and that enum cannot get new variants.
+    pub(crate) fn into_reply(self) -> raftwire_mvcc::Error {
+        raftwire_bolt::Error::Io(io::Error::new(io::ErrorKind::PermissionDenied, self)).into()
+    }
 }
 
 impl From<raftwire_mvcc::Error> for Error {
     fn from(error: raftwire_mvcc::Error) -> Self {
         use raftwire_mvcc::Error as Store;
+        if let Store::Database(raftwire_bolt::Error::Io(io)) = &error
+            && let Some(refusal) = io.get_ref().and_then(|inner| inner.downcast_ref::<Self>())
+        {
+            return refusal.clone();
+        }
         match error {
             Store::Compacted => Self::Compacted,
             Store::FutureRevision => Self::FutureRevision,

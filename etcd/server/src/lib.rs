@@ -9,7 +9,7 @@
 //! | [`program`] | the program `raftwire-etcd`, with etcd's flags |
 //!
 //! Messages, log, snapshots and database have etcd's formats. The member refuses data and entries
-//! that need a feature which it lacks, such as authentication.
+//! that need a feature which it lacks, such as a downgrade.
 //!
 //! # Inside
 //!
@@ -22,7 +22,7 @@
 //! metrics     the registry, and etcd's names
 //! state       what an entry does. No clock, no network
 //! member      propose, read, leadership, budgets
-//! auth        a certificate becomes a Caller
+//! auth        a token, a password or a certificate becomes a Caller
 //! peer        HTTP between members, in both directions
 //! service     a type for each service, and the table of methods. No HTTP
 //! client      listeners, gRPC, and plain HTTP

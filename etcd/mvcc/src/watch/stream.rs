@@ -67,6 +67,20 @@ impl WatchStream {
         });
     }
 
+    /// Answers a request for a watch that the client may not have. The response keeps its place among the others.
+    pub fn refuse(&self, reason: String) {
+        self.update(|state, _, client| {
+            client.respond(WatchResponse {
+                header: ResponseHeader::at(state.revision),
+                watch_id: NO_WATCH,
+                created: true,
+                canceled: true,
+                cancel_reason: reason,
+                ..WatchResponse::default()
+            });
+        });
+    }
+
     /// Cancels a watch. The client gets a response if the watch exists.
     pub fn cancel(&self, id: i64) {
         self.update(|state, hub, client| {

@@ -39,7 +39,6 @@ struct Log {
 
 /// A database that was checked.
 struct Checked {
-    records: raftwire_bolt::Snapshot,
     /// The last entry that it has.
     index: u64,
     /// The number of members.
@@ -165,11 +164,7 @@ impl Log {
         }
         let checked = match database {
             Some(database) if index <= database.index => entry::check_applied(data),
-            _ => entry::check(data).and_then(|change| {
-                let Some(change) = change else { return Ok(()) };
-                let found = database.map(|it| value(&it.records, change.bucket, &change.name));
-                change.check(matches!(found, Some(Ok(Some(_)))))
-            }),
+            _ => entry::check(data),
         };
         self.refused.extend(checked.err().map(|why| (index, why)));
     }
@@ -211,5 +206,5 @@ fn check_file(path: &Path) -> io::Result<Option<Checked>> {
         Ok((index, members))
     };
     let (index, members) = read().map_err(|error| io_error(path, &error.into()))?;
-    Ok(Some(Checked { records, index, members }))
+    Ok(Some(Checked { index, members }))
 }

@@ -19,20 +19,23 @@ use tonic::{Code, Status};
 /// How many compressed bytes a stream unpacks before other work has its turn. They may stand for 1 MiB.
 const PACKED_BYTES_PER_TURN: usize = 1 << 10;
 
-/// Reads what a client says about a request in its header fields.
+/// Reads what a client says about a request in its header fields. The last part of the result is its token.
 pub(super) fn read_fields<'a>(
     fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
-) -> (Metadata, Encoding) {
+) -> (Metadata, Encoding, Option<&'a [u8]>) {
     let (mut metadata, mut encoding) = (Metadata::default(), Encoding::default());
+    let (mut token, mut authorization) = (None, None);
     for (name, value) in fields {
         match name {
             b"hasleader" => metadata.requires_leader |= value == b"true",
             b"grpc-encoding" => encoding = Encoding::new(value),
             b"client-api-version" => metadata.has_invalid_version |= str::from_utf8(value).is_err(),
+            b"token" => token = token.or(Some(value)),
+            b"authorization" => authorization = authorization.or(Some(value)),
             _ => {}
         }
     }
-    (metadata, encoding)
+    (metadata, encoding, token.or(authorization))
 }
 
 /// Returns the only request of a call.

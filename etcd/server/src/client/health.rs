@@ -3,6 +3,7 @@
 use super::http1::respond;
 use crate::error::Error;
 use crate::service::{Check, Dispatcher};
+use crate::state::alarm_name;
 use hyper::{Response, StatusCode, Uri};
 use serde_json::json;
 use tonic::body::Body;
@@ -18,7 +19,12 @@ const CHECKS: [(&str, Check); 4] = [
 /// Answers `/health`.
 pub(super) async fn health(dispatcher: &Dispatcher, uri: &Uri) -> Response<Body> {
     let serializable = parameter(uri, "serializable").next() == Some("true");
-    let checked = if !serializable && dispatcher.probe(Check::Leader).await.is_err() {
+    let cluster = dispatcher.member.cluster();
+    let mut alarms = cluster.alarms.list().map(|it| alarm_name(it.alarm));
+    let alarm = alarms.find(|name| parameter(uri, "exclude").all(|other| other != *name));
+    let checked = if let Some(name) = alarm {
+        Err(format!("ALARM {name}"))
+    } else if !serializable && dispatcher.probe(Check::Leader).await.is_err() {
         Err("RAFT NO LEADER".to_owned())
     } else {
         let read = dispatcher.probe(Check::Read { serializable }).await;
@@ -49,6 +55,7 @@ pub(super) async fn probe(dispatcher: &Dispatcher, uri: &Uri) -> Option<Response
         lines += &match checked {
             Ok(()) => format!("[+]{name} ok\n"),
             Err(Error::Learner) => format!("[-]{name} failed: not supported for learner\n"),
+            Err(Error::Corrupt) => format!("[-]{name} failed: alarm activated: CORRUPT\n"),
             Err(error) => format!("[-]{name} failed: {error}\n"),
         };
     }

@@ -2,7 +2,7 @@
 
 use super::gzip::Encoding;
 use super::{grpc, http};
-use crate::auth::Connection;
+use crate::auth::{Caller, Connection};
 use crate::error::Error;
 use crate::service::{Dispatcher, Kind, Metadata, MethodId, PREFIX_BYTES};
 use bytes::Bytes;
@@ -27,6 +27,7 @@ pub(super) struct Http2 {
 /// A call with one request, whose header fields have arrived.
 pub(super) struct CallHead {
     method: MethodId,
+    caller: Caller,
     metadata: Metadata,
     encoding: Encoding,
     /// A member that stops waits for calls, but not for streams.
@@ -53,18 +54,17 @@ impl Handler for Http2 {
             Kind::Download | Kind::Subscription => None,
             Kind::Bidirectional => return None,
         };
-        let (metadata, encoding) =
+        let (metadata, encoding, token) =
             grpc::read_fields(fields.iter().map(|it| (&*it.name, &*it.value)));
-        Some(CallHead { method, metadata, encoding, open })
+        Some(CallHead { method, caller: self.connection.caller(token), metadata, encoding, open })
     }
 
     #[expect(clippy::result_large_err, reason = "the connection takes this type")]
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply<Body>> {
-        let CallHead { method, mut metadata, encoding, open } = head;
+        let CallHead { method, caller, mut metadata, encoding, open } = head;
         (metadata.received_bytes, metadata.unpacked_bytes) =
             (body.len(), self.unpacked_bytes(&body));
-        let (caller, bytes_max) =
-            (self.connection.caller(&self.dispatcher.member), self.bytes_max());
+        let bytes_max = self.bytes_max();
         let read = move || grpc::one_request(body, &encoding, bytes_max);
         let answer = self.dispatcher.call(method, caller, metadata, read);
         Box::pin(answer.map(move |answer| {
@@ -107,9 +107,8 @@ impl Http2 {
         };
         let fields =
             request.headers().iter().map(|(name, value)| (name.as_ref(), value.as_bytes()));
-        let (metadata, encoding) = grpc::read_fields(fields);
-        let (caller, bytes_max) =
-            (self.connection.caller(&self.dispatcher.member), self.bytes_max());
+        let (metadata, encoding, token) = grpc::read_fields(fields);
+        let (caller, bytes_max) = (self.connection.caller(token), self.bytes_max());
         let read = move || grpc::requests(request.into_body(), encoding, bytes_max);
         Box::pin(self.dispatcher.call(method, caller, metadata, read).map(grpc::stream_response))
     }

@@ -2,7 +2,7 @@
 
 use crate::messages::ClusterMember;
 use crate::state::unsupported::check_v2_store;
-use crate::state::{Reply, State, entry, io_error, reads_range, v2_dump};
+use crate::state::{Reply, State, entry, io_error, is_slow, v2_dump};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
@@ -45,7 +45,8 @@ pub struct Applier {
 pub struct Applied {
     /// The index of its entry.
     pub index: u64,
-    /// The reply, or why the request changed nothing.
+    /// The reply, or why the request changed nothing. If an alarm or a missing right has refused the request,
+    /// the error is `Database`, with an I/O error of the kind `PermissionDenied` that has etcd's text.
     pub reply: Result<Reply, Error>,
 }
 
@@ -85,7 +86,7 @@ impl Applier {
     /// # Errors
     ///
     /// The file cannot be read, or is not etcd's. `Unsupported` if it has something that the member
-    /// cannot honour, such as authentication.
+    /// cannot honour, such as a downgrade.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> io::Result<Self> {
         let file = dir.join("db");
         let state = State::open(&*disk, &file, options.clone())?;
@@ -199,12 +200,11 @@ impl StateMachine for Applier {
     }
 
     fn is_slow(&self, request: &Bytes) -> bool {
-        self.must_wait() || reads_range(request)
+        self.must_wait() || is_slow(request)
     }
 
     fn can_replay(&self, request: &Bytes) -> bool {
-        // Whether a change of users is harmless depends on the users of that time.
-        matches!(entry::check(request), Ok(None))
+        entry::check(request).is_ok()
     }
 
     fn durable_index(&self) -> io::Result<u64> {

@@ -41,6 +41,8 @@ pub(crate) struct Budgets {
     pub(crate) cold_reads: Turns,
     /// For hashes, which read the whole database.
     pub(crate) hashes: Turns,
+    /// For passwords and signatures. Half of the processors stay free for other requests.
+    pub(crate) passwords: Turns,
 }
 
 impl Budgets {
@@ -60,6 +62,7 @@ impl Budgets {
             long_reads: Turns::new(2),
             cold_reads: Turns::new(16),
             hashes: Turns::new(1),
+            passwords: Turns::new((host.processors / 2).max(1)),
         }
     }
 

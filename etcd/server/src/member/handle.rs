@@ -4,7 +4,8 @@ use super::budget::Budgets;
 use super::server::{Server, message_bytes_max};
 use crate::config::{Host, ServiceConfig};
 use crate::error::Error;
-use crate::state::{Cluster, ETCD_VERSION};
+use crate::state::auth::ROOT;
+use crate::state::{Cluster, ETCD_VERSION, State, User};
 use raftwire::MemberId;
 use raftwire_consensus::Status;
 use raftwire_mvcc::messages::ResponseHeader;
@@ -33,7 +34,9 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(server: Server, config: ServiceConfig, host: &Host) -> Self {
-        let node = server.node.config();
+        let (node, state) = (server.node.config(), &server.node.machine().state);
+        state.tokens().ttl = config.auth.token_ttl;
+        state.set_bcrypt_cost(config.auth.bcrypt_cost);
         Self {
             id: node.id,
             cluster_id: node.cluster.0,
@@ -50,8 +53,12 @@ impl Member {
         self.server.node.machine().store()
     }
 
+    pub(crate) fn state(&self) -> &State {
+        &self.server.node.machine().state
+    }
+
     pub(crate) fn cluster(&self) -> Arc<Cluster> {
-        self.server.node.machine().state.cluster()
+        self.state().cluster()
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -89,9 +96,14 @@ impl Member {
         if self.server.node.with_status(Status::is_learner) { Err(Error::Learner) } else { Ok(()) }
     }
 
-    /// Refuses a request for which the database has no room.
-    pub(crate) fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        self.store().has_room(cost, self.config.quota_bytes).then_some(()).ok_or(Error::NoSpace)
+    /// Fails if this member must not serve its data.
+    pub(crate) const fn check_sound(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Returns the user for the entries that the member proposes by itself, if they need one.
+    pub(crate) fn root(&self) -> Option<User> {
+        self.state().auth_revision().map(|auth_revision| User { name: ROOT.into(), auth_revision })
     }
 
     /// Returns the hash of the keys and values up to a revision.

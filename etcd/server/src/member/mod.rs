@@ -7,12 +7,14 @@
 //! turns        the threads for work that waits for the disk
 //! handle       Member: the server with its settings and budgets
 //! propose      passes requests to the log
+//! alarms       raises alarms, and checks the quota
 //! leadership   whether this member leads, and handing over
 //! leases       the times of leases, which only the leader knows
 //! membership   changes of the members
 //! quorum       refuses those that would endanger the quorum
 //! ```
 
+pub(crate) mod alarms;
 mod applier;
 mod budget;
 mod handle;
@@ -27,6 +29,6 @@ mod turns;
 pub use applier::{Applied, Applier, Digest};
 pub(crate) use budget::{Permit, Share};
 pub(crate) use handle::Member;
-pub(crate) use propose::propose;
+pub(crate) use propose::{propose, propose_entry};
 pub use server::Server;
 pub(crate) use turns::run_blocking;

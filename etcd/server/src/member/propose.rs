@@ -4,7 +4,7 @@ use super::applier::Applied;
 use super::handle::Member;
 use super::server::Server;
 use crate::error::Error;
-use crate::state::{Operation, Reply, User};
+use crate::state::{Proposal, Reply, User};
 use raftwire_consensus::ProposeError;
 use std::pin::pin;
 use std::time::Duration;
@@ -17,28 +17,36 @@ const LARGE_BYTES: usize = 16 << 10;
 /// How long to wait before a dropped request is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Executes an operation through the log.
+/// Executes a request through the log.
 pub(crate) async fn propose(
     member: &Member,
     user: Option<&User>,
-    operation: Operation,
+    request: impl Into<Proposal>,
 ) -> Result<Reply, Error> {
+    Ok(propose_entry(member, user, request.into()).await?.reply?)
+}
+
+/// Does what [`propose`] does, and returns the index of the entry too.
+pub(crate) async fn propose_entry(
+    member: &Member,
+    user: Option<&User>,
+    proposal: Proposal,
+) -> Result<Applied, Error> {
     let server = &member.server;
-    let applied = match operation.encoded_len() {
+    Ok(match proposal.encoded_len() {
         ..LARGE_BYTES => {
             member
-                .in_time(with_leader(server, || server.propose_for(user, operation.clone())))
-                .await?
+                .in_time(with_leader(server, || server.propose_for(user, proposal.clone())))
+                .await??
         }
-        bytes => propose_large(member, user.cloned(), operation, bytes).await,
-    };
-    Ok(applied?.reply?)
+        bytes => propose_large(member, user.cloned(), proposal, bytes).await?,
+    })
 }
 
 async fn propose_large(
     member: &Member,
     user: Option<User>,
-    operation: Operation,
+    proposal: Proposal,
     bytes: usize,
 ) -> Result<Applied, ProposeError> {
     let (server, room) = (member.server.clone(), member.budgets.large_bytes.clone());
@@ -50,7 +58,7 @@ async fn propose_large(
         let (permit, deadline) = wait_in_line(room.take(bytes), timeout, applied_index).await?;
         let term = server.node.with_status(|status| status.term);
         let applied = async {
-            let propose = || server.propose_for(user.as_ref(), operation.clone());
+            let propose = || server.propose_for(user.as_ref(), proposal.clone());
             let mut applied = pin!(with_leader(&server, propose));
             tokio::select! {
                 applied = &mut applied => return applied,

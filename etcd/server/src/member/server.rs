@@ -1,7 +1,7 @@
 //! A running member with its key-value store.
 
 use super::applier::{Applied, Applier};
-use crate::state::{Operation, User, encode_entry};
+use crate::state::{Operation, Proposal, User};
 use bytes::{Bytes, BytesMut};
 use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest};
@@ -73,18 +73,18 @@ impl Server {
     ///
     /// As [`put`](Self::put).
     pub async fn propose(&self, operation: Operation) -> Result<Applied, ProposeError> {
-        self.propose_for(None, operation).await
+        self.propose_for(None, operation.into()).await
     }
 
     /// Proposes a request whose entry names a user.
-    pub(super) async fn propose_for(
+    pub(crate) async fn propose_for(
         &self,
         user: Option<&User>,
-        operation: Operation,
+        proposal: Proposal,
     ) -> Result<Applied, ProposeError> {
-        let bytes = operation.encoded_len();
+        let bytes = proposal.encoded_len();
         // `encode` takes the request, so that its memory is free during the wait.
-        let encode = move |id, out: &mut BytesMut| encode_entry(&operation, id, user, out);
+        let encode = move |id, out: &mut BytesMut| proposal.encode_entry(id, user, out);
         let applied = self.node.propose(bytes, encode).await?;
         self.node.answered(applied.index);
         Ok(applied)

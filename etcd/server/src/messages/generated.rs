@@ -545,7 +545,7 @@ pub struct UnlockRequest {
     pub key: Bytes,
 }
 
-/// The answer to an [`UnlockRequest`], a [`ProclaimRequest`] or a [`ResignRequest`].
+/// An answer that has only a header, such as that to an [`UnlockRequest`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HeaderResponse {
     /// The revision of the store, and who answers.
@@ -662,4 +662,270 @@ pub enum ServingStatus {
     NotServing = 2,
     /// There is no such service.
     ServiceUnknown = 3,
+}
+
+/// Turns authentication on. The user `root` must have the role `root`.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct AuthEnableRequest {}
+
+/// Turns authentication off.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct AuthDisableRequest {}
+
+/// Asks whether authentication is on.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct AuthStatusRequest {}
+
+/// The answer to an [`AuthStatusRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct AuthStatusResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// Whether it is on.
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+    /// The revision of the users and roles.
+    #[prost(uint64, tag = "3")]
+    pub auth_revision: u64,
+}
+
+/// Trades a password for a token.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthenticateRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The password.
+    #[prost(string, tag = "2")]
+    pub password: String,
+}
+
+/// The answer to an [`AuthenticateRequest`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthenticateResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The client sends it with each later request.
+    #[prost(string, tag = "2")]
+    pub token: String,
+}
+
+/// Adds a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserAddRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The password. Since etcd 3.5 it is empty in the log.
+    #[prost(string, tag = "2")]
+    pub password: String,
+    /// The settings of the user.
+    #[prost(message, optional, tag = "3")]
+    pub options: Option<UserAddOptions>,
+    /// The bcrypt hash of the password in base64. The member sets it for the log.
+    #[prost(string, tag = "4")]
+    pub hashed_password: String,
+}
+
+/// The settings of a user.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct UserAddOptions {
+    /// Whether the user has no password.
+    #[prost(bool, tag = "1")]
+    pub no_password: bool,
+}
+
+/// Asks for the roles of a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserGetRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+/// The answer to an [`AuthUserGetRequest`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserGetResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The names of the roles.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: Vec<String>,
+}
+
+/// Asks for all users.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct AuthUserListRequest {}
+
+/// The answer to an [`AuthUserListRequest`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserListResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The names of the users.
+    #[prost(string, repeated, tag = "2")]
+    pub users: Vec<String>,
+}
+
+/// Deletes a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserDeleteRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+/// Sets the password of a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserChangePasswordRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The password. Since etcd 3.5 it is empty in the log.
+    #[prost(string, tag = "2")]
+    pub password: String,
+    /// The bcrypt hash of the password in base64. The member sets it for the log.
+    #[prost(string, tag = "3")]
+    pub hashed_password: String,
+}
+
+/// Gives a role to a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserGrantRoleRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub user: String,
+    /// The name of the role.
+    #[prost(string, tag = "2")]
+    pub role: String,
+}
+
+/// Takes a role from a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthUserRevokeRoleRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The name of the role.
+    #[prost(string, tag = "2")]
+    pub role: String,
+}
+
+/// Adds a role without permissions.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleAddRequest {
+    /// The name of the role.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+/// Asks for the permissions of a role.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleGetRequest {
+    /// The name of the role.
+    #[prost(string, tag = "1")]
+    pub role: String,
+}
+
+/// The answer to an [`AuthRoleGetRequest`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleGetResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The permissions.
+    #[prost(message, repeated, tag = "2")]
+    pub perm: Vec<KeyPermission>,
+}
+
+/// Allows access to a range of keys.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct KeyPermission {
+    /// What is allowed.
+    #[prost(enumeration = "PermissionType", tag = "1")]
+    pub perm_type: i32,
+    /// The first key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: Bytes,
+    /// The end of the range, as in [`RangeRequest`].
+    #[prost(bytes = "bytes", tag = "3")]
+    pub range_end: Bytes,
+}
+
+/// What a [`KeyPermission`] allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Enumeration)]
+#[repr(i32)]
+pub enum PermissionType {
+    /// Only to read.
+    Read = 0,
+    /// Only to write.
+    Write = 1,
+    /// To read and to write.
+    ReadWrite = 2,
+}
+
+/// Asks for all roles.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct AuthRoleListRequest {}
+
+/// The answer to an [`AuthRoleListRequest`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleListResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The names of the roles.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: Vec<String>,
+}
+
+/// Deletes a role.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleDeleteRequest {
+    /// The name of the role.
+    #[prost(string, tag = "1")]
+    pub role: String,
+}
+
+/// Gives a permission to a role.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleGrantPermissionRequest {
+    /// The name of the role.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The permission.
+    #[prost(message, optional, tag = "2")]
+    pub perm: Option<KeyPermission>,
+}
+
+/// Takes a permission from a role.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AuthRoleRevokePermissionRequest {
+    /// The name of the role.
+    #[prost(string, tag = "1")]
+    pub role: String,
+    /// The first key of the permission.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: Bytes,
+    /// The end of its range.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub range_end: Bytes,
+}
+
+/// Gives a token to a user. The proposing member has checked the password.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct InternalAuthenticateRequest {
+    /// The name of the user.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Empty, so that the log has no password.
+    #[prost(string, tag = "2")]
+    pub password: String,
+    /// The random part of the token. Each member appends an index of the log.
+    #[prost(string, tag = "3")]
+    pub simple_token: String,
 }

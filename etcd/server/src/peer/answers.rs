@@ -4,6 +4,7 @@ use super::protocol::{
     CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBERS, PROMOTE, PROTOBUF, RENEW_MANY, RUNNING_HASH,
     Renewals, TIME_TO_LIVE, VERSION,
 };
+use crate::auth::{Connection, Permission};
 use crate::error::Error;
 use crate::member::{Member, leases, membership};
 use crate::messages::{
@@ -64,7 +65,9 @@ async fn answer(member: &Member, request: &HttpRequest) -> HttpResponse {
         (_, KEEP_ALIVE | RENEW_MANY | TIME_TO_LIVE) => only("POST"),
         (method, _) => {
             match (method, path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH)) {
-                ("POST", Some(id), _) => answer_promotion(member, id).await,
+                ("POST", Some(id), _) => {
+                    answer_promotion(member, id, head.headers.get("Authorization")).await
+                }
                 (_, Some(_), _) => only("POST"),
                 ("GET", _, Some(revision)) => answer_running_hash(member, revision).await,
                 _ => HttpResponse::error(404, "404 page not found"),
@@ -157,9 +160,15 @@ async fn answer_time_to_live(member: &Member, body: &Bytes) -> HttpResponse {
     }
 }
 
-async fn answer_promotion(member: &Member, id: &str) -> HttpResponse {
-    // No member has the id 0.
-    match membership::promote(member, MemberId(id.parse().unwrap_or(0))).await {
+/// As in etcd, the other member passes on the token of its client.
+async fn answer_promotion(member: &Member, id: &str, token: Option<&[u8]>) -> HttpResponse {
+    let caller = Connection::new(member, None).caller(token.filter(|token| !token.is_empty()));
+    let promoted = async {
+        caller.admit(member, Permission::Root).await?;
+        // No member has the id 0.
+        membership::promote(member, MemberId(id.parse().unwrap_or(0))).await
+    };
+    match promoted.await {
         Ok(()) => json_response(member.cluster().members_json()),
         Err(Error::MemberNotFound) => HttpResponse::error(404, "membership: ID not found"),
         Err(Error::NotLearner) => {

@@ -8,7 +8,8 @@ use crate::messages::{
     LeaseInternalRequest, LeaseInternalResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use bytes::Bytes;
-use hyper::{Response, StatusCode};
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
@@ -26,6 +27,9 @@ const LEADER_POLL: Duration = Duration::from_millis(50);
 ///
 /// The leader keeps 32 connections from one address, and several members may share an address.
 const FORWARDED_MAX: usize = 8;
+
+/// What a leader says about a promotion without a token.
+const USER_EMPTY: &[u8] = b"user name is empty";
 
 /// Gets answers from the leader, whether that is this member or another one.
 #[derive(Debug)]
@@ -62,11 +66,16 @@ impl LeaderClient {
             StatusCode::NOT_FOUND => Some(Ok(None)),
             _ => None,
         };
-        self.ask(|| leases::time_to_live(&self.member, request), (TIME_TO_LIVE, body), parse).await
+        self.ask(|| leases::time_to_live(&self.member, request), post(TIME_TO_LIVE, body), parse)
+            .await
     }
 
-    /// Gives a learner a vote. This member may apply the change later.
-    pub(crate) async fn promote(self: &Arc<Self>, id: MemberId) -> Result<(), Error> {
+    /// Gives a learner a vote. This member may apply the change later. The leader checks the client's token again.
+    pub(crate) async fn promote(
+        self: &Arc<Self>,
+        id: MemberId,
+        token: Option<&[u8]>,
+    ) -> Result<(), Error> {
         let parse = |response: Response<Bytes>| match response.status() {
             StatusCode::OK => Some(Ok(())),
             StatusCode::NOT_FOUND => Some(Err(Error::MemberNotFound)),
@@ -75,23 +84,31 @@ impl LeaderClient {
                 let is_behind = String::from_utf8_lossy(response.body()).contains("in sync");
                 Some(Err(if is_behind { Error::LearnerBehind } else { Error::NotLearner }))
             }
+            // The leader cannot check a certificate that a client has shown to this member.
+            _ if response.body().windows(USER_EMPTY.len()).any(|text| text == USER_EMPTY) => {
+                Some(Err(Error::UserEmpty))
+            }
             _ => None,
         };
-        let path = format!("{PROMOTE}{}", id.0);
-        self.ask(|| membership::promote(&self.member, id), (&path, Bytes::new()), parse).await
+        let mut request = post(&format!("{PROMOTE}{}", id.0), Bytes::new());
+        if let (Some(request), Some(Ok(token))) = (&mut request, token.map(HeaderValue::from_bytes))
+        {
+            request.headers_mut().insert(AUTHORIZATION, token);
+        }
+        self.ask(|| membership::promote(&self.member, id), request, parse).await
     }
 
     /// Returns the answer of the leader, and waits until there is one.
     ///
-    /// `here` answers if this member leads, and returns [`Error::NotLeader`] otherwise. Then `body` is
-    /// posted to `path` on the leader. If `parse` returns `None` for the response, both are tried again.
+    /// `here` answers if this member leads, and returns [`Error::NotLeader`] otherwise. Then `request` is
+    /// sent to the leader. If `parse` returns `None` for the response, both are tried again.
     async fn ask<T, F: Future<Output = Result<T, Error>>>(
         self: &Arc<Self>,
         here: impl Fn() -> F,
-        (path, body): (&str, Bytes),
+        request: Option<Request<Bytes>>,
         parse: impl Fn(Response<Bytes>) -> Option<Result<T, Error>>,
     ) -> Result<T, Error> {
-        let there = || async { parse(self.forward(path, body.clone()).await?) };
+        let there = || async { parse(self.forward(request.clone()?).await?) };
         self.here_or_there(here, there).await
     }
 
@@ -121,8 +138,8 @@ impl LeaderClient {
     }
 
     /// Posts a request to the leader.
-    async fn forward(self: &Arc<Self>, path: &str, body: Bytes) -> Option<Response<Bytes>> {
-        let (this, leader, request) = (self.clone(), self.other_leader()?, post(path, body)?);
+    async fn forward(self: &Arc<Self>, request: Request<Bytes>) -> Option<Response<Bytes>> {
+        let (this, leader) = (self.clone(), self.other_leader()?);
         // A new task waits for the permit, for the same reason as in `Turns::run`.
         let mut task = JoinSet::new();
         task.spawn(async move {

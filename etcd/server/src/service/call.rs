@@ -56,7 +56,7 @@ impl Dispatcher {
         let (mut answering, method) = (self.metrics.begin(method.position()), method.row());
         answering.received(metadata.received_bytes);
         let running = self
-            .admit(method, &caller, metadata)
+            .admit(method, metadata)
             .and_then(|permit| Ok(((method.run)(self.services.clone(), caller, read()?), permit)));
         let needs_leader = metadata.requires_leader.then(|| self.member.clone());
         async move {
@@ -88,12 +88,7 @@ impl Dispatcher {
     }
 
     /// Checks a request against the row of its method. Keep the permit as long as the request.
-    fn admit(
-        &self,
-        method: &Method,
-        caller: &Caller,
-        metadata: Metadata,
-    ) -> Result<Option<Permit>, Error> {
+    fn admit(&self, method: &Method, metadata: Metadata) -> Result<Option<Permit>, Error> {
         if method.served_by == ServedBy::Voters {
             self.member.check_not_learner()?;
         }
@@ -103,9 +98,8 @@ impl Dispatcher {
         if metadata.requires_leader && !leadership::has_leader(&self.member) {
             return Err(Error::NoLeader);
         }
-        caller.check(method.permission)?;
         let bytes = metadata.received_bytes + metadata.unpacked_bytes;
-        if method.priority == Priority::Normal || bytes < LASTING_BYTES_MIN {
+        if method.priority != Priority::Low || bytes < LASTING_BYTES_MIN {
             return Ok(None);
         }
         self.member.budgets.lasting_bytes.try_take(bytes).map(Some).ok_or(Error::TooManyRequests)

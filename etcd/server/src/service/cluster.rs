@@ -73,10 +73,10 @@ impl Cluster {
 
     pub(super) async fn promote(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: MemberIdRequest,
     ) -> Result<MembersResponse, Error> {
-        self.leader.promote(MemberId(request.id)).await?;
+        self.leader.promote(MemberId(request.id), caller.token()).await?;
         // The leader may have applied the change before this member.
         self.member.read().await?;
         Ok(self.members())

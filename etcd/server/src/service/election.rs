@@ -142,7 +142,7 @@ impl Election {
             let (key, start_revision) = (previous.key, revision + 1);
             let filters = vec![WatchFilter::NoPut.into()];
             let watch = WatchCreateRequest { key, start_revision, filters, ..Default::default() };
-            next_events(&mut self.watch.watch_alone(caller, &watch)).await?;
+            next_events(&mut self.watch.watch_alone(caller, &watch)?).await?;
             // Another member may have deleted the key itself.
             older.serializable = false;
         }
@@ -240,7 +240,7 @@ impl Observer {
                 filters,
                 ..Default::default()
             };
-            let found = next_events(&mut watches.watch_alone(caller, &watch)).await?;
+            let found = next_events(&mut watches.watch_alone(caller, &watch)?).await?;
             kvs.extend(found.events.into_iter().next().map(|event| event.kv));
         }
         // If there is no key, a compaction has ended the watch.
@@ -249,7 +249,7 @@ impl Observer {
         revision = revision.max(leader.mod_revision);
         let (key, start_revision) = (leader.key, revision + 1);
         let watch = WatchCreateRequest { key, start_revision, ..Default::default() };
-        self.watch = Some(watches.watch_alone(caller, &watch));
+        self.watch = Some(watches.watch_alone(caller, &watch)?);
         self.leaders.push_back(LeaderResponse { header: keys.member.header(revision), kv });
         Ok(())
     }

@@ -33,6 +33,7 @@ impl Events {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Result<Option<WatchResponse>, Error>> {
+        self.member.check_sound()?;
         let mut response = loop {
             if let Some(reading) = &mut self.reading {
                 let response = ready!(reading.poll_unpin(context));

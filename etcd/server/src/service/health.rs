@@ -3,7 +3,7 @@
 use super::kv::Kv;
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
+use crate::messages::{AlarmType, HealthCheckRequest, HealthCheckResponse, ServingStatus};
 use futures_util::{Stream, StreamExt, stream};
 use raftwire_mvcc::messages::RangeRequest;
 
@@ -53,10 +53,16 @@ impl Health {
             Check::Read { serializable } => {
                 let request =
                     RangeRequest { key: "health".into(), serializable, ..Default::default() };
-                self.kv.range_of_few(&Caller::member(member), request).await.map(drop)
+                match self.kv.range_of_few(&Caller::member(member), request).await {
+                    // The users have changed during the read.
+                    Ok(_) | Err(Error::OldAuthRevision) => Ok(()),
+                    Err(error) => Err(error),
+                }
             }
             Check::NonLearner => member.check_not_learner(),
-            // etcd fails this check while the alarm CORRUPT is active. This member ends at an alarm.
+            Check::DataCorruption if member.cluster().alarms.has(AlarmType::Corrupt) => {
+                Err(Error::Corrupt)
+            }
             Check::DataCorruption => Ok(()),
         }
     }

@@ -1,10 +1,12 @@
 //! The stream on which a client renews its leases.
 
 use super::decode::Requests;
+use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::Member;
 use crate::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::peer::Renewer;
+use crate::state::auth::Right;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ const STREAM_IDS_MAX: usize = 1024;
 struct KeepAlive {
     member: Arc<Member>,
     renewer: Arc<Renewer>,
+    caller: Caller,
     requests: Requests<LeaseKeepAliveRequest>,
     /// The leases of the requests without a response.
     ids: Vec<i64>,
@@ -27,9 +30,10 @@ struct KeepAlive {
 pub(super) fn responses(
     member: Arc<Member>,
     renewer: Arc<Renewer>,
+    caller: Caller,
     requests: Requests<LeaseKeepAliveRequest>,
 ) -> impl Stream<Item = Result<LeaseKeepAliveResponse, Error>> + Send {
-    let client = KeepAlive { member, renewer, requests, ids: Vec::new(), end: None };
+    let client = KeepAlive { member, renewer, caller, requests, ids: Vec::new(), end: None };
     let batches = stream::try_unfold(client, |mut client| async {
         let responses = client.next().await?;
         Ok::<_, Error>(responses.map(|batch| (stream::iter(batch.map(Ok)), client)))
@@ -54,12 +58,20 @@ impl KeepAlive {
         Ok(Some(renewed.map(move |(id, ttl)| LeaseKeepAliveResponse { header, id, ttl })))
     }
 
+    /// Returns the id of a lease if the caller may write all its keys.
+    fn allowed(&self, id: i64) -> Result<i64, Error> {
+        let (member, store) = (&self.member, self.member.store());
+        self.caller.check(member, |access| access.check_lease(store, Right::Write, id)).map(|_| id)
+    }
+
     /// Takes the requests that have arrived. Waits only if there is nothing to renew.
     fn poll_requests(&mut self, context: &mut Context<'_>) -> Poll<()> {
         while self.end.is_none() && self.ids.len() < STREAM_IDS_MAX {
             match self.requests.poll_next_unpin(context) {
-                Poll::Ready(Some(Ok(request))) => self.ids.push(request.id),
-                Poll::Ready(Some(Err(status))) => self.end = Some(Err(status)),
+                Poll::Ready(Some(request)) => match request.and_then(|it| self.allowed(it.id)) {
+                    Ok(id) => self.ids.push(id),
+                    Err(error) => self.end = Some(Err(error)),
+                },
                 Poll::Ready(None) => self.end = Some(Ok(())),
                 Poll::Pending if self.ids.is_empty() => return Poll::Pending,
                 Poll::Pending => break,

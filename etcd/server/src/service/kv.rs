@@ -3,10 +3,12 @@
 use super::decode::EncodedTxn;
 use super::encode::Prepared;
 use super::range::{self, LongRange};
-use crate::auth::Caller;
+use crate::auth::{Allowed, Caller};
 use crate::error::Error;
+use crate::member::alarms::check_quota;
 use crate::member::{Member, propose};
 use crate::messages::{CompactionRequest, CompactionResponse, RangeStreamResponse};
+use crate::state::auth::Right;
 use crate::state::{Operation, Reply};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire_mvcc::is_read_only;
@@ -32,8 +34,7 @@ impl Kv {
         request: PutRequest,
     ) -> Result<PutResponse, Error> {
         request.check()?;
-        self.member.check_quota(request.cost())?;
-        let reply = propose(&self.member, caller.user(), Operation::Put(request)).await?;
+        let reply = self.write(caller, request.cost(), Operation::Put(request)).await?;
         let Reply::Put(mut response) = reply else { return Err(Error::UnexpectedReply) };
         self.member.complete(&mut response.header);
         Ok(response)
@@ -45,7 +46,7 @@ impl Kv {
         request: DeleteRangeRequest,
     ) -> Result<DeleteRangeResponse, Error> {
         request.check()?;
-        let reply = propose(&self.member, caller.user(), Operation::DeleteRange(request)).await?;
+        let reply = self.write(caller, 0, Operation::DeleteRange(request)).await?;
         let Reply::DeleteRange(mut response) = reply else { return Err(Error::UnexpectedReply) };
         self.member.complete(&mut response.header);
         Ok(response)
@@ -59,10 +60,12 @@ impl Kv {
         if !request.serializable {
             self.member.check_not_learner()?;
         }
-        match range::short(&self.member, &request, &caller.share).await? {
+        let allowed = self.begin_read(caller, &request).await?;
+        let response = match range::short(&self.member, &request, &caller.share).await? {
             Some(response) => Prepared::whole(&response),
             None => LongRange::open(&self.member, request, &caller.share).await?.encode().await,
-        }
+        };
+        allowed.confirm(&self.member).and(response)
     }
 
     /// Answers another service, which asks for few keys.
@@ -71,7 +74,9 @@ impl Kv {
         caller: &Caller,
         request: RangeRequest,
     ) -> Result<RangeResponse, Error> {
-        range::few(&self.member, request, &caller.share).await
+        let allowed = self.begin_read(caller, &request).await?;
+        let response = range::few(&self.member, request, &caller.share).await;
+        allowed.confirm(&self.member).and(response)
     }
 
     pub(super) async fn range_stream(
@@ -85,6 +90,7 @@ impl Kv {
         if request.has_revision_filters() {
             return Err(Error::StreamFilters);
         }
+        let allowed = self.begin_read(caller, &request).await?;
         let responses = match range::short(&self.member, &request, &caller.share).await? {
             Some(response) => stream::iter([Ok(response)]).left_stream(),
             None => LongRange::open(&self.member, request, &caller.share)
@@ -92,6 +98,8 @@ impl Kv {
                 .into_stream()
                 .right_stream(),
         };
+        // The revision of the range is fixed by now.
+        allowed.confirm(&self.member)?;
         Ok(responses.map_ok(|response| RangeStreamResponse { response: Some(response) }))
     }
 
@@ -108,7 +116,11 @@ impl Kv {
         if !all_ranges(&request, |range| range.serializable) {
             self.member.read().await?;
         }
-        range::txn(&self.member, request, &caller.share).await
+        let member = &self.member;
+        member.check_sound()?;
+        let allowed = caller.check(member, |access| access.check_txn(member.store(), &request))?;
+        let response = range::txn(member, request, &caller.share).await;
+        allowed.confirm(member).and(response)
     }
 
     /// Executes a transaction through the log.
@@ -118,8 +130,7 @@ impl Kv {
         request: TxnRequest,
     ) -> Result<TxnResponse, Error> {
         request.check(self.member.config.txn_ops_max)?;
-        self.member.check_quota(request.cost())?;
-        let reply = propose(&self.member, caller.user(), Operation::Txn(request)).await?;
+        let reply = self.write(caller, request.cost(), Operation::Txn(request)).await?;
         let Reply::Txn(mut response) = reply else { return Err(Error::UnexpectedReply) };
         self.member.complete(&mut response.header);
         Ok(response)
@@ -131,16 +142,48 @@ impl Kv {
         request: CompactionRequest,
     ) -> Result<CompactionResponse, Error> {
         let member = &self.member;
-        let reply = propose(member, caller.user(), Operation::Compaction(request)).await?;
+        let reply = self.write(caller, 0, Operation::Compaction(request)).await?;
         let Reply::Done { revision } = reply else { return Err(Error::UnexpectedReply) };
-        while request.physical && member.store().is_compacting() {
-            if member.server.node.since_tick() > member.timeout {
-                return Err(Error::Timeout);
-            }
-            tokio::time::sleep(COMPACTION_POLL).await;
+        if request.physical {
+            wait_for_compaction(member).await?;
         }
         Ok(CompactionResponse { header: member.header(revision) })
     }
+
+    /// Executes an operation through the log, where each member checks the caller's rights. `cost` counts against
+    /// the quota.
+    pub(super) async fn write(
+        &self,
+        caller: &Caller,
+        cost: u64,
+        operation: Operation,
+    ) -> Result<Reply, Error> {
+        let member = &self.member;
+        member.check_sound()?;
+        check_quota(member, cost).await?;
+        propose(member, caller.user(member)?.as_ref(), operation).await
+    }
+
+    /// Catches up if the range is linearizable. Then the caller's rights are the newest too, and are checked.
+    async fn begin_read(&self, caller: &Caller, range: &RangeRequest) -> Result<Allowed, Error> {
+        range.check()?;
+        if !range.serializable {
+            self.member.read().await?;
+        }
+        self.member.check_sound()?;
+        caller.check(&self.member, |access| access.check(Right::Read, &range.key, &range.range_end))
+    }
+}
+
+/// Waits until the versions are gone that a compaction has made unreadable.
+pub(super) async fn wait_for_compaction(member: &Member) -> Result<(), Error> {
+    while member.store().is_compacting() {
+        if member.server.node.since_tick() > member.timeout {
+            return Err(Error::Timeout);
+        }
+        tokio::time::sleep(COMPACTION_POLL).await;
+    }
+    Ok(())
 }
 
 /// Returns whether a condition is true for all ranges of a transaction that only reads.

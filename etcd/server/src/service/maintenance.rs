@@ -1,14 +1,16 @@
 //! The service `Maintenance`.
 
-use crate::auth::Caller;
+use super::kv::wait_for_compaction;
+use crate::auth::{Caller, Permission};
 use crate::error::Error;
-use crate::member::{Applier, Member, run_blocking};
+use crate::member::{Applier, Member, propose, run_blocking};
 use crate::messages::{
-    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
-    DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
-    MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest,
+    DefragmentResponse, DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
+    MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse,
 };
-use crate::state::ETCD_VERSION;
+use crate::state::{ALARM, ETCD_VERSION, Proposal, alarm_name};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use raftwire::MemberId;
@@ -37,7 +39,13 @@ impl Maintenance {
         let status = self.member.status();
         let (size, in_use) = self.member.store().file_size();
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-        let errors = status.leader.is_none().then(|| Error::NoLeader.to_string());
+        let mut errors =
+            Vec::from_iter(status.leader.is_none().then(|| Error::NoLeader.to_string()));
+        errors.extend(self.member.cluster().alarms.list().map(
+            |AlarmMember { member_id, alarm }| {
+                format!("memberID:{member_id} alarm:{}", alarm_name(alarm))
+            },
+        ));
         Ok(StatusResponse {
             header: self.member.current_header(),
             version: ETCD_VERSION.to_owned(),
@@ -46,7 +54,7 @@ impl Maintenance {
             raft_index: status.commit,
             raft_term: status.term,
             raft_applied_index: status.applied,
-            errors: errors.into_iter().collect(),
+            errors,
             db_size_in_use: bytes(in_use),
             is_learner: status.is_learner(),
             storage_version: STORAGE_VERSION.to_owned(),
@@ -55,23 +63,43 @@ impl Maintenance {
         })
     }
 
-    /// Returns the alarms. There are none, because the member ends when one is raised.
+    /// Lists, raises or disarms alarms. The response has those that it is about.
     pub(super) async fn alarm(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: AlarmRequest,
     ) -> Result<AlarmResponse, Error> {
-        if request.action() == AlarmAction::Activate && request.alarm != AlarmType::None as i32 {
-            return Err(Error::NoAlarms);
-        }
-        Ok(AlarmResponse { header: self.member.current_header(), alarms: Vec::new() })
+        let (member, AlarmRequest { member_id, alarm, .. }) = (&self.member, request);
+        let is_any = alarm == AlarmType::None as i32;
+        let alarms = match AlarmAction::try_from(request.action).map_err(|_| Error::UnknownAlarm)? {
+            AlarmAction::Get => {
+                member.read().await?;
+                member.cluster().alarms.list().filter(|it| is_any || it.alarm == alarm).collect()
+            }
+            // An unknown alarm makes etcd 3.5 panic.
+            AlarmAction::Activate if AlarmType::try_from(alarm).is_err() => {
+                return Err(Error::UnknownAlarm);
+            }
+            AlarmAction::Activate | AlarmAction::Deactivate => {
+                caller.admit(member, Permission::Root).await?;
+                let proposal = Proposal::control(ALARM, &request);
+                match propose(member, caller.user(member)?.as_ref(), proposal).await {
+                    Ok(_) if !is_any => vec![AlarmMember { member_id, alarm }],
+                    Ok(_) | Err(Error::AlarmNotRaised) => Vec::new(),
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        Ok(AlarmResponse { header: member.current_header(), alarms })
     }
 
+    /// Waits until the space that a compaction frees can be used again. The file keeps its size.
     pub(super) async fn defragment(
         &self,
         _: &Caller,
         _: DefragmentRequest,
     ) -> Result<DefragmentResponse, Error> {
+        wait_for_compaction(&self.member).await?;
         Ok(DefragmentResponse {})
     }
 
@@ -120,6 +148,7 @@ impl Maintenance {
         caller: &Caller,
         _: SnapshotRequest,
     ) -> Result<impl Stream<Item = Result<SnapshotResponse, Error>> + use<>, Error> {
+        self.member.check_sound()?;
         let failed = |error: std::io::Error| Error::Database { cause: error.to_string() };
         let place = caller.share.responses.take(1).await;
         let member = self.member.clone();

@@ -3,13 +3,14 @@
 //! ```text
 //! decode, encode   messages from and to bytes
 //! range, events    read the store without blocking
-//! kv, watch, lease, keep_alive, cluster, maintenance, election, lock, health     the services
+//! kv, watch, lease, keep_alive, cluster, maintenance, auth, election, lock, health     the services
 //! services         Services: one of each
 //! table            a row for each method
 //! call             admits a request, calls its method, and counts it
 //! scrape           the metrics as text
 //! ```
 
+mod auth;
 mod call;
 mod cluster;
 mod decode;

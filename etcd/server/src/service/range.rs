@@ -30,10 +30,6 @@ pub(super) async fn short(
     request: &RangeRequest,
     share: &Share,
 ) -> Result<Option<RangeResponse>, Error> {
-    request.check()?;
-    if !request.serializable {
-        member.read().await?;
-    }
     let mut response =
         read_short(member, share, request, Store::range_if_cached, Store::range_if_short).await?;
     response.iter_mut().for_each(|response| member.complete(&mut response.header));

@@ -1,5 +1,6 @@
 //! The services of one member.
 
+use super::auth::Auth;
 use super::cluster::Cluster;
 use super::election::Election;
 use super::health::Health;
@@ -14,6 +15,8 @@ use std::sync::Arc;
 
 #[derive(Debug)]
 pub(super) struct Services {
+    pub(super) member: Arc<Member>,
+    pub(super) auth: Auth,
     pub(super) kv: Kv,
     pub(super) watch: Watch,
     pub(super) lease: Lease,
@@ -30,6 +33,8 @@ impl Services {
         let lease = Lease::new(member.clone(), leader.clone());
         let election = Election { kv: kv.clone(), watch: watch.clone(), lease: lease.clone() };
         Self {
+            member: member.clone(),
+            auth: Auth { member: member.clone() },
             cluster: Cluster { member: member.clone(), leader },
             maintenance: Maintenance { member: member.clone() },
             lock: Lock { election: election.clone() },

@@ -8,16 +8,21 @@ use super::services::Services;
 use crate::auth::{Caller, Permission};
 use crate::error::Error;
 use crate::messages::{
-    AlarmRequest, AlarmResponse, CampaignRequest, CampaignResponse, CompactionRequest,
-    CompactionResponse, DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse,
-    HashRequest, HashResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse,
-    LeaderRequest, LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
-    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LockRequest,
-    LockResponse, MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest,
-    MemberUpdateRequest, MembersResponse, MoveLeaderRequest, MoveLeaderResponse, ProclaimRequest,
-    RangeStreamResponse, ResignRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
-    StatusResponse, UnlockRequest, WatchRequest,
+    AlarmRequest, AlarmResponse, AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest,
+    AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,
+    AuthRoleListRequest, AuthRoleListResponse, AuthRoleRevokePermissionRequest, AuthStatusRequest,
+    AuthStatusResponse, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
+    AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
+    AuthUserListResponse, AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse,
+    CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, DefragmentRequest,
+    DefragmentResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse, HeaderResponse,
+    HealthCheckRequest, HealthCheckResponse, LeaderRequest, LeaderResponse, LeaseGrantRequest,
+    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, LockRequest, LockResponse, MemberAddRequest, MemberAddResponse,
+    MemberIdRequest, MemberListRequest, MemberUpdateRequest, MembersResponse, MoveLeaderRequest,
+    MoveLeaderResponse, ProclaimRequest, RangeStreamResponse, ResignRequest, SnapshotRequest,
+    SnapshotResponse, StatusRequest, StatusResponse, UnlockRequest, WatchRequest,
 };
 use futures_util::future::BoxFuture;
 use raftwire_mvcc::messages::{
@@ -34,10 +39,11 @@ pub(crate) struct Method {
     pub(crate) kind: Kind,
     /// The paths for JSON.
     routes: &'static [&'static str],
+    #[cfg(test)]
     pub(super) permission: Permission,
     pub(super) served_by: ServedBy,
     pub(super) priority: Priority,
-    /// Decodes the requests, calls the function of the service, and encodes the responses.
+    /// Checks the caller, decodes the requests, calls the function of the service, and encodes the responses.
     pub(super) run: Run,
     /// Asserts that the types of the request and of the response match their descriptors.
     #[cfg(test)]
@@ -67,9 +73,11 @@ pub(super) enum ServedBy {
     AnyMember,
 }
 
-/// Which requests are refused first when the memory is short.
+/// Which requests are served first under overload, and which are refused first when the memory is short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
+    /// The method keeps leases alive, or tells an operator about the cluster.
+    First,
     Normal,
     /// The method may keep its request for any time. So its requests must leave room for the others.
     Low,
@@ -86,10 +94,12 @@ macro_rules! methods {
             name: $name,
             kind: Kind::$kind,
             routes: &$routes,
+            #[cfg(test)]
             permission: Permission::$permission,
             served_by: ServedBy::$served_by,
             priority: Priority::$priority,
             run: |services, caller, input| Box::pin(async move {
+                caller.admit(&services.member, Permission::$permission).await?;
                 let function = |request| services.$field.$function(&caller, request);
                 methods!(@$kind function, input, $request, $response)
             }),
@@ -133,27 +143,27 @@ const METHODS: &[Method] = methods! {
     "etcdserverpb.Lease" "LeaseRevoke" Unary lease.revoke(LeaseRevokeRequest) -> LeaseRevokeResponse,
         ["/v3/lease/revoke", "/v3/kv/lease/revoke"], User, Voters, Normal;
     "etcdserverpb.Lease" "LeaseKeepAlive" Bidirectional lease.keep_alive(LeaseKeepAliveRequest) -> LeaseKeepAliveResponse,
-        ["/v3/lease/keepalive"], User, Voters, Normal;
+        ["/v3/lease/keepalive"], User, Voters, First;
     "etcdserverpb.Lease" "LeaseTimeToLive" Unary lease.time_to_live(LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse,
         ["/v3/lease/timetolive", "/v3/kv/lease/timetolive"], User, Voters, Normal;
     "etcdserverpb.Lease" "LeaseLeases" Unary lease.list(LeaseLeasesRequest) -> LeaseLeasesResponse,
         ["/v3/lease/leases", "/v3/kv/lease/leases"], User, Voters, Normal;
 
     "etcdserverpb.Cluster" "MemberAdd" Unary cluster.add(MemberAddRequest) -> MemberAddResponse,
-        ["/v3/cluster/member/add"], Root, Voters, Normal;
+        ["/v3/cluster/member/add"], Root, Voters, First;
     "etcdserverpb.Cluster" "MemberRemove" Unary cluster.remove(MemberIdRequest) -> MembersResponse,
-        ["/v3/cluster/member/remove"], Root, Voters, Normal;
+        ["/v3/cluster/member/remove"], Root, Voters, First;
     "etcdserverpb.Cluster" "MemberUpdate" Unary cluster.update(MemberUpdateRequest) -> MembersResponse,
-        ["/v3/cluster/member/update"], Root, Voters, Normal;
+        ["/v3/cluster/member/update"], Root, Voters, First;
     "etcdserverpb.Cluster" "MemberList" Unary cluster.list(MemberListRequest) -> MembersResponse,
-        ["/v3/cluster/member/list"], User, Voters, Normal;
+        ["/v3/cluster/member/list"], User, Voters, First;
     "etcdserverpb.Cluster" "MemberPromote" Unary cluster.promote(MemberIdRequest) -> MembersResponse,
-        ["/v3/cluster/member/promote"], Root, Voters, Normal;
+        ["/v3/cluster/member/promote"], Root, Voters, First;
 
     "etcdserverpb.Maintenance" "Alarm" Unary maintenance.alarm(AlarmRequest) -> AlarmResponse,
-        ["/v3/maintenance/alarm"], User, Voters, Normal;
+        ["/v3/maintenance/alarm"], User, Voters, First;
     "etcdserverpb.Maintenance" "Status" Unary maintenance.status(StatusRequest) -> StatusResponse,
-        ["/v3/maintenance/status"], User, AnyMember, Normal;
+        ["/v3/maintenance/status"], User, AnyMember, First;
     "etcdserverpb.Maintenance" "Defragment" Unary maintenance.defragment(DefragmentRequest) -> DefragmentResponse,
         ["/v3/maintenance/defragment"], Root, Voters, Normal;
     "etcdserverpb.Maintenance" "Hash" Unary maintenance.hash(HashRequest) -> HashResponse,
@@ -164,6 +174,41 @@ const METHODS: &[Method] = methods! {
         ["/v3/maintenance/snapshot"], Root, AnyMember, Normal;
     "etcdserverpb.Maintenance" "MoveLeader" Unary maintenance.move_leader(MoveLeaderRequest) -> MoveLeaderResponse,
         ["/v3/maintenance/transfer-leadership"], Root, Voters, Normal;
+
+    "etcdserverpb.Auth" "AuthEnable" Unary auth.enable(AuthEnableRequest) -> HeaderResponse,
+        ["/v3/auth/enable"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "AuthDisable" Unary auth.disable(AuthDisableRequest) -> HeaderResponse,
+        ["/v3/auth/disable"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "AuthStatus" Unary auth.status(AuthStatusRequest) -> AuthStatusResponse,
+        ["/v3/auth/status"], Anyone, Voters, Normal;
+    "etcdserverpb.Auth" "Authenticate" Unary auth.authenticate(AuthenticateRequest) -> AuthenticateResponse,
+        ["/v3/auth/authenticate"], Anyone, Voters, Low;
+    "etcdserverpb.Auth" "UserAdd" Unary auth.add_user(AuthUserAddRequest) -> HeaderResponse,
+        ["/v3/auth/user/add"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "UserGet" Unary auth.user(AuthUserGetRequest) -> AuthUserGetResponse,
+        ["/v3/auth/user/get"], User, Voters, Normal;
+    "etcdserverpb.Auth" "UserList" Unary auth.users(AuthUserListRequest) -> AuthUserListResponse,
+        ["/v3/auth/user/list"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "UserDelete" Unary auth.delete_user(AuthUserDeleteRequest) -> HeaderResponse,
+        ["/v3/auth/user/delete"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "UserChangePassword" Unary auth.change_password(AuthUserChangePasswordRequest) -> HeaderResponse,
+        ["/v3/auth/user/changepw"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "UserGrantRole" Unary auth.grant_role(AuthUserGrantRoleRequest) -> HeaderResponse,
+        ["/v3/auth/user/grant"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "UserRevokeRole" Unary auth.revoke_role(AuthUserRevokeRoleRequest) -> HeaderResponse,
+        ["/v3/auth/user/revoke"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "RoleAdd" Unary auth.add_role(AuthRoleAddRequest) -> HeaderResponse,
+        ["/v3/auth/role/add"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "RoleGet" Unary auth.role(AuthRoleGetRequest) -> AuthRoleGetResponse,
+        ["/v3/auth/role/get"], User, Voters, Normal;
+    "etcdserverpb.Auth" "RoleList" Unary auth.roles(AuthRoleListRequest) -> AuthRoleListResponse,
+        ["/v3/auth/role/list"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "RoleDelete" Unary auth.delete_role(AuthRoleDeleteRequest) -> HeaderResponse,
+        ["/v3/auth/role/delete"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "RoleGrantPermission" Unary auth.grant_permission(AuthRoleGrantPermissionRequest) -> HeaderResponse,
+        ["/v3/auth/role/grant"], Root, Voters, Normal;
+    "etcdserverpb.Auth" "RoleRevokePermission" Unary auth.revoke_permission(AuthRoleRevokePermissionRequest) -> HeaderResponse,
+        ["/v3/auth/role/revoke"], Root, Voters, Normal;
 
     "v3lockpb.Lock" "Lock" Unary lock.lock(LockRequest) -> LockResponse,
         ["/v3/lock/lock"], User, Voters, Low;
@@ -182,7 +227,7 @@ const METHODS: &[Method] = methods! {
         ["/v3/election/resign"], User, Voters, Normal;
 
     "grpc.health.v1.Health" "Check" Unary health.check(HealthCheckRequest) -> HealthCheckResponse,
-        [], Anyone, Voters, Normal;
+        [], Anyone, Voters, First;
     "grpc.health.v1.Health" "Watch" Subscription health.watch(HealthCheckRequest) -> HealthCheckResponse,
         [], Anyone, Voters, Low;
 };

@@ -1,29 +1,38 @@
-use super::table::{Kind, MethodId};
-use super::{Dispatcher, Encoded, Input, Metadata};
-use crate::auth::{Caller, Connection, Permission};
+use super::table::{Kind, Method, MethodId};
+use super::{Dispatcher, Encoded, Input, Metadata, PREFIX_BYTES};
+use crate::auth::{Caller, Connection, Permission, login};
 use crate::config::{Host, Values};
 use crate::error::Error;
 use crate::member::{Member, Server};
 use crate::messages::tests::pool;
-use crate::messages::{LeaderRequest, LockRequest};
+use crate::messages::{
+    AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, LeaderRequest,
+    LeaseGrantRequest, LockRequest,
+};
 use crate::peer::{LeaderClient, PeerClient};
+use crate::state::Operation;
 use bytes::Bytes;
+use futures_util::StreamExt;
 use prost::Message;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig};
+use raftwire_mvcc::messages::{PutRequest, WatchResponse};
 use raftwire_storage::disk::OsDisk;
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 fn start(dir: &Path, memory_bytes: Option<u64>) -> Dispatcher {
     let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
     config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
-    config.request_timeout = std::time::Duration::from_secs(60);
+    config.request_timeout = Duration::from_secs(60);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
     let host = Host { processors: 2, memory_bytes };
-    let member = Arc::new(Member::new(server, Values::default().service, &host));
+    let mut service = Values::default().service;
+    service.auth.bcrypt_cost = 4;
+    let member = Arc::new(Member::new(server, service, &host));
     let leader = LeaderClient::new(member.clone(), Arc::new(PeerClient::new(None)));
     Dispatcher::new(member, Arc::new(leader))
 }
@@ -53,20 +62,95 @@ fn each_row_matches_the_descriptor_of_its_method() {
     }
 }
 
+/// Sends a request to the service `Auth`, while the authentication is off.
+async fn change(to: &Dispatcher, name: &str, request: &impl Message) {
+    let path = format!("/etcdserverpb.Auth/{name}");
+    call(to, Caller::member(&to.member), &path, request).await.unwrap();
+}
+
+/// Returns the error of a method, even if it comes as the first response. Each request is about the key, user
+/// or role `secret`, and about lease 7.
+async fn error_of(to: &Dispatcher, method: MethodId, caller: Caller) -> Option<String> {
+    let (row, name) = (method.row(), &b"\x0a\x06secret"[..]);
+    let in_field =
+        |tag: u8, inner: &[u8]| [&[tag << 3 | 2, inner.len().try_into().unwrap()], inner].concat();
+    let request = match row.name {
+        "Txn" => in_field(2, &in_field(1, name)),
+        "Watch" if row.kind == Kind::Bidirectional => in_field(1, name),
+        "Proclaim" | "Resign" => in_field(1, &in_field(2, b"secret")),
+        "LeaseRevoke" | "LeaseKeepAlive" => vec![8, 7],
+        "LeaseTimeToLive" => vec![8, 7, 16, 1],
+        "LeaseGrant" | "MemberList" | "Check" | "Watch" => Vec::new(),
+        // Raises NOSPACE.
+        "Alarm" => vec![8, 1, 24, 1],
+        _ => name.into(),
+    };
+    let input = Input::One(request.into());
+    let first = match to.call(method, caller, Metadata::default(), || Ok(input)).await {
+        Ok(Encoded::Stream(mut parts)) => parts.next().await.unwrap(),
+        answer => answer.map(|_| Bytes::new()),
+    };
+    match first {
+        Ok(message) if row.service == "etcdserverpb.Watch" => {
+            let reason = WatchResponse::decode(&message[PREFIX_BYTES..]).unwrap().cancel_reason;
+            reason.split_once("desc = ").map(|(_, text)| text.to_owned())
+        }
+        first => first.err().map(|error| error.to_string()),
+    }
+}
+
 #[tokio::test]
-async fn a_caller_without_the_permission_of_a_row_is_refused_before_its_request_is_read() {
+async fn each_method_refuses_a_caller_without_a_token_with_an_expired_one_or_without_rights() {
     let dir = tempfile::tempdir().unwrap();
     let dispatcher = start(dir.path(), None);
-    for method in MethodId::all() {
-        for permission in [Permission::Anyone, Permission::User, Permission::Root] {
-            let caller = Caller::member(&dispatcher.member).with(permission);
-            let answer =
-                dispatcher.call(method, caller, Metadata::default(), || Err(Error::NoMessage));
-            let may = permission >= method.row().permission;
-            let expected = if may { Error::NoMessage } else { Error::PermissionDenied };
-            assert_eq!(answer.await.err(), Some(expected), "{}", method.row().name);
+    let (to, member) = (&dispatcher, &dispatcher.member);
+    for name in ["root", "ann"] {
+        let (name, password) = (name.to_owned(), "pw".to_owned());
+        change(to, "UserAdd", &AuthUserAddRequest { name, password, ..Default::default() }).await;
+    }
+    change(
+        to,
+        "UserGrantRole",
+        &AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() },
+    )
+    .await;
+    member
+        .server
+        .propose(Operation::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 600 }))
+        .await
+        .unwrap();
+    let put = PutRequest { key: "secret".into(), lease: 7, ..Default::default() };
+    member.server.propose(Operation::Put(put)).await.unwrap();
+    change(to, "AuthEnable", &AuthEnableRequest {}).await;
+    let term = member.status().term;
+    member.store().start_leases_in(term, Duration::ZERO, Duration::ZERO);
+
+    let log_in = |name: &str| login::log_in(member, name.to_owned(), "pw".to_owned());
+    let (connection, root) = (Connection::new(member, None), log_in("root").await.unwrap());
+    // These are open to anyone, as in etcd. Logging in fails only because of its name.
+    let open = ["Check", "Authenticate"];
+    let for_users = ["LeaseGrant", "MemberList", "Status", "AuthStatus"];
+    let ann = log_in("ann").await.unwrap();
+    for (token, ttl, error, allowed) in [
+        (None, 300, Error::UserEmpty, &["AuthStatus"][..]),
+        (Some(ann), 300, Error::PermissionDenied, &for_users),
+        (Some(root), 0, Error::InvalidToken, &[]),
+    ] {
+        member.state().tokens().ttl = Duration::from_secs(ttl);
+        for method in MethodId::all() {
+            let Method { service, name, permission, .. } = *method.row();
+            let caller = connection.caller(token.as_ref().map(String::as_bytes));
+            let is_open = open.contains(&name) || service == "grpc.health.v1.Health";
+            assert!(!is_open || permission == Permission::Anyone);
+            let expected = match name {
+                "Authenticate" => Some(Error::AuthFailed.to_string()),
+                _ if is_open || allowed.contains(&name) => None,
+                _ => Some(error.to_string()),
+            };
+            assert_eq!(error_of(to, method, caller).await, expected, "{service} {name}");
         }
     }
+    assert_eq!((member.store().revision(), member.cluster().alarms.is_empty()), (2, true));
 }
 
 #[tokio::test]
@@ -91,7 +175,7 @@ async fn two_members_in_one_process_have_their_own_budgets_and_metrics() {
 async fn the_entries_of_a_lock_name_its_caller() {
     let dir = tempfile::tempdir().unwrap();
     let dispatcher = start(dir.path(), None);
-    let caller = Connection::new(&dispatcher.member, Some("ann".into())).caller(&dispatcher.member);
+    let caller = Connection::new(&dispatcher.member, Some("ann".into())).caller(None);
     let request = LockRequest { name: "door".into(), lease: 0 };
     call(&dispatcher, caller, "/v3lockpb.Lock/Lock", &request).await.unwrap();
     dispatcher.member.server.node.stop().await;

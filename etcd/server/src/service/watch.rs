@@ -6,6 +6,7 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::Member;
 use crate::messages::{WatchCancelRequest, WatchOperation, WatchRequest};
+use crate::state::auth::Right;
 use futures_util::{Stream, StreamExt};
 use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
 use std::pin::Pin;
@@ -27,6 +28,8 @@ impl Watch {
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         progress.reset();
         Watches {
+            member: self.member.clone(),
+            caller: caller.clone(),
             requests,
             events: Events::new(self.member.clone(), caller.share.clone()),
             progress,
@@ -35,11 +38,22 @@ impl Watch {
     }
 
     /// Creates a watch for another service, on a stream of its own.
-    pub(super) fn watch_alone(&self, caller: &Caller, watch: &WatchCreateRequest) -> Events {
+    pub(super) fn watch_alone(
+        &self,
+        caller: &Caller,
+        watch: &WatchCreateRequest,
+    ) -> Result<Events, Error> {
+        check(&self.member, caller, watch)?;
         let events = Events::new(self.member.clone(), caller.share.clone());
         events.watches().into_iter().for_each(|watches| watches.create(watch));
-        events
+        Ok(events)
     }
+}
+
+/// Fails unless the caller may read the keys of a watch. As in etcd, the watch then outlives that right.
+fn check(member: &Member, caller: &Caller, watch: &WatchCreateRequest) -> Result<(), Error> {
+    let key: &[u8] = if watch.key.is_empty() { b"\0" } else { &watch.key };
+    caller.check(member, |access| access.check(Right::Read, key, &watch.range_end)).map(drop)
 }
 
 /// The watches of one client.
@@ -47,6 +61,8 @@ impl Watch {
 /// The same task reads the requests and writes the responses. So a client that does not read cannot
 /// queue further requests.
 pub(super) struct Watches {
+    member: Arc<Member>,
+    caller: Caller,
     requests: Requests<WatchRequest>,
     events: Events,
     progress: Interval,
@@ -69,7 +85,14 @@ impl Watches {
             // A client that has sent its last request still gets events.
             let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(context) else { break };
             match request?.operation {
-                Some(WatchOperation::Create(create)) => watches.create(&create),
+                Some(WatchOperation::Create(create)) => {
+                    match check(&self.member, &self.caller, &create) {
+                        Ok(()) => watches.create(&create),
+                        // Go's client compares this text, and logs in again if the token is invalid.
+                        Err(error) => watches
+                            .refuse(format!("rpc error: code = {:?} desc = {error}", error.code())),
+                    }
+                }
                 Some(WatchOperation::Cancel(WatchCancelRequest { watch_id })) => {
                     watches.cancel(watch_id);
                 }

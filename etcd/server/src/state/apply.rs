@@ -1,24 +1,30 @@
 //! Applies the entries of the log to the state.
 
+use super::auth::{AuthChange, Tokens};
 use super::cluster::Cluster;
 use super::cluster_version::ClusterVersion;
-use super::entry::{self, LEVELS_MAX, Meaning};
+use super::entry::{self, Control, LEVELS_MAX, Meaning};
 use super::file::{io_error, open};
 use super::request::Operation;
 use super::txn::{LEVELS_USUAL, without_reads};
 use super::unsupported::Unsupported;
+use crate::error::Error as Refusal;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use raftwire_consensus::Committed;
 use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, Request, TxnRequest, TxnResponse};
 use raftwire_mvcc::{Error, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{io, thread};
 
 /// The stack that one level of a transaction may take.
 const LEVEL_STACK_BYTES: usize = 16 << 10;
+
+/// The default of `--bcrypt-cost`.
+const BCRYPT_COST: u32 = 10;
 
 /// All that the members of a cluster replicate. One thread changes it, and any thread may read it.
 pub(crate) struct State {
@@ -27,6 +33,12 @@ pub(crate) struct State {
     /// The file of the store.
     pub(crate) file: PathBuf,
     cluster: RwLock<Arc<Cluster>>,
+    /// Copies of what `cluster` has, so that a request needs no lock while there are no users and no alarms.
+    auth_revision: AtomicU64,
+    has_alarm: AtomicBool,
+    tokens: Mutex<Tokens>,
+    /// The cost of the hashes that this member makes of plain passwords in the log.
+    bcrypt_cost: AtomicU32,
 }
 
 /// The id of a request, and its reply.
@@ -58,12 +70,26 @@ impl State {
     pub(crate) fn open(disk: &dyn Disk, file: &Path, options: Options) -> io::Result<Self> {
         let store = open(disk, file, options)?;
         let cluster = Cluster::load(&store).map_err(|error| io_error(file, &error))?;
-        Ok(Self { store, file: file.to_owned(), cluster: RwLock::new(Arc::new(cluster)) })
+        let state = Self {
+            store,
+            file: file.to_owned(),
+            cluster: RwLock::new(Arc::new(cluster)),
+            auth_revision: AtomicU64::default(),
+            has_alarm: AtomicBool::default(),
+            tokens: Mutex::default(),
+            bcrypt_cost: AtomicU32::new(BCRYPT_COST),
+        };
+        state.change_cluster(|_| ());
+        Ok(state)
     }
 
     /// Replaces the state with that in the store of a leader. Returns the old store.
     pub(crate) fn replace(&self, store: Store) -> io::Result<Store> {
         let new = Cluster::load(&store).map_err(|error| io_error(&self.file, &error))?;
+        // This member has missed the entries that have ended some of the tokens.
+        if new.auth.revision != self.cluster().auth.revision {
+            self.tokens().log_out_all();
+        }
         self.change_cluster(|cluster| *cluster = new);
         Ok(self.store.replace(store))
     }
@@ -73,8 +99,27 @@ impl State {
         self.cluster.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn change_cluster(&self, change: impl FnOnce(&mut Cluster)) {
-        change(Arc::make_mut(&mut self.cluster.write().unwrap_or_else(PoisonError::into_inner)));
+    /// Returns the revision of the users and roles, if the authentication is on.
+    pub(crate) fn auth_revision(&self) -> Option<u64> {
+        Some(self.auth_revision.load(Ordering::Acquire)).filter(|revision| *revision != 0)
+    }
+
+    pub(crate) fn tokens(&self) -> MutexGuard<'_, Tokens> {
+        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_bcrypt_cost(&self, cost: u32) {
+        self.bcrypt_cost.store(cost, Ordering::Relaxed);
+    }
+
+    fn change_cluster<T>(&self, change: impl FnOnce(&mut Cluster) -> T) -> T {
+        let mut cluster = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
+        let result = change(Arc::make_mut(&mut cluster));
+        let Cluster { auth, alarms, .. } = &**cluster;
+        self.auth_revision
+            .store(if auth.is_enabled { auth.revision } else { 0 }, Ordering::Release);
+        self.has_alarm.store(!alarms.is_empty(), Ordering::Release);
+        result
     }
 
     /// Applies an entry. Returns the answer if a client waits for it.
@@ -99,28 +144,34 @@ impl State {
         is_awaited: &dyn Fn(u64) -> bool,
     ) -> io::Result<Option<Answer>> {
         let Committed { index, term, request, members } = committed;
-        let refuse = |why: Unsupported| why.refuse(format_args!("entry {index}"));
-        let failed = |error: &Error| io_error(&self.file, error);
         // The database must not get the index of an entry that is refused. So this comes first.
-        let operation = match request.map(|request| entry::read(request, levels_max)) {
-            None | Some(Ok(Meaning::Nothing)) => None,
-            Some(Ok(Meaning::Operation(id, operation))) => Some((id, operation)),
-            Some(Ok(Meaning::Auth(change))) => {
-                let found = self.store.value(change.bucket, &change.name);
-                change.check(found.map_err(|error| failed(&error))?.is_some()).map_err(refuse)?;
-                None
-            }
+        let meaning = match request.map(|request| entry::read(request, levels_max)) {
+            None => Meaning::Nothing,
+            Some(Ok(meaning)) => meaning,
             Some(Err(Unsupported::Depth(levels @ ..=LEVELS_MAX))) => {
                 return self.apply_deep(committed, now, levels).map(|()| None);
             }
-            Some(Err(unsupported)) => return Err(refuse(unsupported)),
+            Some(Err(why)) => return Err(why.refuse(format_args!("entry {index}"))),
         };
         let entry = self.store.begin_entry(index, term);
         if let Some(members) = members {
             self.change_cluster(|cluster| cluster.set_members(&self.store, members));
         }
-        let Some((id, mut operation)) = operation else { return Ok(None) };
+        let data = request.map_or(&[][..], |data| data);
+        let (id, mut operation) = match meaning {
+            Meaning::Nothing => return Ok(None),
+            Meaning::Operation(id, operation) => (id, operation),
+            Meaning::Control(id, control) => {
+                let reply = self.control(*control, data, index, now).map_err(Refusal::into_reply);
+                let reply = reply.map(|()| Reply::Done { revision: self.store.revision() });
+                return Ok(is_awaited(id).then_some((id, reply)));
+            }
+        };
         let is_awaited = is_awaited(id);
+        // This comes before the reads are taken out, because they need rights too.
+        if let Err(refusal) = self.check(&operation, data) {
+            return Ok(is_awaited.then(|| (id, Err(refusal.into_reply()))));
+        }
         match &mut operation {
             _ if is_awaited => {}
             Operation::Put(put) => put.prev_kv = false,
@@ -131,7 +182,7 @@ impl State {
         match self.execute(operation, now) {
             Err(error @ (Error::Database(_) | Error::Failed(_) | Error::Invalid { .. })) => {
                 entry.fail(&error);
-                Err(failed(&error))
+                Err(io_error(&self.file, &error))
             }
             reply => Ok(is_awaited.then_some((id, reply))),
         }
@@ -146,6 +197,58 @@ impl State {
             let builder = thread::Builder::new().stack_size(levels * LEVEL_STACK_BYTES);
             let applied = builder.spawn_scoped(scope, apply)?.join();
             applied.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    /// Checks an operation against the alarms, and then against the rights of the user in its entry.
+    fn check(&self, operation: &Operation, entry: &[u8]) -> Result<(), Refusal> {
+        if self.auth_revision().is_none() && !self.has_alarm.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let (cluster, (name, revision)) = (self.cluster(), entry::user(entry));
+        cluster.alarms.check(operation)?;
+        let access = cluster.auth.access(name, revision);
+        access.map_or(Ok(()), |access| access.check_operation(&self.store, operation))
+    }
+
+    fn control(
+        &self,
+        control: Control,
+        entry: &[u8],
+        index: u64,
+        now: Duration,
+    ) -> Result<(), Refusal> {
+        match control {
+            Control::Alarm(request) => {
+                self.change_cluster(|cluster| cluster.alarms.apply(&self.store, request))
+            }
+            Control::LogIn { user, random } => {
+                self.cluster().auth.user_with_password(&user).map_err(|error| match error {
+                    Refusal::NoPasswordUser => Refusal::AuthFailed,
+                    other => other,
+                })?;
+                self.tokens().insert(&random, index, &user, now);
+                Ok(())
+            }
+            Control::Auth(change) => self.change_auth(change, entry),
+        }
+    }
+
+    fn change_auth(&self, mut change: AuthChange, entry: &[u8]) -> Result<(), Refusal> {
+        let (name, revision) = entry::user(entry);
+        self.cluster().auth.access(name, revision).map_or(Ok(()), |access| access.check_root())?;
+        change.hash_password(self.bcrypt_cost.load(Ordering::Relaxed))?;
+        self.change_cluster(|cluster| {
+            change.apply(&mut cluster.auth, &self.store)?;
+            // The tokens end before any other thread sees the new revision.
+            match &change {
+                AuthChange::Disable => self.tokens().log_out_all(),
+                AuthChange::DeleteUser { user } | AuthChange::ChangePassword { user, .. } => {
+                    self.tokens().log_out(user);
+                }
+                _ => {}
+            }
+            Ok(())
         })
     }
 

@@ -1,5 +1,7 @@
 //! What the log says about the cluster. Each change goes to the database too, as etcd stores it.
 
+use super::alarms::Alarms;
+use super::auth::Auth;
 use super::cluster_version::ClusterVersion;
 use super::request::MemberAttributes;
 use crate::messages::ClusterMember;
@@ -17,8 +19,6 @@ const MEMBERS: &str = "members";
 const REMOVED: &str = "members_removed";
 const CLUSTER: &str = "cluster";
 const CLUSTER_VERSION: &str = "clusterVersion";
-const AUTH: &str = "auth";
-const AUTH_REVISION: &str = "authRevision";
 
 /// The replicated state beside the keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,8 +26,8 @@ pub(crate) struct Cluster {
     members: BTreeMap<u64, StoredMember>,
     /// The version that all members understand, once a leader has set it.
     pub(crate) version: Option<ClusterVersion>,
-    /// Rises with each change of users and roles. It begins at 1.
-    pub(crate) auth_revision: u64,
+    pub(crate) alarms: Alarms,
+    pub(crate) auth: Auth,
 }
 
 /// A member, as etcd stores it.
@@ -45,7 +45,7 @@ struct StoredMember {
 }
 
 impl Cluster {
-    /// Reads the members, the version and the auth revision from the database.
+    /// Reads all of it from the database.
     pub(super) fn load(store: &Store) -> Result<Self, Error> {
         let invalid =
             |bucket, key: &[u8], reason| Error::Invalid { bucket, key: key.into(), reason };
@@ -55,15 +55,9 @@ impl Cluster {
                 .map_err(|_| invalid(MEMBERS, &key, "the value is not a member"))?;
             members.insert(member.id, member);
         }
-        let auth_revision = match store.value(AUTH, &AUTH_REVISION.into())? {
-            None => 1,
-            Some(value) => u64::from_be_bytes(value[..].try_into().map_err(|_| {
-                invalid(AUTH, AUTH_REVISION.as_bytes(), "the value is not a number of 8 bytes")
-            })?),
-        };
         let version = store.value(CLUSTER, &CLUSTER_VERSION.into())?;
         let version = version.and_then(|text| ClusterVersion::parse(str::from_utf8(&text).ok()?));
-        Ok(Self { members, version, auth_revision })
+        Ok(Self { members, version, alarms: Alarms::load(store)?, auth: Auth::load(store)? })
     }
 
     /// Returns the members, ordered by id.

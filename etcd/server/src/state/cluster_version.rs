@@ -27,6 +27,13 @@ impl ClusterVersion {
         self > Self::UNDECIDED && self < Self(3, 5)
     }
 
+    /// Returns whether an entry must have a new password itself.
+    ///
+    /// etcd 3.4 does not know the field for the hash, and would give the user an empty password.
+    pub(crate) fn needs_plain_passwords(self) -> bool {
+        self.needs_v2_requests()
+    }
+
     /// Returns whether a transaction takes effect although one of its ranges has an invalid revision.
     ///
     /// Up to etcd 3.6, only the member with the client executes the ranges.

@@ -5,14 +5,15 @@
 //!
 //! Source: etcd `api/etcdserverpb/raft_internal.proto` and `server/etcdserver/apply`.
 
+use super::auth::{AuthChange, tags};
 use super::request::{
-    ClusterMemberAttrSetRequest, ClusterVersionSetRequest, MemberAttributes, Operation,
+    ALARM, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, MemberAttributes, Operation,
 };
 use super::txn::{TxnSize, decode_txn};
 use super::unsupported::{Unsupported, check_version};
 use super::v2_request::V2Request;
-use super::wire::{Malformed, decode_flat, fields};
-use crate::messages::{AlarmAction, AlarmRequest, AlarmType};
+use super::wire::{Malformed, decode_flat, fields, last_bytes, last_number};
+use crate::messages::AlarmRequest;
 use bytes::Bytes;
 
 /// How deep the transactions of an entry may be. etcd 3.7 decodes only half as many levels.
@@ -21,9 +22,6 @@ pub(super) const LEVELS_MAX: usize = 10_000;
 const V2: u64 = 2;
 const HEADER: u64 = super::request::HEADER as u64;
 
-const USERS: &str = "authUsers";
-const ROLES: &str = "authRoles";
-
 /// The meaning of an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Meaning {
@@ -31,26 +29,20 @@ pub(crate) enum Meaning {
     Operation(u64, Operation),
     /// The entry changes nothing in etcd.
     Nothing,
-    /// A change of users or roles.
-    Auth(AuthChange),
+    /// A request for which the public type [`Operation`] has no variant, and its id.
+    Control(u64, Box<Control>),
 }
 
-/// A change of users or roles. It is unsupported, unless etcd refuses its name as missing or taken.
+/// A request about alarms or users.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AuthChange {
-    what: &'static str,
-    /// The bucket and the key of the user or role that the change is about.
-    pub(crate) bucket: &'static str,
-    pub(crate) name: Bytes,
-    adds: bool,
-}
-
-impl AuthChange {
-    /// Checks the change. `exists` says whether the database has its user or role.
-    pub(crate) fn check(&self, exists: bool) -> Result<(), Unsupported> {
-        let fails_in_etcd = self.name.is_empty() || exists == self.adds;
-        if fails_in_etcd { Ok(()) } else { Err(Unsupported::AuthChange(self.what)) }
-    }
+pub(crate) enum Control {
+    Alarm(AlarmRequest),
+    /// A member has checked the password of a user. `random` becomes a part of the token.
+    LogIn {
+        user: Bytes,
+        random: Bytes,
+    },
+    Auth(AuthChange),
 }
 
 impl From<Malformed> for Unsupported {
@@ -78,7 +70,8 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
     }
     match meaning {
         Some(Meaning::Operation(_, operation)) => Ok(Meaning::Operation(id, operation)),
-        Some(meaning) => Ok(meaning),
+        Some(Meaning::Control(_, control)) => Ok(Meaning::Control(id, control)),
+        Some(Meaning::Nothing) => Ok(Meaning::Nothing),
         None => {
             let tags = fields(data).flatten().map(|field| field.tag);
             Err(Unsupported::Operation(tags.filter(|tag| *tag != HEADER).take(8).collect()))
@@ -86,12 +79,17 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
     }
 }
 
-/// Checks an entry without applying it. Returns its change of users, for the caller to check.
-pub(crate) fn check(data: &Bytes) -> Result<Option<AuthChange>, Unsupported> {
+/// Returns the name of the user of an entry, and the revision of the users at which a member recognised it.
+pub(super) fn user(data: &[u8]) -> (&[u8], u64) {
+    let header = last_bytes(data, HEADER).unwrap_or_default();
+    (last_bytes(header, 2).unwrap_or_default(), last_number(header, 3).unwrap_or_default())
+}
+
+/// Checks an entry without applying it.
+pub(crate) fn check(data: &Bytes) -> Result<(), Unsupported> {
     // A transaction is only measured, because a deep one needs a large stack.
     match read(data, 0) {
-        Ok(Meaning::Auth(change)) => Ok(Some(change)),
-        Ok(_) | Err(Unsupported::Depth(..=LEVELS_MAX)) => Ok(None),
+        Ok(_) | Err(Unsupported::Depth(..=LEVELS_MAX)) => Ok(()),
         Err(why) => Err(why),
     }
 }
@@ -133,49 +131,28 @@ fn read_request(
             Operation::ClusterVersion(set)
         }
         1301 => Operation::MemberAttributes(read_attributes(request)?),
-        _ => return read_lacking(data, tag, request),
+        _ => return read_other(data, tag, request),
     };
     Ok(Some(Meaning::Operation(0, operation)))
 }
 
-/// Reads a request for which the member has no operation.
-fn read_lacking(data: &Bytes, tag: u64, request: &[u8]) -> Result<Option<Meaning>, Unsupported> {
-    let change = |what, bucket, adds| -> Result<Meaning, Malformed> {
-        let name = data.slice_ref(last_bytes(request, 1)?);
-        Ok(Meaning::Auth(AuthChange { what, bucket, name, adds }))
-    };
+/// Reads a request that is no [`Operation`].
+fn read_other(data: &Bytes, tag: u64, request: &[u8]) -> Result<Option<Meaning>, Unsupported> {
+    let control = |control| Meaning::Control(0, Box::new(control));
+    let field = |tag| last_bytes(request, tag).map(|bytes| data.slice_ref(bytes));
     Ok(Some(match tag {
         V2 => read_old(decode_flat(data, request)?)?,
-        // A range, and the test of downgrades.
-        3 | 9900 => Meaning::Nothing,
-        10 => {
-            let AlarmRequest { action, alarm, .. } = decode_flat(data, request)?;
-            if action == AlarmAction::Activate as i32 && alarm != AlarmType::None as i32 {
-                return Err(Unsupported::alarm(alarm));
-            }
-            // No alarm is active, so there is none to disarm.
-            Meaning::Nothing
-        }
+        // A range, reads of users and roles, and the test of downgrades.
+        3 | 1013 | 1102 | 1106 | 1107 | 1202 | 9900 => Meaning::Nothing,
         1302 => match last_number(request, 1)? {
             0 => Meaning::Nothing,
             _ => return Err(Unsupported::Downgrade),
         },
-        // Disabling, logging in and the status, while the authentication is off. Reads of users and roles.
-        1011..=1013 | 1102 | 1106 | 1107 | 1202 => Meaning::Nothing,
-        1000 => {
-            let (what, name) = ("auth enable", Bytes::from_static(b"root"));
-            Meaning::Auth(AuthChange { what, bucket: USERS, name, adds: false })
+        _ if tag == u64::from(ALARM) => control(Control::Alarm(decode_flat(data, request)?)),
+        _ if tag == u64::from(tags::LOG_IN) => {
+            control(Control::LogIn { user: field(1)?, random: field(3)? })
         }
-        1100 => change("user add", USERS, true)?,
-        1101 => change("user delete", USERS, false)?,
-        1103 => change("user passwd", USERS, false)?,
-        1104 => change("user grant-role", USERS, false)?,
-        1105 => change("user revoke-role", USERS, false)?,
-        1200 => change("role add", ROLES, true)?,
-        1201 => change("role delete", ROLES, false)?,
-        1203 => change("role grant-permission", ROLES, false)?,
-        1204 => change("role revoke-permission", ROLES, false)?,
-        _ => return Ok(None),
+        _ => return Ok(AuthChange::read(tag, request)?.map(Control::Auth).map(control)),
     }))
 }
 
@@ -193,18 +170,6 @@ fn read_attributes(request: &[u8]) -> Result<ClusterMemberAttrSetRequest, Malfor
     }
     let member_id = last_number(request, 1)?;
     Ok(ClusterMemberAttrSetRequest { member_id, attributes: Some(attributes) })
-}
-
-fn last_bytes(message: &[u8], tag: u64) -> Result<&[u8], Malformed> {
-    fields(message).try_fold(&[][..], |last, field| {
-        field.map(|field| field.bytes.filter(|_| field.tag == tag).unwrap_or(last))
-    })
-}
-
-fn last_number(message: &[u8], tag: u64) -> Result<u64, Malformed> {
-    fields(message).try_fold(0, |last, field| {
-        field.map(|field| field.number.filter(|_| field.tag == tag).unwrap_or(last))
-    })
 }
 
 #[cfg(test)]
@@ -248,20 +213,15 @@ mod tests {
 
     #[test]
     fn entries_that_change_nothing_in_etcd_are_harmless() {
-        let alarms = [&b""[..], b"\x08\x01", b"\x08\x02\x10\x07\x18\x01"].map(|it| (10, it));
-        let others =
-            [3, 1011, 1012, 1013, 1102, 1106, 1107, 1202, 1302, 9900].map(|it| (it, &b""[..]));
-        for (tag, request) in alarms.into_iter().chain(others) {
-            assert_eq!(read_field(tag, request), Ok(Meaning::Nothing), "{tag}: {request:?}");
+        for tag in [3, 1013, 1102, 1106, 1107, 1202, 1302, 9900] {
+            assert_eq!(read_field(tag, b""), Ok(Meaning::Nothing), "{tag}");
         }
     }
 
     #[test]
     fn refuses_what_the_member_lacks() {
         for (tag, request, expected) in [
-            (10, &b"\x08\x01\x10\x07\x18\x01"[..], Unsupported::Alarm("NOSPACE")),
-            (10, b"\x08\x01\x18\x02", Unsupported::Alarm("CORRUPT")),
-            (1302, b"\x08\x01\x12\x053.6.0", Unsupported::Downgrade),
+            (1302, &b"\x08\x01\x12\x053.6.0"[..], Unsupported::Downgrade),
             (1300, b"\x0a\x053.8.0", Unsupported::Version("3.8.0".into())),
             (2, b"\x12\x03PUT\x1a\x04/1/a", Unsupported::V2),
             (12, b"", Unsupported::Operation(vec![12])),
@@ -271,19 +231,6 @@ mod tests {
             assert_eq!(read_field(tag, request), Err(expected), "{tag}");
         }
         assert_eq!(read(&Bytes::from_static(b"\xff"), 1), Err(Unsupported::Malformed));
-    }
-
-    #[test]
-    fn a_change_of_users_is_harmless_only_if_it_fails_in_etcd() {
-        let is_harmless = |tag, name: &[u8], exists| match read_field(tag, &field(1, name)) {
-            Ok(Meaning::Auth(change)) => change.check(exists).is_ok(),
-            other => panic!("{tag}: {other:?}"),
-        };
-        for tag in [1000, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204] {
-            let adds = matches!(tag, 1100 | 1200);
-            assert!(is_harmless(tag, b"a", adds) && !is_harmless(tag, b"a", !adds), "{tag}");
-        }
-        assert!(is_harmless(1100, b"", false));
     }
 
     #[test]

@@ -6,15 +6,19 @@
 //! v2_request        those of etcd 3.4 and 3.5
 //! cluster_version   what depends on the version of the cluster
 //! unsupported       what the member refuses
+//! alarms            the alarms, and what they refuse
+//! auth              users, roles and their rights
 //! entry             decides what an entry means
-//! cluster           the members and the version
+//! cluster           the members and the version, with the alarms and the users
 //! file              opens the database
 //! apply             State: executes an entry
 //! v2_dump           the members in a snapshot
 //! ids               the ids of members and clusters
 //! ```
 
+mod alarms;
 mod apply;
+pub(crate) mod auth;
 mod cluster;
 mod cluster_version;
 pub(crate) mod entry;
@@ -29,6 +33,7 @@ pub(crate) mod v2_dump;
 mod v2_request;
 pub(crate) mod wire;
 
+pub(crate) use alarms::alarm_name;
 pub use apply::Reply;
 pub(crate) use apply::State;
 pub(crate) use cluster::Cluster;
@@ -36,9 +41,9 @@ pub(crate) use cluster_version::ClusterVersion;
 pub use cluster_version::ETCD_VERSION;
 pub(crate) use file::{check_database, io_error};
 pub use ids::{cluster_id, member_id};
+pub(crate) use request::{ALARM, Proposal, User, is_slow};
 pub use request::{
     ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,
     Operation, RequestHeader,
 };
-pub(crate) use request::{User, encode_entry, reads_range};
 pub(crate) use v2_request::V2Request;

@@ -1,11 +1,12 @@
 //! The requests in the log, in etcd's format.
 
+use super::auth::tags;
 use super::txn::{RANGE_END, TxnSize};
 use super::wire::{Field, fields, has_bytes};
 use crate::messages::{
     CompactionRequest, EntryHeader, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
 };
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use prost::encoding::message;
 use prost::{Message, Oneof};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, TxnRequest};
@@ -14,11 +15,13 @@ use std::sync::Arc;
 
 /// The tag of the header in an entry.
 pub(super) const HEADER: u32 = 100;
+/// The tag of a request that raises or disarms an alarm.
+pub(crate) const ALARM: u32 = 10;
 
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Message)]
 pub struct InternalRaftRequest {
-    /// What to do. It is `None` for the operations of etcd that this crate lacks.
+    /// What to do. It is `None` for other operations, such as those on users.
     #[prost(oneof = "Operation", tags = "4, 5, 6, 7, 8, 9, 11, 1300, 1301")]
     pub operation: Option<Operation>,
     /// Who sent the request.
@@ -106,32 +109,60 @@ pub(crate) struct User {
     pub(crate) auth_revision: u64,
 }
 
-/// Writes the data of an entry. Unlike an [`InternalRaftRequest`], it can name a user.
-pub(crate) fn encode_entry(
-    operation: &Operation,
-    id: u64,
-    user: Option<&User>,
-    out: &mut BytesMut,
-) {
-    let header = EntryHeader {
-        id,
-        username: user.map(|user| user.name.to_string()).unwrap_or_default(),
-        auth_revision: user.map_or(0, |user| user.auth_revision),
-    };
-    out.reserve(operation.encoded_len() + message::encoded_len(HEADER, &header));
-    operation.encode(out);
-    message::encode(HEADER, &header, out);
+/// A request that this member proposes.
+#[derive(Clone, Debug)]
+pub(crate) enum Proposal {
+    Operation(Operation),
+    /// A request about alarms or users, encoded with its tag.
+    Control(Bytes),
 }
 
-/// Returns whether a request reads or deletes a range of keys, which may be large.
-pub(crate) fn reads_range(request: &[u8]) -> bool {
-    // The operation is the first field, so this does not look at a put.
-    let Some(Ok(Field { tag, bytes: Some(operation), .. })) = fields(request).next() else {
-        return false;
-    };
-    match tag {
-        5 => has_bytes(operation, RANGE_END),
-        6 => TxnSize::of(operation).is_ok_and(|size| size.has_range),
+impl Proposal {
+    pub(crate) fn control(tag: u32, request: &impl Message) -> Self {
+        let mut field = BytesMut::new();
+        message::encode(tag, request, &mut field);
+        Self::Control(field.freeze())
+    }
+
+    pub(crate) fn encoded_len(&self) -> usize {
+        match self {
+            Self::Operation(operation) => operation.encoded_len(),
+            Self::Control(field) => field.len(),
+        }
+    }
+
+    /// Writes the data of an entry. Unlike an [`InternalRaftRequest`], it can name a user.
+    pub(crate) fn encode_entry(&self, id: u64, user: Option<&User>, out: &mut BytesMut) {
+        let header = EntryHeader {
+            id,
+            username: user.map(|user| user.name.to_string()).unwrap_or_default(),
+            auth_revision: user.map_or(0, |user| user.auth_revision),
+        };
+        out.reserve(self.encoded_len() + message::encoded_len(HEADER, &header));
+        match self {
+            Self::Operation(operation) => operation.encode(out),
+            Self::Control(field) => out.extend_from_slice(field),
+        }
+        message::encode(HEADER, &header, out);
+    }
+}
+
+impl From<Operation> for Proposal {
+    fn from(operation: Operation) -> Self {
+        Self::Operation(operation)
+    }
+}
+
+/// Returns whether a request reads or deletes a range of keys, which may be large, or has a password to hash.
+pub(crate) fn is_slow(request: &[u8]) -> bool {
+    // This does not look at a put, because the operation is the first field. Only a tag above that of the header
+    // may come after it.
+    let mut fields = fields(request).flatten().filter(|field| field.tag != u64::from(HEADER));
+    let Some(Field { tag, bytes: Some(operation), .. }) = fields.next() else { return false };
+    match u32::try_from(tag) {
+        Ok(5) => has_bytes(operation, RANGE_END),
+        Ok(6) => TxnSize::of(operation).is_ok_and(|size| size.has_range),
+        Ok(tags::ADD_USER | tags::CHANGE_PASSWORD) => has_bytes(operation, 2),
         _ => false,
     }
 }
@@ -139,7 +170,6 @@ pub(crate) fn reads_range(request: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
 
     #[test]
     fn requests_are_those_of_etcd() {
@@ -154,7 +184,7 @@ mod tests {
         assert_eq!(request.encode_to_vec(), data);
         let encoded = |user| {
             let mut out = BytesMut::new();
-            encode_entry(request.operation.as_ref().unwrap(), 0x707, user, &mut out);
+            Proposal::from(request.operation.clone().unwrap()).encode_entry(0x707, user, &mut out);
             out
         };
         assert_eq!(encoded(None), data);
@@ -180,6 +210,6 @@ mod tests {
             let header = Some(RequestHeader { id: 1 });
             Bytes::from(InternalRaftRequest { operation, header }.encode_to_vec())
         };
-        assert_eq!(["", "b"].map(|end| reads_range(&delete(end))), [false, true]);
+        assert_eq!(["", "b"].map(|end| is_slow(&delete(end))), [false, true]);
     }
 }

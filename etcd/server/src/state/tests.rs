@@ -18,11 +18,11 @@ fn try_open(dir: &Path) -> io::Result<State> {
     State::open(&OsDisk::new(), &dir.join("db"), Options::default())
 }
 
-fn open(dir: &Path) -> State {
+pub(super) fn open(dir: &Path) -> State {
     try_open(dir).unwrap()
 }
 
-fn apply(
+pub(super) fn apply(
     state: &State,
     index: u64,
     request: &[u8],
@@ -79,7 +79,13 @@ fn the_cluster_is_the_same_in_memory_after_a_restart_and_after_a_snapshot() {
 
 #[test]
 fn a_damaged_record_of_the_cluster_is_refused() {
-    for (bucket, key) in [("members", "1f"), ("auth", "authRevision")] {
+    for (bucket, key) in [
+        ("members", "1f"),
+        ("auth", "authRevision"),
+        ("authUsers", "a"),
+        ("authRoles", "a"),
+        ("alarm", "{"),
+    ] {
         let dir = tempfile::tempdir().unwrap();
         let state = open(dir.path());
         state.store.set_value(bucket, key.into(), Some("{".into()));
@@ -127,8 +133,7 @@ fn the_database_never_passes_a_refused_entry() {
     // Listing the alarms, and enabling the authentication without the user root.
     apply(&state, 1, &field(10, b""), false).unwrap();
     apply(&state, 2, &field(1000, b""), false).unwrap();
-    state.store.set_value("authUsers", "root".into(), Some("a user".into()));
-    for refused in [field(1000, b""), field(10, b"\x08\x01\x18\x01"), field(77, b""), vec![0xff]] {
+    for refused in [field(1302, b"\x08\x01"), field(77, b""), vec![0xff]] {
         let error = apply(&state, 3, &refused, false).unwrap_err();
         assert!(error.to_string().starts_with("refused entry 3: "), "{error}");
         state.store.commit().unwrap();

@@ -3,9 +3,7 @@
 //! The member refuses such data. [`super::entry`] has the same rule for the entries of the log.
 
 use super::cluster_version::ClusterVersion;
-use crate::messages::{AlarmMember, AlarmType};
 use bytes::Bytes;
-use prost::Message;
 use raftwire_bolt::Snapshot;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -16,18 +14,6 @@ use thiserror::Error;
 /// Why the member must not go on. Each text says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Unsupported {
-    #[error(
-        "authentication is enabled, and this member has none. Run etcd instead, unless the cluster \
-        can do without it (`etcdctl auth disable`)"
-    )]
-    Authentication,
-    #[error("it changes the authentication ({0}), and this member has none. Run etcd instead")]
-    AuthChange(&'static str),
-    #[error(
-        "the alarm {0} is raised, and this member has no alarms. Run etcd instead, until the cause is \
-        gone and `etcdctl alarm disarm` has succeeded"
-    )]
-    Alarm(&'static str),
     #[error(
         "a downgrade is in progress, and this member cannot downgrade. Run etcd instead, until the \
         downgrade is finished or cancelled"
@@ -49,14 +35,6 @@ pub(crate) enum Unsupported {
 }
 
 impl Unsupported {
-    pub(super) fn alarm(kind: i32) -> Self {
-        Self::Alarm(match AlarmType::try_from(kind) {
-            Ok(AlarmType::NoSpace) => "NOSPACE",
-            Ok(AlarmType::Corrupt) => "CORRUPT",
-            _ => "of an unknown type",
-        })
-    }
-
     /// Returns the error for the data or entry `what`.
     pub(crate) fn refuse(&self, what: impl std::fmt::Display) -> io::Error {
         io::Error::new(io::ErrorKind::Unsupported, format!("refused {what}: {self}"))
@@ -88,14 +66,6 @@ pub(crate) fn in_database(
     #[derive(Deserialize)]
     struct Downgrade {
         enabled: bool,
-    }
-    if value(database, "auth", b"authEnabled")?.is_some_and(|enabled| *enabled != [0]) {
-        return Ok(Some(Unsupported::Authentication));
-    }
-    if let Some(alarms) = database.bucket(b"alarm")?
-        && let Some((alarm, _)) = alarms.range(..).next().transpose()?
-    {
-        return Ok(Some(Unsupported::alarm(AlarmMember::decode(alarm).unwrap_or_default().alarm)));
     }
     if let Some(downgrade) = value(database, "cluster", b"downgrade")?
         && !matches!(serde_json::from_slice(&downgrade), Ok(Downgrade { enabled: false }))
@@ -148,11 +118,6 @@ mod tests {
         let downgrade = |enabled| format!(r#"{{"target-version":"3.6.0","enabled":{enabled}}}"#);
         let newer = || Some(Unsupported::Version("3.8.0".into()));
         for (bucket, key, value, expected) in [
-            ("auth", "authEnabled", "\x01".into(), Some(Unsupported::Authentication)),
-            ("auth", "authEnabled", "\x00".into(), None),
-            ("authUsers", "root", "\x0a\x04root".into(), None),
-            ("alarm", "\x08\x07\x10\x01", String::new(), Some(Unsupported::Alarm("NOSPACE"))),
-            ("alarm", "\x08\x07\x10\x02", String::new(), Some(Unsupported::Alarm("CORRUPT"))),
             ("cluster", "downgrade", downgrade(true), Some(Unsupported::Downgrade)),
             ("cluster", "downgrade", downgrade(false), None),
             ("cluster", "clusterVersion", "3.8.0".into(), newer()),

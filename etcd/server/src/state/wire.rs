@@ -49,6 +49,25 @@ pub(super) fn has_bytes(message: &[u8], tag: u64) -> bool {
         .any(|field| field.tag == tag && field.bytes.is_some_and(|it| !it.is_empty()))
 }
 
+/// Returns the bytes with this tag. If there are several such fields, the last one counts.
+pub(super) fn find_bytes(message: &[u8], tag: u64) -> Result<Option<&[u8]>, Malformed> {
+    fields(message).try_fold(None, |last, field| {
+        field.map(|field| field.bytes.filter(|_| field.tag == tag).or(last))
+    })
+}
+
+/// Does what [`find_bytes`] does, but takes a missing field for an empty one.
+pub(super) fn last_bytes(message: &[u8], tag: u64) -> Result<&[u8], Malformed> {
+    find_bytes(message, tag).map(Option::unwrap_or_default)
+}
+
+/// Returns the last number with this tag, or 0.
+pub(super) fn last_number(message: &[u8], tag: u64) -> Result<u64, Malformed> {
+    fields(message).try_fold(0, |last, field| {
+        field.map(|field| field.number.filter(|_| field.tag == tag).unwrap_or(last))
+    })
+}
+
 /// Decodes a message that has no messages in it. `message` must be a part of `whole`.
 pub(crate) fn decode_flat<M: Message + Default>(
     whole: &Bytes,

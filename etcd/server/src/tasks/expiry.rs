@@ -35,9 +35,10 @@ pub(super) async fn run(member: &Member) {
             continue;
         }
         for id in expired {
-            let server = member.server.clone();
+            let (server, root) = (member.server.clone(), member.root());
             tokio::spawn(async move {
-                let _ = server.propose(Operation::LeaseRevoke(LeaseRevokeRequest { id })).await;
+                let revoke = Operation::LeaseRevoke(LeaseRevokeRequest { id });
+                let _ = server.propose_for(root.as_ref(), revoke.into()).await;
             });
         }
     }

@@ -12,7 +12,7 @@ mod publish;
 
 pub(crate) use publish::publish;
 
-use crate::member::{Member, leadership};
+use crate::member::{Member, alarms, leadership};
 use crate::peer::Others;
 use tokio::time::sleep;
 
@@ -21,7 +21,12 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 
 /// Runs all tasks of a member. It never returns.
 pub(crate) async fn run(member: &Member, others: &Others) {
-    tokio::join!(expiry::run(member), checks::run(member, others), monitor_leader(member));
+    tokio::join!(
+        expiry::run(member),
+        checks::run(member, others),
+        monitor_leader(member),
+        alarms::watch_quota(member)
+    );
 }
 
 async fn monitor_leader(member: &Member) {

@@ -1,6 +1,6 @@
 //! The member refuses a data directory that needs more of etcd, and changes no byte of it.
 
-use super::{Started, member, refused};
+use super::{DOWNGRADE, Started, member, refused};
 use raftwire::raftpb::{
     ConfState, Entry, HardState, Message, RaftMessage, Snapshot, SnapshotMetadata,
 };
@@ -16,7 +16,6 @@ use tempfile::TempDir;
 
 /// A request of the v2 API that puts the key `a`.
 const V2_PUT: &[u8] = b"\x08\x07\x12\x03PUT\x1a\x04/1/a\x22\x01v";
-const RAISE_NOSPACE: &[u8] = b"\x52\x04\x08\x01\x18\x01";
 
 /// A small data directory, as etcd may leave it after a crash.
 #[derive(Default)]
@@ -86,22 +85,19 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
     let value = |value| Data { value: Some(value), ..Default::default() };
     let entry = |entry, applied| Data { entry, applied, ..Default::default() };
-    let auth = ["auth", "authEnabled", "\x01"];
+    let downgrade = ["cluster", "downgrade", r#"{"enabled":true}"#];
     let v2_keys = r#"{"Root":{"Children":{"1":{"Children":{"a":{"Value":"v"}}}}}}"#;
     for (data, reason) in [
-        (value(auth), "authentication is enabled"),
-        (value(["alarm", "\x08\x01\x10\x02", ""]), "the alarm CORRUPT"),
-        (value(["cluster", "downgrade", r#"{"enabled":true}"#]), "a downgrade is in progress"),
+        (value(downgrade), "a downgrade is in progress"),
         (value(["meta", "storageVersion", "3.8.0"]), "3.8.0"),
-        (entry(RAISE_NOSPACE, 1), "entry 2 of the log: the alarm NOSPACE"),
-        (entry(b"\xe2\x44\x03\x0a\x01a", 1), "(user add)"),
+        (entry(DOWNGRADE, 1), "entry 2 of the log: a downgrade"),
         (entry(b"\xff", 1), "cannot be decoded"),
         // The database never has the keys of the v2 API.
         (entry(V2_PUT, 2), "v2 API"),
         (Data { snapshot: Some(v2_keys), applied: 1, ..Default::default() }, "v2 API"),
         (
-            Data { snapshot: Some("{}"), is_received: true, ..value(auth) },
-            "authentication is enabled",
+            Data { snapshot: Some("{}"), is_received: true, ..value(downgrade) },
+            "a downgrade is in progress",
         ),
     ] {
         let dir = data.write();

@@ -1,5 +1,6 @@
 //! A member ends at an entry or a snapshot that it cannot honour.
 
+use super::DOWNGRADE;
 use bytes::BytesMut;
 use raftwire::MemberId;
 use raftwire_consensus::{Founder, MemberChange, NodeConfig, NodeError, ProposeError, Role};
@@ -30,21 +31,21 @@ async fn assert_refuses(server: &Server, reason: &str) {
 }
 
 #[tokio::test]
-async fn ends_before_an_entry_that_raises_an_alarm() {
+async fn ends_before_an_entry_that_begins_a_downgrade() {
     let dirs = [tempfile::tempdir().unwrap()];
     let server = start(&dirs).remove(0);
     server.node.campaign();
     until(|| server.node.status().leader).await;
     let last = server.put("a".into(), "b".into()).await.unwrap().index;
-    let raise = |_, out: &mut BytesMut| out.extend_from_slice(b"\x52\x04\x08\x01\x18\x01");
-    assert_eq!(server.node.propose(6, raise).await.unwrap_err(), ProposeError::Stopped);
-    assert_refuses(&server, &format!("refused entry {}: the alarm NOSPACE", last + 1)).await;
+    let downgrade = |_, out: &mut BytesMut| out.extend_from_slice(DOWNGRADE);
+    assert_eq!(server.node.propose(5, downgrade).await.unwrap_err(), ProposeError::Stopped);
+    assert_refuses(&server, &format!("refused entry {}: a downgrade", last + 1)).await;
     assert!(server.node.status().applied <= last);
     assert_eq!(server.node.machine().digest().unwrap().applied, last);
 }
 
 #[tokio::test]
-async fn ends_at_a_snapshot_with_authentication() {
+async fn ends_at_a_snapshot_of_a_newer_release() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let mut servers = start(&dirs);
     let late = servers.remove(2);
@@ -53,7 +54,7 @@ async fn ends_at_a_snapshot_with_authentication() {
     drop(late);
     for server in &servers {
         let store = server.node.machine().store();
-        store.set_value("auth", "authEnabled".into(), Some("\x01".into()));
+        store.set_value("cluster", "clusterVersion".into(), Some("3.8.0".into()));
     }
     let leader = || servers.iter().find(|server| server.node.status().role == Role::Leader);
     // The leader drops the entry at once, so the third member needs a snapshot.
@@ -65,7 +66,7 @@ async fn ends_at_a_snapshot_with_authentication() {
     let moved = MemberChange::Update { id: config.id, urls };
     while until(leader).await.node.change(moved.clone()).await.is_err() {}
     let late = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
-    assert_refuses(&late, "authentication is enabled").await;
+    assert_refuses(&late, "3.8.0").await;
     assert_eq!(late.node.machine().value("a".into()).unwrap(), None);
 }
 
@@ -76,10 +77,10 @@ async fn a_new_member_gets_a_snapshot_instead_of_entries_that_only_etcd_could_ap
     server.node.campaign();
     until(|| server.node.status().leader).await;
     let last = server.put("a".into(), "b".into()).await.unwrap().index;
-    let raise = |_, out: &mut BytesMut| out.extend_from_slice(b"\x52\x04\x08\x01\x18\x01");
-    server.node.propose(6, raise).await.unwrap_err();
-    assert_refuses(&server, "NOSPACE").await;
-    // etcd applies the entry, and the alarm is disarmed later.
+    let downgrade = |_, out: &mut BytesMut| out.extend_from_slice(DOWNGRADE);
+    server.node.propose(5, downgrade).await.unwrap_err();
+    assert_refuses(&server, "a downgrade").await;
+    // etcd applies the entry, and the downgrade is cancelled later.
     let store = server.node.machine().store();
     drop(store.begin_entry(last + 1, server.node.status().term));
     store.commit().unwrap();

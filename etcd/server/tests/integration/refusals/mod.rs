@@ -17,6 +17,9 @@ use std::path::Path;
 use std::process::{Child, Command};
 use tempfile::NamedTempFile;
 
+/// An entry that begins a downgrade.
+const DOWNGRADE: &[u8] = b"\xb2\x51\x02\x08\x01";
+
 /// Returns the command for a single member with the data directory `dir`.
 fn member(dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));

@@ -1,0 +1,123 @@
+//! Reads the options and the keys for JSON Web Tokens.
+
+use crate::config::parsers::duration;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
+};
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, crypto};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::time::Duration;
+use std::{fmt, fs};
+
+/// How long a token is valid, unless the option `ttl` is set.
+const TTL: Duration = Duration::from_secs(300);
+
+const METHODS: &str =
+    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 or HS512";
+
+type KeyResult<T> = Result<T, Box<dyn Error>>;
+
+/// How the member signs and verifies tokens.
+pub(crate) struct Jwt {
+    pub(crate) algorithm: Algorithm,
+    /// Without it, the member only verifies tokens that others have signed.
+    pub(crate) signing: Option<EncodingKey>,
+    pub(crate) verifying: DecodingKey,
+    pub(crate) ttl: Duration,
+    options: BTreeMap<String, String>,
+}
+
+impl Jwt {
+    /// Reads the keys that options such as `pub-key=FILE` name. As in etcd, unknown options have no effect.
+    pub(super) fn load<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Self, String> {
+        let mut options = BTreeMap::new();
+        for text in texts {
+            let (name, value) = text.split_once('=').ok_or("each option must be NAME=VALUE")?;
+            if options.insert(name.trim().to_owned(), value.trim().to_owned()).is_some() {
+                return Err(format!("the option {name} stands twice"));
+            }
+        }
+        let option = |name: &str| options.get(name).filter(|value| !value.is_empty());
+        let algorithm: Algorithm = option("sign-method")
+            .and_then(|method| method.parse().ok())
+            .ok_or_else(|| format!("sign-method must be {METHODS}"))?;
+        let ttl = option("ttl").map_or(Ok(TTL), |text| duration(text));
+        let ttl = ttl.map_err(|_| "ttl must be a duration such as 5m")?;
+
+        let signing = read_key(option("priv-key"), algorithm, signing_key)?;
+        // One secret signs and verifies with HMAC, so etcd ignores a public key.
+        let public = option("pub-key").filter(|_| algorithm.family() != AlgorithmFamily::Hmac);
+        let verifying = match (read_key(public, algorithm, verifying_key)?, &signing) {
+            (Some(verifying), _) => verifying,
+            (None, Some(signing)) => Jwk::from_encoding_key(signing, algorithm)
+                .and_then(|public| DecodingKey::from_jwk(&public))
+                .map_err(|error| format!("cannot get the public key from priv-key: {error}"))?,
+            (None, None) => return Err("priv-key or pub-key is missing".to_owned()),
+        };
+        if let Some(signing) = &signing {
+            let signature = crypto::sign(b"probe", signing, algorithm)
+                .map_err(|error| format!("priv-key cannot sign with {algorithm:?}: {error}"))?;
+            if !crypto::verify(&signature, b"probe", &verifying, algorithm).unwrap_or(false) {
+                return Err("pub-key does not belong to priv-key".to_owned());
+            }
+        }
+        Ok(Self { algorithm, signing, verifying, ttl, options })
+    }
+}
+
+fn read_key<K>(
+    file: Option<&String>,
+    algorithm: Algorithm,
+    parse: fn(&[u8], Algorithm) -> KeyResult<K>,
+) -> Result<Option<K>, String> {
+    let Some(file) = file else { return Ok(None) };
+    let bytes = fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let key = parse(&bytes, algorithm);
+    key.map(Some).map_err(|error| format!("{file} has no key for {algorithm:?}: {error}"))
+}
+
+fn signing_key(file: &[u8], algorithm: Algorithm) -> KeyResult<EncodingKey> {
+    Ok(match algorithm.family() {
+        AlgorithmFamily::Hmac => EncodingKey::from_secret(file)?,
+        AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(file)?,
+        AlgorithmFamily::Ed => EncodingKey::from_ed_pem(file)?,
+        AlgorithmFamily::Ec => {
+            // `openssl ecparam` writes parameters and a key in SEC 1. jsonwebtoken reads only PKCS #8.
+            let blocks = pem::parse_many(file)?;
+            let key = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
+            let curve = match algorithm {
+                Algorithm::ES256 => &ECDSA_P256_SHA256_FIXED_SIGNING,
+                _ => &ECDSA_P384_SHA384_FIXED_SIGNING,
+            };
+            let key = key.ok_or("no PRIVATE KEY in PEM")?.contents();
+            let key = EcdsaKeyPair::from_private_key_der(curve, key)?.to_pkcs8v1()?;
+            EncodingKey::from_ec_der(key.as_ref())
+        }
+    })
+}
+
+/// Reads a public key, or the key of a certificate.
+fn verifying_key(file: &[u8], algorithm: Algorithm) -> KeyResult<DecodingKey> {
+    Ok(match algorithm.family() {
+        AlgorithmFamily::Ec => DecodingKey::from_ec_pem(file)?,
+        AlgorithmFamily::Ed => DecodingKey::from_ed_pem(file)?,
+        _ => DecodingKey::from_rsa_pem(file)?,
+    })
+}
+
+impl PartialEq for Jwt {
+    fn eq(&self, other: &Self) -> bool {
+        self.options == other.options
+    }
+}
+
+impl Eq for Jwt {}
+
+/// Leaves out the keys.
+impl fmt::Debug for Jwt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.options.fmt(f)
+    }
+}

@@ -1,0 +1,177 @@
+use super::tags::*;
+use crate::error::Error;
+use crate::state::State;
+use crate::state::tests::{apply, open};
+use crate::state::txn::tests::field;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use std::cell::Cell;
+use std::time::Duration;
+use tempfile::TempDir;
+
+/// A state in which `ann` may write `a` to `c`, and read `b` to `d`. The authentication is on.
+struct Log {
+    state: State,
+    index: Cell<u64>,
+    dir: TempDir,
+}
+
+/// Returns a message whose fields 1, 2 and so on have these bytes.
+fn message(fields: &[&[u8]]) -> Vec<u8> {
+    (1..).zip(fields).flat_map(|(tag, value)| field(tag, value)).collect()
+}
+
+fn permission(kind: u8, key: &str, end: &str) -> Vec<u8> {
+    [vec![8, kind], field(2, key.as_bytes()), field(3, end.as_bytes())].concat()
+}
+
+impl Log {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let log = Self { state: open(dir.path()), index: Cell::new(0), dir };
+        assert_eq!(log.by("", ENABLE, &[]), Err(Error::NoRootUser));
+        let hash = BASE64_STANDARD.encode("hash");
+        for name in [&b"root"[..], b"ann"] {
+            log.by("", ADD_USER, &[name, b"", b"", hash.as_bytes()]).unwrap();
+            log.by("", ADD_ROLE, &[name]).unwrap();
+        }
+        assert_eq!(log.by("", ENABLE, &[]), Err(Error::NoRootRole));
+        log.by("", GRANT_ROLE, &[b"root", b"root"]).unwrap();
+        log.by("", GRANT_ROLE, &[b"ann", b"ann"]).unwrap();
+        log.by("", GRANT_PERMISSION, &[b"ann", &permission(1, "a", "c")]).unwrap();
+        log.by("", GRANT_PERMISSION, &[b"ann", &permission(0, "b", "d")]).unwrap();
+        log.by("", ENABLE, &[]).unwrap();
+        log
+    }
+
+    fn revision(&self) -> u64 {
+        self.state.cluster().auth.revision
+    }
+
+    fn by(&self, user: &str, tag: u32, fields: &[&[u8]]) -> Result<(), Error> {
+        let revision = if user.is_empty() { 0 } else { self.revision() };
+        self.at(user, revision, &field(tag, &message(fields)), true)
+    }
+
+    fn at(&self, user: &str, revision: u64, request: &[u8], is_awaited: bool) -> Result<(), Error> {
+        let header =
+            [field(2, user.as_bytes()), vec![3 << 3, revision.try_into().unwrap()]].concat();
+        self.index.set(self.index.get() + 1);
+        let entry = [request, &field(100, &header)].concat();
+        let answer = apply(&self.state, self.index.get(), &entry, is_awaited).unwrap();
+        answer.map_or(Ok(()), |(_, reply)| Ok(reply.map(drop)?))
+    }
+}
+
+#[test]
+fn the_records_are_those_of_etcd_and_survive_a_restart() {
+    let Log { state, dir, .. } = Log::new();
+    let value =
+        |bucket, key: &'static str| state.store.value(bucket, &key.into()).unwrap().unwrap();
+    assert_eq!(value("auth", "authEnabled"), b"\x01"[..]);
+    assert_eq!(value("auth", "authRevision"), 9_u64.to_be_bytes()[..]);
+    assert_eq!(value("authUsers", "ann"), b"\x0a\x03ann\x12\x04hash\x1a\x03ann\x22\x00"[..]);
+    let role = b"\x0a\x03ann\x12\x08\x08\x01\x12\x01a\x1a\x01c\x12\x06\x12\x01b\x1a\x01d";
+    assert_eq!(value("authRoles", "ann"), role[..]);
+    let cluster = state.cluster();
+    state.store.commit().unwrap();
+    drop(state);
+    assert_eq!(open(dir.path()).cluster(), cluster);
+}
+
+#[test]
+fn a_refused_change_leaves_the_revision() {
+    let (log, long) = (Log::new(), [b'a'; 40_000]);
+    for (user, tag, fields, error) in [
+        ("", ADD_ROLE, &[&b"new"[..]][..], Error::UserEmpty),
+        ("ann", DISABLE, &[], Error::PermissionDenied),
+        ("nobody", ADD_ROLE, &[b"new"], Error::UserNotFound),
+        ("root", ADD_USER, &[b""], Error::UserEmpty),
+        ("root", ADD_USER, &[b"ann"], Error::UserExists),
+        ("root", ADD_USER, &[&long], Error::NameTooLong { max: 32_768 }),
+        ("root", ADD_USER, &[b"new", b"", b"", b"not base64"], Error::NoPasswordUser),
+        ("root", DELETE_USER, &[b"root"], Error::InvalidAuthChange),
+        ("root", CHANGE_PASSWORD, &[b"nobody"], Error::UserNotFound),
+        ("root", GRANT_ROLE, &[b"ann", b"none"], Error::RoleNotFound),
+        ("root", REVOKE_ROLE, &[b"root", b"root"], Error::InvalidAuthChange),
+        ("root", REVOKE_ROLE, &[b"ann", b"root"], Error::RoleNotGranted),
+        ("root", ADD_ROLE, &[b""], Error::RoleEmpty),
+        ("root", ADD_ROLE, &[b"ann"], Error::RoleExists),
+        ("root", DELETE_ROLE, &[b"root"], Error::InvalidAuthChange),
+        ("root", GRANT_PERMISSION, &[b"ann"], Error::PermissionNotGiven),
+        ("root", GRANT_PERMISSION, &[b"ann", &permission(0, "b", "a")], Error::InvalidAuthChange),
+        ("root", REVOKE_PERMISSION, &[b"ann", b"a", b"d"], Error::PermissionNotGranted),
+    ] {
+        assert_eq!(log.by(user, tag, fields), Err(error), "{tag}");
+    }
+    log.by("root", GRANT_ROLE, &[b"ann", b"ann"]).unwrap();
+    log.by("root", ENABLE, &[]).unwrap();
+    assert_eq!(log.revision(), 9);
+}
+
+#[test]
+fn each_member_checks_an_entry_whether_or_not_its_client_waits() {
+    let put = |key: &str, more: &[u8]| [&field(1, key.as_bytes()), more].concat();
+    let (previous, leased) = (b"\x20\x01", b"\x18\x07");
+    let nested = |op: Vec<u8>| {
+        field(
+            6,
+            &[field(2, &field(2, &put("a", b""))), field(3, &field(4, &field(3, &op)))].concat(),
+        )
+    };
+    for is_awaited in [true, false] {
+        let log = Log::new();
+        log.at("root", 9, &field(8, b"\x08\x64\x10\x07"), true).unwrap();
+        log.at("root", 9, &field(4, &put("z", leased)), true).unwrap();
+        for (user, revision, request, error) in [
+            ("", 0, field(4, &put("a", b"")), Error::UserEmpty),
+            ("ann", 8, field(4, &put("a", b"")), Error::OldAuthRevision),
+            ("ann", 9, field(4, &put("c", b"")), Error::PermissionDenied),
+            ("ann", 9, field(4, &put("a", previous)), Error::PermissionDenied),
+            ("ann", 9, field(4, &put("a", leased)), Error::PermissionDenied),
+            ("ann", 9, field(5, &message(&[b"a", b"\0"])), Error::PermissionDenied),
+            ("ann", 9, field(9, b"\x08\x07"), Error::PermissionDenied),
+            ("ann", 9, nested(field(1, &message(&[b"b", b"e"]))), Error::PermissionDenied),
+        ] {
+            let expected = if is_awaited { Err(error) } else { Ok(()) };
+            assert_eq!(log.at(user, revision, &request, is_awaited), expected, "{request:?}");
+            assert_eq!(log.state.store.revision(), 2, "{request:?}");
+        }
+        log.at("ann", 9, &field(4, &put("b", previous)), is_awaited).unwrap();
+        log.at("ann", 9, &nested(field(1, &message(&[b"b", b"d"]))), is_awaited).unwrap();
+        assert_eq!(log.state.store.revision(), 4);
+    }
+}
+
+#[test]
+fn a_deleted_role_takes_its_rights_along() {
+    let log = Log::new();
+    log.by("root", DELETE_ROLE, &[b"ann"]).unwrap();
+    log.by("root", ADD_ROLE, &[b"ann"]).unwrap();
+    log.by("root", GRANT_PERMISSION, &[b"ann", &permission(2, "a", "\0")]).unwrap();
+    assert_eq!(log.by("ann", 4, &[b"a"]), Err(Error::PermissionDenied));
+}
+
+#[test]
+fn a_token_ends_with_the_password_the_user_or_the_authentication() {
+    for (tag, name) in [(CHANGE_PASSWORD, "ann"), (DELETE_USER, "ann"), (DISABLE, "")] {
+        let log = Log::new();
+        log.by("", LOG_IN, &[b"ann", b"", b"abcdefghijklmnop"]).unwrap();
+        let token = format!("abcdefghijklmnop.{}", log.index.get());
+        let user = || log.state.tokens().user(token.as_bytes(), Duration::ZERO);
+        log.by("root", ADD_ROLE, &[b"other"]).unwrap();
+        assert_eq!(user(), Some("ann".into()));
+        log.by("root", tag, &[name.as_bytes()]).unwrap();
+        assert_eq!(user(), None);
+    }
+}
+
+#[test]
+fn hashes_the_plain_password_of_an_old_member() {
+    let log = Log::new();
+    log.state.set_bcrypt_cost(4);
+    log.by("root", CHANGE_PASSWORD, &[b"ann", b"secret"]).unwrap();
+    let hash = log.state.cluster().auth.user(b"ann").unwrap().password.clone();
+    assert!(hash.starts_with(b"$2a$04$"));
+    assert!(bcrypt::verify("secret", str::from_utf8(&hash).unwrap()).unwrap());
+}
