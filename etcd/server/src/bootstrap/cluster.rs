@@ -3,12 +3,14 @@
 //! | log | `--initial-cluster-state` | what happens |
 //! |---|---|---|
 //! | exists | | the member continues. Its ids are in the log |
-//! | none | `new` | all founders compute the same ids from the flags, and wait until most of them answer |
+//! | none | `new` | all founders compute the same ids from their addresses, and wait until most of them answer |
 //! | none | `existing` | another member knows the ids |
 //!
 //! A member without a log must be new. One that has lost its log has forgotten its votes and the entries
 //! that it acknowledged. So it refuses to start if another member lists it as started.
 
+use super::data_dir::wal_dir;
+use super::founders::{self, Founders, FoundersError, hosts};
 use super::ports::Ports;
 use crate::config::{ClusterState, Config};
 use crate::peer::PeerClient;
@@ -25,7 +27,6 @@ use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, WalError};
 use serde::Deserialize;
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use thiserror::Error;
@@ -46,11 +47,8 @@ const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 /// Why the cluster is unknown.
 #[derive(Debug, Error)]
 pub(super) enum ClusterError {
-    #[error(
-        "--initial-cluster has no member {name:?} with the addresses of \
-        --initial-advertise-peer-urls"
-    )]
-    NotListed { name: String },
+    #[error("{0}")]
+    Founders(#[from] FoundersError),
     #[error("no member of --initial-cluster answers")]
     NoAnswer,
     #[error(
@@ -99,8 +97,7 @@ impl ListedMember {
 
 /// Returns the settings of the member.
 pub(super) async fn find(config: &Config, ports: &Ports) -> Result<NodeConfig, ClusterError> {
-    let dir = config.data_dir();
-    let owner = wal::owner(&OsDisk::default(), &dir.join("member").join("wal"))?;
+    let owner = wal::owner(&OsDisk::default(), &wal_dir(config))?;
     let (id, cluster, members) = match (owner, config.initial_cluster_state) {
         (Some(Metadata { member, cluster }), _) => {
             let urls = config.initial_advertise_peer_urls.clone();
@@ -116,23 +113,13 @@ pub(super) async fn find(config: &Config, ports: &Ports) -> Result<NodeConfig, C
 type Cluster = (MemberId, ClusterId, Vec<Founder>);
 
 async fn found(config: &Config, ports: &Ports) -> Result<Cluster, ClusterError> {
-    let own = &config.initial_advertise_peer_urls;
-    let mut founders: BTreeMap<&str, Vec<PeerUrl>> = BTreeMap::new();
-    for (name, url) in &config.initial_cluster {
-        founders.entry(name).or_default().push(url.clone());
-    }
-    if founders.is_empty() {
-        founders.insert(&config.name, own.clone());
-    }
-    if founders.get(&*config.name).is_none_or(|urls| !is_same(urls, own)) {
-        return Err(ClusterError::NotListed { name: config.name.clone() });
-    }
-    let token = &config.initial_cluster_token;
+    let Founders { own, others } = Founders::find(config).await?;
+    let token = founders::token(config);
+    let id = member_id(&own, token);
     let founder =
         |urls: Vec<PeerUrl>| Founder { id: member_id(&urls, token), urls, is_learner: false };
-    let members: Vec<_> = founders.into_values().map(founder).collect();
+    let members: Vec<_> = others.into_iter().chain([own]).map(founder).collect();
     let cluster = cluster_id(members.iter().map(|founder| founder.id));
-    let id = member_id(own, token);
     info!("the data directory has no log, so this member founds a cluster");
     let _introduction = introduce(ports, cluster, &members)?;
     let mut is_logged = false;
@@ -204,12 +191,16 @@ fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Res
 }
 
 async fn join(config: &Config, tls: Option<&Tls>) -> Result<Cluster, ClusterError> {
-    let own = &config.initial_advertise_peer_urls;
-    let others = config.initial_cluster.iter().map(|(_, url)| url).filter(|url| !own.contains(url));
+    let (advertised, Founders { own, others }) =
+        (&config.initial_advertise_peer_urls, Founders::find(config).await?);
+    let others = others.iter().flatten().chain(&own).filter(|url| !advertised.contains(url));
     let listed = list(others, tls, ANSWER_TIME_MAX).await;
     let (cluster, members) = listed.ok_or(ClusterError::NoAnswer)?;
-    let this = members.iter().find(|member| is_same(&member.urls(), own));
-    let id = MemberId(this.ok_or(ClusterError::NotAdded)?.id);
+    // etcd looks for the addresses that --initial-cluster has for the name of this member.
+    let all: Vec<_> = members.iter().map(ListedMember::urls).collect();
+    let this = hosts::position(&all, &[advertised, &own], hosts::PATIENCE).await;
+    let this = this.map_err(FoundersError::from)?.ok_or(ClusterError::NotAdded)?;
+    let id = MemberId(members[this].id);
     // The member that has answered may be behind, so all others are asked too.
     let others = members.iter().filter(|member| member.id != id.0);
     let answers = others.map(async |other| list(&other.urls(), tls, FOUNDER_ANSWER_TIME_MAX).await);
@@ -241,8 +232,4 @@ async fn list(
         }
     }
     None
-}
-
-fn is_same(a: &[PeerUrl], b: &[PeerUrl]) -> bool {
-    a.len() == b.len() && a.iter().all(|url| b.contains(url))
 }

@@ -2,33 +2,55 @@
 //!
 //! Opening repairs the log and removes old files. So a directory that etcd must get back is refused here.
 
+use crate::config::Config;
 use crate::state::entry;
 use crate::state::unsupported::{Unsupported, check_v2_store, value};
-use crate::state::{check_database, io_error};
-use raftwire::MemberId;
+use crate::state::{ClusterVersion, check_database, io_error};
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
+use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
-use raftwire_storage::disk::OsDisk;
+use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Metadata, RecordKind, SnapshotRecord, WalReader};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+/// How many members of a database are read.
+const MEMBERS_MAX: usize = 1024;
+
 /// A data directory, and what the check has found out about it.
 #[derive(Debug)]
 pub(super) struct DataDir {
+    disk: OsDisk,
     dir: PathBuf,
-    wal: PathBuf,
-    snap: PathBuf,
+    pub(super) wal: PathBuf,
+    pub(super) snap: PathBuf,
     /// Whether the cluster has no other voter, if that is known.
     pub(super) is_alone: Option<bool>,
+}
+
+/// What a directory with a log has.
+#[derive(Debug)]
+pub(super) struct Contents {
+    pub(super) owner: Metadata,
+    /// The index of the last entry.
+    pub(super) last: u64,
+    /// The version of etcd that the data needs.
+    pub(super) version: Option<ClusterVersion>,
+    /// Whether the log has a change of members that etcd cannot apply.
+    pub(super) has_joint_change: bool,
 }
 
 /// What the check needs of the log.
 #[derive(Default)]
 struct Log {
-    owner: MemberId,
+    owner: Metadata,
+    /// The indexes of the first and the last entry. There is no gap between them.
+    first: u64,
+    last: u64,
+    /// The index of the last joint change of members.
+    joint_change: u64,
     /// The snapshots that are committed, oldest first.
     snapshots: Vec<SnapshotRecord>,
     /// The entries that the member cannot apply, with their indexes.
@@ -41,32 +63,36 @@ struct Log {
 struct Checked {
     /// The last entry that it has.
     index: u64,
-    /// The number of members.
-    members: usize,
+    members: Vec<MemberId>,
+    version: Option<ClusterVersion>,
+}
+
+/// Returns the directory of the log.
+pub(super) fn wal_dir(config: &Config) -> PathBuf {
+    config.founding.wal_dir.clone().unwrap_or_else(|| config.data_dir().join("member/wal"))
 }
 
 impl DataDir {
-    pub(super) fn new(dir: &Path) -> Self {
-        Self {
-            dir: dir.to_owned(),
-            wal: dir.join("member/wal"),
-            snap: dir.join("member/snap"),
-            is_alone: None,
-        }
+    pub(super) fn new(config: &Config, disk: OsDisk) -> Self {
+        let dir = config.data_dir();
+        Self { disk, wal: wal_dir(config), snap: dir.join("member/snap"), dir, is_alone: None }
     }
 
     /// Fails if the directory is in use, is damaged, or has something that the member cannot honour.
-    pub(super) fn check(&mut self) -> Result<(), NodeError> {
-        let has_log = wal::exists(&OsDisk::new(), &self.wal)?;
+    ///
+    /// Returns `None` if there is no log yet.
+    pub(super) fn check(&mut self) -> Result<Option<Contents>, NodeError> {
+        let has_log = wal::exists(&self.disk, &self.wal)?;
         // After damage to the database, the log still says how many members there are.
-        let (database, damage) = match check_file(&self.snap.join("db")) {
+        let (database, damage) = match check_file(self.disk, &self.snap.join("db")) {
             Err(error) if error.kind() == ErrorKind::InvalidData && has_log => (None, Some(error)),
             checked => (checked.map_err(NodeError::OpenState)?, None),
         };
         let index = database.as_ref().map_or(0, |database| database.index);
-        self.is_alone = database.as_ref().filter(|it| it.members > 0).map(|it| it.members == 1);
+        let members = database.as_ref().map_or(&[][..], |database| &database.members);
+        self.is_alone = (!members.is_empty()).then_some(members.len() == 1);
         if !has_log {
-            return self.check_new(index);
+            return self.check_new(index).map(|()| None);
         }
 
         let log = self.read_log(database.as_ref())?;
@@ -82,17 +108,40 @@ impl DataDir {
         let newest = log.snapshots.last().map_or(0, |record| record.index);
         if index < newest {
             // The member may have stopped before it had installed the database that a leader sent.
-            let received = check_file(&snap::state_path(&self.snap, newest));
+            let received = check_file(self.disk, &snap::state_path(&self.snap, newest));
             // The log cannot replace the database, because a restored backup is not in it.
             received.map_err(NodeError::OpenState)?.ok_or_else(|| {
                 lost(format!(
-                    "the database ends at entry {index}, but the log has a snapshot at {newest}"
+                    "the database ends at entry {index}, but the log has a snapshot at {newest}: \
+                    failed to find database snapshot file (snap: snapshot file doesn't exist)"
                 ))
             })?;
+        } else if !members.is_empty() && !members.iter().any(|id| log.knows(*id, &snapshot)) {
+            return Err(lost(format!(
+                "{} belongs to another cluster: the log of cluster {} knows none of its members",
+                self.snap.join("db").display(),
+                ClusterId(log.owner.cluster)
+            )));
+        }
+        let last = log.last.max(newest);
+        if index > last {
+            return Err(lost(format!(
+                "the log lost the committed entries {} to {index}, which the database has: \
+                adjusted commit index is ahead of the last WAL entry",
+                last + 1
+            )));
+        }
+        if from < if log.last < newest { newest } else { log.first.saturating_sub(1) } {
+            return Err(NodeError::NoSnapshot);
         }
         match log.refused.iter().find(|(index, _)| *index > from) {
             Some((index, why)) => Err(refuse(why, format!("entry {index} of the log"))),
-            None => Ok(()),
+            None => Ok(Some(Contents {
+                owner: log.owner,
+                last,
+                version: database.and_then(|database| database.version),
+                has_joint_change: log.joint_change > from,
+            })),
         }
     }
 
@@ -103,19 +152,34 @@ impl DataDir {
                 "--data-dir names the folder `member`: name the one above it",
             ));
         }
+        let (usual, wal) = (self.dir.join("member/wal"), self.wal.display());
+        let refuse = |text| Err(NodeError::OpenState(io::Error::new(ErrorKind::Unsupported, text)));
+        if wal::exists(&self.disk, &usual)? {
+            return refuse(format!(
+                "--wal-dir names {wal}, but the log is in {}. Move that folder there, or remove \
+                the setting",
+                usual.display()
+            ));
+        }
         if index == 0 {
-            return Ok(());
+            // A new log takes the place of its folder.
+            let mut names = self.disk.list(&self.wal).unwrap_or_default().into_iter();
+            return match names.find(|name| self.wal != usual && !name.ends_with(".tmp")) {
+                Some(name) => refuse(format!(
+                    "--wal-dir names {wal}, which has {name:?} and no log. Name a new folder in it"
+                )),
+                None => Ok(()),
+            };
         }
         Err(lost(format!(
-            "the member has already been bootstrapped, but {} has no log. If etcd kept the log \
-            elsewhere (--wal-dir), move it there",
-            self.wal.display()
+            "the member has already been bootstrapped, but {wal} has no log. Check --wal-dir: it \
+            must name the folder with the .wal files. The rest applies only if they are lost"
         )))
     }
 
     /// Reads the log. A malformed record is skipped, because opening the log reports it.
     fn read_log(&self, database: Option<&Checked>) -> Result<Log, NodeError> {
-        let mut reader = WalReader::open(&OsDisk::new(), &self.wal)?;
+        let mut reader = WalReader::open(&self.disk, &self.wal)?;
         let (mut log, mut commit) = (Log::default(), 0);
         while let Some(record) = reader.next_record()? {
             match record.kind {
@@ -123,7 +187,7 @@ impl DataDir {
                     log.snapshots.extend(SnapshotRecord::decode(&record.data).ok())
                 }
                 RecordKind::METADATA => {
-                    log.owner = MemberId(Metadata::decode(&record.data).map_or(0, |it| it.member));
+                    log.owner = Metadata::decode(&record.data).unwrap_or_default();
                 }
                 RecordKind::HARD_STATE => {
                     commit = HardState::decode(&record.data).map_or(commit, |state| state.commit);
@@ -142,7 +206,7 @@ impl DataDir {
     }
 
     fn read_snapshot(&self, record: &SnapshotRecord) -> Option<Snapshot> {
-        snap::read(&OsDisk::new(), &snap::path(&self.snap, record.term, record.index)).ok()
+        snap::read(&self.disk, &snap::path(&self.snap, record.term, record.index)).ok()
     }
 }
 
@@ -152,6 +216,13 @@ impl Log {
     /// An entry counts even if it may not be committed. The commit index on disk can be old.
     fn add(&mut self, entry: &Entry, database: Option<&Checked>) {
         let index = entry.index;
+        if self.first == 0 || index < self.first || index > self.last.saturating_add(1) {
+            self.first = index;
+        }
+        self.last = index;
+        if entry.entry_type == EntryType::CONF_CHANGE_V2 {
+            self.joint_change = index;
+        }
         self.refused.truncate(self.refused.partition_point(|(other, _)| *other < index));
         self.changes.truncate(self.changes.partition_point(|(other, _)| *other < index));
         let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) else { return };
@@ -184,7 +255,16 @@ impl Log {
                 _ => {}
             }
         }
-        Some(voters.iter().eq([&self.owner]))
+        Some(voters.iter().eq([&MemberId(self.owner.member)]))
+    }
+
+    /// Returns whether the log or its newest snapshot names a member.
+    fn knows(&self, id: MemberId, snapshot: &Snapshot) -> bool {
+        let recorded = self.snapshots.iter().filter_map(|record| record.conf_state.as_ref());
+        let mut states = recorded.chain([&snapshot.metadata.conf_state]);
+        id.0 == self.owner.member
+            || states.any(|state| state.voters.contains(&id) || state.learners.contains(&id))
+            || self.changes.iter().any(|(_, change)| change.node_id == id)
     }
 }
 
@@ -194,17 +274,27 @@ fn lost(text: String) -> NodeError {
 }
 
 /// Checks the database in a file. Returns `None` if there is none yet.
-fn check_file(path: &Path) -> io::Result<Option<Checked>> {
+fn check_file(disk: OsDisk, path: &Path) -> io::Result<Option<Checked>> {
     if !path.try_exists().unwrap_or(true) {
         return Ok(None);
     }
-    let Some(records) = check_database(&OsDisk::new(), path)? else { return Ok(None) };
+    let Some(records) = check_database(&disk, path)? else { return Ok(None) };
     let read = || -> Result<_, raftwire_bolt::Error> {
         let index = value(&records, "meta", b"consistent_index")?;
         let index = index.and_then(|index| index[..].try_into().ok()).map_or(0, u64::from_be_bytes);
-        let members = records.bucket(b"members")?.map_or(0, |it| it.range(..).take(2).count());
-        Ok((index, members))
+        let mut members = Vec::new();
+        for pair in records.bucket(b"members")?.iter().flat_map(|it| it.range(..)).take(MEMBERS_MAX)
+        {
+            members
+                .extend(u64::from_str_radix(&String::from_utf8_lossy(&pair?.0), 16).map(MemberId));
+        }
+        let versions = [
+            value(&records, "cluster", b"clusterVersion")?,
+            value(&records, "meta", b"storageVersion")?,
+        ];
+        let versions = versions.iter().flatten().map(|text| String::from_utf8_lossy(text));
+        Ok((index, members, versions.filter_map(|text| ClusterVersion::parse(&text)).max()))
     };
-    let (index, members) = read().map_err(|error| io_error(path, &error.into()))?;
-    Ok(Some(Checked { index, members }))
+    let (index, members, version) = read().map_err(|error| io_error(path, &error.into()))?;
+    Ok(Some(Checked { index, members, version }))
 }

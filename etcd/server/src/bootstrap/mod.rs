@@ -5,21 +5,29 @@
 //! advice     what an operator can do after an error
 //! data_dir   refuses a directory that the member cannot honour
 //! format_0   refuses a directory that `raftwire cluster` must migrate
+//! defrag     shrinks the database before the start
+//! systemd    tells systemd that the member is ready
 //! threads    the threads that serve clients
 //! parts      connects the parts of a member, and stops them
 //! ports      opens the ports, and hands them over
+//! founders   the first members, by flags or by discovery
 //! cluster    finds out which cluster this member belongs to
 //! start      the program, from its settings to its end
+//! check      tells whether the member would start
 //! ```
 
 mod advice;
+mod check;
 mod cluster;
 mod data_dir;
+mod defrag;
 mod format_0;
+mod founders;
 mod log;
 mod parts;
 mod ports;
 mod start;
+mod systemd;
 mod threads;
 
 pub(crate) use parts::Parts;

@@ -2,17 +2,17 @@
 
 use super::advice::with_advice;
 use super::cluster::{self, ClusterError};
-use super::data_dir::DataDir;
+use super::data_dir::{DataDir, wal_dir};
 use super::parts::Parts;
 use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
-use super::{format_0, log};
+use super::{defrag, format_0, founders, log, systemd};
 use crate::config::{Config, ConfigError, Settings};
 use crate::member::Member;
 use crate::peer::PeerHandler;
-use crate::state::MemberAttributes;
+use crate::state::{ETCD_VERSION, MemberAttributes};
 use crate::tasks::publish;
-use raftwire_consensus::NodeError;
+use raftwire_consensus::{NodeError, StartOptions};
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 /// How long a member waits before it tries again to publish itself.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
@@ -70,12 +70,20 @@ fn run(config: &Config) -> Result<(), StartError> {
         "snapshot-catchup-entries" = config.snapshot_catchup_entries,
         "snapshot-count" = config.snapshot_count,
         "data-dir" = %config.data_dir().display(),
+        "wal-dir" = %wal_dir(config).display(),
+        "name" = config.name,
+        "etcd-version" = ETCD_VERSION,
+        "max-wals" = config.founding.max_wals,
+        "max-snapshots" = config.founding.max_snapshots,
+        "force-new-cluster" = config.founding.force_new_cluster,
+        "v2-deprecation" = "write-only",
         "client-threads" = config.client_threads,
         "memory-limit" = config.host.memory_bytes,
         "settings" = config.origins(),
         "v2-deprecation" = "write-only",
         "starting a member"
     );
+    founders::check_flags(config).map_err(ClusterError::from)?;
     format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
     // Go raises this limit for etcd. It is often 1024, and each client takes a file.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
@@ -105,18 +113,26 @@ fn run(config: &Config) -> Result<(), StartError> {
 /// Checks the directory, opens the ports, finds the cluster, and starts the member.
 fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), StartError> {
     // This comes before TLS, which may write a certificate into the directory.
-    let mut dir = DataDir::new(&config.data_dir());
+    let mut dir = DataDir::new(config, OsDisk::new());
     let checked = dir.check();
     let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
-    checked.map_err(failed)?;
+    let founding = &config.founding;
+    if checked.map_err(failed)?.is_none() && founding.force_new_cluster {
+        warn!("ignored --force-new-cluster: the data directory has no log");
+    }
+    defrag::at_start(&dir.snap, founding.defrag_threshold_mib);
     let mut ports = Ports::open(config)?;
     let handler = PeerHandler::default();
     let mut node = threads.handle.block_on(cluster::find(config, &ports))?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
-    let server = ports
-        .start_server(node, &Default::default(), Arc::new(OsDisk::default()))
-        .map_err(failed)?;
+    let kept = |count| if count == 0 { usize::MAX } else { count };
+    node.wal.kept_segments = kept(founding.max_wals);
+    let mut options = StartOptions::default();
+    options.kept_snapshots = kept(founding.max_snapshots);
+    options.wal_dir.clone_from(&founding.wal_dir);
+    options.force_new_cluster = founding.force_new_cluster;
+    let server = ports.start_server(node, &options, Arc::new(OsDisk::default())).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&parts.member);
@@ -135,10 +151,12 @@ async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), 
     }
     info!("ready to serve client requests");
     ports.serve_clients(parts)?;
+    systemd::notify(systemd::READY);
     std::future::pending().await
 }
 
 async fn stop(parts: &Parts) -> Result<(), StartError> {
+    systemd::notify(systemd::STOPPING);
     if parts.stop().await.is_err() {
         // Dropping the member would wait for its thread.
         std::mem::forget(parts.clone());

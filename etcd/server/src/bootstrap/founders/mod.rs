@@ -1,0 +1,137 @@
+//! The members that a member without a log begins with.
+//!
+//! ```text
+//! hosts      compares addresses, of which one may have the host's name
+//! dns        asks name servers for SRV records
+//! srv        --discovery-srv
+//! grpc       a client of another cluster
+//! registry   --discovery-endpoints
+//! ```
+
+mod dns;
+mod grpc;
+pub(super) mod hosts;
+mod registry;
+mod srv;
+
+use crate::config::{ClusterState, Config};
+use raftwire::tls::TlsError;
+use raftwire::transport::{PeerUrl, UrlError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thiserror::Error;
+
+/// Why the founders are unknown. No text has a password or the token.
+#[derive(Debug, Error)]
+pub(super) enum FoundersError {
+    #[error("{0}")]
+    Flags(&'static str),
+    #[error(
+        "--initial-cluster has no member {name:?} with the addresses of \
+        --initial-advertise-peer-urls"
+    )]
+    NotListed { name: String },
+    #[error("two founders have the address {0}")]
+    Duplicate(PeerUrl),
+    #[error("cannot compare the addresses of this member: {0}")]
+    Resolve(#[from] hosts::Unresolved),
+    #[error("cannot use --discovery-srv: {0}")]
+    Srv(String),
+    #[error("--discovery-endpoints has an invalid address: {0}")]
+    Endpoint(UrlError),
+    #[error("cannot use TLS for the discovery service: {0}")]
+    Tls(#[from] TlsError),
+    #[error(
+        "the discovery service refuses this member: {0:?}. Check --discovery-user, its password \
+        and its roles"
+    )]
+    Refused(String),
+    #[error("discovery: {0}")]
+    Registry(&'static str),
+}
+
+/// The addresses of each member.
+#[derive(Debug, Default)]
+pub(super) struct Founders {
+    /// The addresses of this member, as the others know them. Empty if it is not listed.
+    pub(super) own: Vec<PeerUrl>,
+    pub(super) others: Vec<Vec<PeerUrl>>,
+}
+
+/// Checks the flags against each other. Uses no network, and writes nothing.
+pub(super) fn check_flags(config: &Config) -> Result<(), FoundersError> {
+    let registry = &config.founding.registry;
+    let has_registry = !registry.endpoints.is_empty();
+    let ways = [!config.initial_cluster.is_empty(), config.founding.discovery_srv.is_some()];
+    if ways.into_iter().chain([has_registry]).filter(|is_set| *is_set).count() > 1 {
+        return Err(FoundersError::Flags(
+            "multiple discovery or bootstrap flags are set. Choose one of --initial-cluster, \
+            --discovery-endpoints and --discovery-srv",
+        ));
+    }
+    if has_registry != registry.token.is_some() {
+        let text = "both --discovery-token and --discovery-endpoints must be set";
+        return Err(FoundersError::Flags(text));
+    }
+    grpc::endpoints(registry).map(drop)
+}
+
+/// Returns the token that keeps clusters with the same addresses apart.
+pub(super) fn token(config: &Config) -> &str {
+    config.founding.registry.token.as_ref().map_or(&config.initial_cluster_token, |token| &token.0)
+}
+
+impl Founders {
+    /// Finds the members by the flags, in the DNS, or at the discovery service.
+    pub(super) async fn find(config: &Config) -> Result<Self, FoundersError> {
+        let founders = if let Some(domain) = &config.founding.discovery_srv {
+            srv::find(config, domain).await?
+        } else if config.founding.registry.endpoints.is_empty() {
+            Self::listed(config)
+        } else {
+            registry::register(config).await?
+        };
+        founders.checked(config, hosts::PATIENCE).await
+    }
+
+    /// Tests what [`find`](Self::find) would do, without registering this member anywhere.
+    pub(super) async fn check(config: &Config) -> Result<(), FoundersError> {
+        let founders = if let Some(domain) = &config.founding.discovery_srv {
+            srv::find(config, domain).await?
+        } else if config.founding.registry.endpoints.is_empty() {
+            Self::listed(config)
+        } else {
+            return registry::check(config);
+        };
+        founders.checked(config, Duration::ZERO).await.map(drop)
+    }
+
+    /// Returns the members of `--initial-cluster`.
+    fn listed(config: &Config) -> Self {
+        if config.initial_cluster.is_empty() {
+            return Self { own: config.initial_advertise_peer_urls.clone(), others: Vec::new() };
+        }
+        let mut named: BTreeMap<&str, Vec<PeerUrl>> = BTreeMap::new();
+        for (name, url) in &config.initial_cluster {
+            named.entry(name).or_default().push(url.clone());
+        }
+        let own = named.remove(&*config.name).unwrap_or_default();
+        Self { own, others: named.into_values().collect() }
+    }
+
+    /// Fails unless these members can found a cluster. A member that joins one asks it for its members.
+    async fn checked(self, config: &Config, patience: Duration) -> Result<Self, FoundersError> {
+        if config.initial_cluster_state == ClusterState::Existing {
+            return Ok(self);
+        }
+        let (advertised, own) = (&config.initial_advertise_peer_urls, [self.own.clone()]);
+        if hosts::position(&own, &[advertised], patience).await?.is_none() {
+            return Err(FoundersError::NotListed { name: config.name.clone() });
+        }
+        let mut seen = BTreeSet::new();
+        match self.others.iter().flatten().chain(&self.own).find(|url| !seen.insert(*url)) {
+            Some(url) => Err(FoundersError::Duplicate(url.clone())),
+            None => Ok(self),
+        }
+    }
+}

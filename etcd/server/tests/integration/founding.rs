@@ -1,1 +1,0 @@
-//! Discovery, a separate log, and a new cluster from one survivor.

@@ -1,0 +1,85 @@
+//! Where the files are, how many stay, and whose they are.
+
+use super::{Host, wait};
+use crate::support::until;
+use raftwire_bolt::{Batch, Database, Options};
+use std::fs;
+
+#[test]
+fn the_log_is_where_the_flag_says_or_the_start_is_refused() {
+    let (host, elsewhere) = (Host::new(), ["--wal-dir=fast/disk/wal/"]);
+    let member = host.start(&elsewhere);
+    host.put("key", "value");
+    member.stop();
+    assert!(!host.path("data/member/wal").exists());
+    host.refuses(&[], "Check --wal-dir");
+
+    fs::rename(host.path("fast/disk/wal"), host.path("data/member/wal")).unwrap();
+    let log = host.refuses(&elsewhere, "but the log is in data/member/wal");
+    assert!(!log.contains("backup"), "{log}");
+    fs::rename(host.path("data/member/wal"), host.path("fast/disk/wal")).unwrap();
+    let _member = host.start(&elsewhere);
+    assert!(host.has("key"));
+}
+
+#[test]
+fn a_new_log_does_not_replace_other_files() {
+    let host = Host::new();
+    fs::create_dir_all(host.path("mount/lost+found")).unwrap();
+    host.refuses(&["--wal-dir=mount"], "Name a new folder in it");
+}
+
+#[test]
+fn keeps_as_many_snapshots_as_the_flag_says() {
+    let host = Host::new();
+    let count = || {
+        let names = fs::read_dir(host.path("data/member/snap")).unwrap();
+        let names = names.map(|it| it.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| name.starts_with('0') && name.ends_with(".snap")).count()
+    };
+    for (flag, counts) in [("--max-snapshots=0", 8..usize::MAX), ("--max-snapshots=2", 2..3)] {
+        let _member = host.start(&[flag, "--snapshot-count=2"]);
+        until(flag, || {
+            host.put("key", "value");
+            counts.contains(&count()).then_some(())
+        });
+    }
+}
+
+#[test]
+fn defragments_at_the_start_if_it_pays() {
+    let host = Host::new();
+    let member = host.start(&[]);
+    host.put("key", "value");
+    member.stop();
+    let path = host.path("data/member/snap/db");
+    let database = Database::open(&path, &Options::default()).unwrap();
+    // The snapshot keeps the pages, so that the commit does not cut them off.
+    let (mut fill, mut clear) = (Batch::new(), Batch::new());
+    fill.put("junk", "junk", vec![1; 3 << 20]);
+    clear.delete("junk", "junk");
+    database.commit(fill).unwrap();
+    let snapshot = database.snapshot();
+    database.commit(clear).unwrap();
+    drop((snapshot, database));
+    fs::copy(&path, host.path("large")).unwrap();
+
+    let flag = |mib| format!("--bootstrap-defrag-threshold-megabytes={mib}");
+    assert!(host.start(&[&flag(4)]).log().contains("Skipping defragmentation"));
+    // That start may have added entries to the log, which are applied again.
+    fs::copy(host.path("large"), &path).unwrap();
+    assert!(host.start(&[&flag(2)]).log().contains("finished defragmenting"));
+    let _member = host.start(&[]);
+    assert_eq!(wait(host.client().get("key")).unwrap().value, "value");
+}
+
+#[test]
+fn refuses_the_database_of_another_cluster() {
+    let hosts = [Host::new(), Host::new()];
+    hosts.iter().for_each(|host| host.start(&[]).stop());
+    let [own, other] = hosts.each_ref().map(|host| host.path("data/member/snap/db"));
+    fs::copy(other, own).unwrap();
+    for flags in [&[][..], &["--force-new-cluster"]] {
+        hosts[0].refuses(flags, "db belongs to another cluster");
+    }
+}

@@ -1,0 +1,224 @@
+//! How a member finds its cluster and its files.
+
+#![cfg(target_os = "linux")]
+
+mod discovery;
+mod files;
+
+use crate::support::process::wait;
+use crate::support::until;
+use raftwire_etcd::messages::{
+    ClusterMember, MemberAddRequest, MemberListRequest, MembersResponse,
+};
+use raftwire_etcd::program::member_id;
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_testkit::client::Client;
+use raftwire_testkit::port::ReservedPort;
+use rustix::process::{Pid, Signal, kill_process};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+use tempfile::{NamedTempFile, TempDir};
+
+/// The folder and the ports of a member.
+struct Host {
+    root: TempDir,
+    peer: ReservedPort,
+    client: ReservedPort,
+}
+
+impl Host {
+    fn new() -> Self {
+        Self {
+            root: TempDir::new().unwrap(),
+            peer: ReservedPort::new(),
+            client: ReservedPort::new(),
+        }
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.root.path().join(path)
+    }
+
+    fn url(&self) -> String {
+        format!("http://{}", self.peer.address())
+    }
+
+    /// Returns the program in the folder of this host, with `flags` before those of the host.
+    fn command(&self, flags: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+        command.env_clear().current_dir(&self.root).args(flags);
+        command.args(["--data-dir=data", "--heartbeat-interval=10", "--election-timeout=100"]);
+        command.args([
+            "--listen-peer-urls",
+            &self.url(),
+            "--initial-advertise-peer-urls",
+            &self.url(),
+        ]);
+        command.arg(format!("--listen-client-urls=http://{}", self.client.address()));
+        command
+    }
+
+    /// Starts a member, and waits until it serves.
+    fn start(&self, flags: &[&str]) -> Running {
+        Running::new(&mut self.command(flags)).ready()
+    }
+
+    /// Asserts that the member ends with `reason`, and changes no file. Returns its log.
+    #[track_caller]
+    fn refuses(&self, flags: &[&str], reason: &str) -> String {
+        let before = self.hashes();
+        let log = Running::new(&mut self.command(flags)).fails(reason);
+        assert_eq!(self.hashes(), before);
+        log
+    }
+
+    fn client(&self) -> Client {
+        wait(async { Client::new(&self.client.address().to_string()) })
+    }
+
+    fn put(&self, key: &str, value: impl Into<Vec<u8>>) -> i64 {
+        let (key, value) = (key.to_owned().into(), value.into().into());
+        let (put, client) = (PutRequest { key, value, ..Default::default() }, self.client());
+        until("a put succeeds", || wait(client.put(put.clone())).ok()).header.unwrap().revision
+    }
+
+    fn has(&self, key: &'static str) -> bool {
+        let client = self.client();
+        until("a read succeeds", || wait(client.range(key, false)).ok()).count == 1
+    }
+
+    fn members(&self) -> Vec<ClusterMember> {
+        let (client, request) = (self.client(), MemberListRequest { linearizable: true });
+        let list =
+            || client.call::<_, MembersResponse>("/etcdserverpb.Cluster/MemberList", request);
+        until("the members are listed", || wait(list()).ok()).members
+    }
+
+    /// Returns a hash of each file and folder.
+    fn hashes(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        fn add(path: &Path, all: &mut BTreeMap<PathBuf, Vec<u8>>) {
+            fs::read_dir(path).into_iter().flatten().for_each(|it| add(&it.unwrap().path(), all));
+            // The rest of a new log is zeros. The time shows a write there.
+            let mut begin = Vec::new();
+            let file = File::open(path).unwrap();
+            let time = file.metadata().unwrap().modified().unwrap();
+            let _ =
+                std::io::Read::read_to_end(&mut std::io::Read::take(file, 128 << 10), &mut begin);
+            begin.extend(format!("{time:?}").bytes());
+            all.insert(path.to_owned(), Sha256::digest(begin).to_vec());
+        }
+        let mut all = BTreeMap::new();
+        add(self.root.path(), &mut all);
+        all
+    }
+}
+
+/// The process of a member. Dropping it kills the process.
+struct Running {
+    child: Child,
+    log: NamedTempFile,
+}
+
+impl Running {
+    fn new(command: &mut Command) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        Self { child: command.stderr(File::create(log.path()).unwrap()).spawn().unwrap(), log }
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.log.path()).unwrap()
+    }
+
+    /// Waits until the member logs `text`.
+    #[track_caller]
+    fn logs(mut self, text: &str) -> Self {
+        until(text, || {
+            let has_ended = self.child.try_wait().unwrap().is_some();
+            let log = self.log();
+            assert!(!has_ended || log.contains(text), "{log}");
+            log.contains(text).then_some(())
+        });
+        self
+    }
+
+    #[track_caller]
+    fn ready(self) -> Self {
+        self.logs("serving client traffic")
+    }
+
+    #[track_caller]
+    fn fails(mut self, reason: &str) -> String {
+        let status = until("the member ends", || self.child.try_wait().unwrap());
+        let log = self.log();
+        assert!(status.code() == Some(1) && log.contains(reason), "{status}, {reason}: {log}");
+        log
+    }
+
+    #[track_caller]
+    fn stop(mut self) {
+        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
+        assert!(self.child.wait().unwrap().success(), "{}", self.log());
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // The process may have ended already.
+        let _ = self.child.kill();
+        self.child.wait().unwrap();
+    }
+}
+
+#[test]
+fn tells_systemd_when_it_serves_and_when_it_stops() {
+    let host = Host::new();
+    let (path, name) = (host.path("notify"), host.url());
+    for (variable, address) in [
+        (path.display().to_string(), SocketAddr::from_pathname(&path)),
+        (format!("@{name}"), SocketAddr::from_abstract_name(&name)),
+    ] {
+        let socket = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let next = || {
+            let mut text = [0; 64];
+            let length = socket.recv(&mut text).unwrap();
+            text[..length].to_vec()
+        };
+        let member = Running::new(host.command(&[]).env("NOTIFY_SOCKET", variable));
+        assert_eq!(next(), b"READY=1");
+        assert!(!host.has("key"));
+        member.stop();
+        assert_eq!(next(), b"STOPPING=1");
+    }
+}
+
+#[test]
+fn founds_and_joins_by_the_name_of_its_host_and_goes_on_alone() {
+    let (a, b) = (Host::new(), Host::new());
+    let [a_named, b_named] = [&a, &b].map(|host| host.url().replace("127.0.0.1", "localhost"));
+    let first = a.start(&["--name=a", &format!("--initial-cluster=a={a_named}")]);
+    assert_eq!(a.members()[0].id, member_id(&[a_named.parse().unwrap()], "etcd-cluster").0);
+    let add = MemberAddRequest { peer_urls: vec![b_named], ..Default::default() };
+    wait(a.client().call::<_, raftwire_etcd::messages::MemberAddResponse>(
+        "/etcdserverpb.Cluster/MemberAdd",
+        add,
+    ))
+    .unwrap();
+    let cluster = format!("--initial-cluster=a={a_named},b={}", b.url());
+    let second = b.start(&["--name=b", &cluster, "--initial-cluster-state=existing"]);
+    b.put("key", "value");
+    drop(first);
+    second.stop();
+
+    for flags in [&["--force-new-cluster"][..], &["--force-new-cluster"], &[]] {
+        let _survivor = b.start(flags);
+        assert!(b.has("key"));
+        assert_eq!(b.members().len(), 1);
+    }
+}
