@@ -8,5 +8,11 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    Settings::parse(std::env::args_os()).unwrap_or_else(|error| error.exit()).run()
+    let mut args: Vec<_> = std::env::args_os().collect();
+    let is_check = args.get(1).is_some_and(|arg| arg == "check");
+    if is_check {
+        args.remove(1);
+    }
+    let settings = Settings::parse(args.into_iter()).unwrap_or_else(|error| error.exit());
+    if is_check { settings.check() } else { settings.run() }
 }
