@@ -2,6 +2,7 @@
 
 use super::backups::Backups;
 use crate::config::values::log::Rotation;
+use rustix::fs::{Access, access};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
@@ -35,6 +36,20 @@ impl LogFile {
         let rotator =
             rotation.filter(|_| is_plain).map(|it| Rotator::start(path, it)).transpose()?;
         Ok(Self { path: path.to_owned(), file, is_torn: false, rotator })
+    }
+
+    /// Returns the error that `open` would have, without creating anything.
+    pub(super) fn check(path: &Path, creates_dirs: bool) -> io::Result<()> {
+        if path.is_dir() {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        if path.exists() {
+            return Ok(access(path, Access::WRITE_OK)?);
+        }
+        let path = Path::new(".").join(path);
+        let dir = path.ancestors().skip(1).find(|dir| !creates_dirs || dir.exists());
+        // The dot makes this fail for a parent that is no folder.
+        Ok(access(dir.unwrap_or(&path).join("."), Access::WRITE_OK)?)
     }
 
     pub(super) fn write(&mut self, line: &[u8]) -> io::Result<()> {

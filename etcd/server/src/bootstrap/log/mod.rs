@@ -44,6 +44,12 @@ pub(super) fn start(settings: &Settings) -> Result<(), String> {
     result
 }
 
+/// Returns an error if `start` could not open an output. Creates and writes nothing.
+pub(super) fn check(settings: &Settings) -> Result<(), String> {
+    let config = &settings.values.log;
+    output::check(&config.log_outputs, config.rotation()?.is_some())
+}
+
 #[derive(Clone)]
 struct Log {
     format: LogFormat,

@@ -33,21 +33,18 @@ impl Outputs {
 
     pub(super) fn open(outputs: &[LogOutput], rotation: Option<Rotation>) -> Result<Self, String> {
         let mut opened = Self { has_stderr: false, others: Vec::new() };
-        let failed = |path: &Path, error: io::Error| {
-            format!("cannot log to {}: {error}. Check --log-outputs", path.display())
-        };
         for output in outputs.iter().collect::<BTreeSet<_>>() {
             match output {
                 LogOutput::Stderr => opened.has_stderr = true,
                 LogOutput::Stdout => opened.others.push(Output::Stdout),
                 LogOutput::Journal => {
                     let path = Path::new(JOURNAL);
-                    let journal = Journal::open(path).map_err(|error| failed(path, error))?;
+                    let journal = Journal::open(path).map_err(|error| failed(path, &error))?;
                     opened.others.push(Output::Journal(journal));
                 }
                 LogOutput::File(path) => {
                     let file =
-                        LogFile::open(path, rotation).map_err(|error| failed(path, error))?;
+                        LogFile::open(path, rotation).map_err(|error| failed(path, &error))?;
                     opened.others.push(Output::File(file));
                 }
             }
@@ -71,6 +68,26 @@ impl Outputs {
             let _ = io::stderr().write_all(bytes);
         }
     }
+}
+
+pub(super) fn check(outputs: &[LogOutput], creates_dirs: bool) -> Result<(), String> {
+    for output in outputs {
+        match output {
+            LogOutput::Stderr | LogOutput::Stdout => {}
+            LogOutput::Journal => {
+                let path = Path::new(JOURNAL);
+                Journal::open(path).map_err(|error| failed(path, &error))?;
+            }
+            LogOutput::File(path) => {
+                LogFile::check(path, creates_dirs).map_err(|error| failed(path, &error))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn failed(path: &Path, error: &io::Error) -> String {
+    format!("cannot log to {}: {error}. Check --log-outputs", path.display())
 }
 
 /// A client of the journal's native protocol: a datagram has a line `NAME=VALUE` for each field.

@@ -68,6 +68,25 @@ fn the_journal_gets_the_priority_also_after_its_restart() {
 }
 
 #[test]
+fn the_check_of_a_file_agrees_with_opening_it() {
+    for (name, rotates, opens) in [
+        ("file", false, true),
+        ("new", false, true),
+        (".", false, false),
+        ("file/new", true, false),
+        ("a/b/new", false, false),
+        ("a/b/new", true, true),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("file"), "").unwrap();
+        let path = dir.path().join(name);
+        assert_eq!(LogFile::check(&path, rotates).is_ok(), opens, "{name}");
+        assert_eq!(names(dir.path()), ["file"]);
+        assert_eq!(LogFile::open(&path, rotates.then(Rotation::default)).is_ok(), opens, "{name}");
+    }
+}
+
+#[test]
 fn a_rotation_loses_no_line_and_keeps_the_mode() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("new");
