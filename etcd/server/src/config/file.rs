@@ -35,6 +35,9 @@ pub(super) fn read(
     let entries = entries.map_err(|why| {
         invalid(format!("cannot read {}, which {} names: {why}", path.display(), named.origin))
     })?;
+    if entries.is_empty() {
+        warnings.push(format!("{} has no keys, so each setting has its default", path.display()));
+    }
     let (mut all, mut misplaced) = (Vec::<Given>::new(), Vec::new());
     for Entry { keys, line, values } in entries {
         let origin = Origin::File { path: path.to_owned(), line, key: keys.join(".") };

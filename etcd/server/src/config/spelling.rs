@@ -50,7 +50,7 @@ impl Kind {
             Self::List
         } else if is_named(&["DURATION"]) {
             Self::Duration
-        } else if is_one_of(&numbers) || is_named(&["COUNT", "BYTES", "SECONDS"]) {
+        } else if is_one_of(&numbers) || is_named(&["AMOUNT", "COUNT", "BYTES", "SECONDS"]) {
             Self::Number
         } else if is_one_of(&texts) || is_named(&["TOKEN", "PASSWORD", "NAME[:PASSWORD]"]) {
             Self::Text

@@ -29,6 +29,11 @@ pub(crate) enum ConfigError {
     ElectionTimeout { election: String, heartbeat: String },
     #[error("{CLIENT_THREADS} must be a number from 1 to {CLIENT_THREADS_MAX}")]
     ClientThreads,
+    #[error(
+        "cannot honour {0}: this member has no v2 discovery, and the data directory has no data. Use \
+        --initial-cluster, --discovery-srv or --discovery-endpoints"
+    )]
+    V2Discovery(String),
 }
 
 /// The settings of a member, and where they came from.
@@ -60,6 +65,10 @@ impl Config {
             let [election, heartbeat] =
                 ["election-timeout", "heartbeat-interval"].map(|flag| config.origin(flag));
             return Err(ConfigError::ElectionTimeout { election, heartbeat });
+        }
+        // Old unit files keep this flag, which has no effect once the cluster is founded.
+        if config.discovery.is_some() && !config.data_dir().join("member/snap/db").exists() {
+            return Err(ConfigError::V2Discovery(config.origin("discovery")));
         }
         Ok(config)
     }

@@ -71,6 +71,9 @@ pub(crate) struct Values {
     #[arg(long, value_name = "NAME=URL,...", value_delimiter = ',', value_parser = founder)]
     #[arg(help_heading = "Cluster")]
     pub(crate) initial_cluster: Vec<(String, PeerUrl)>,
+    /// The discovery of etcd 3.5 and older. The member starts with it only if the data directory has data
+    #[arg(long, value_name = "URL", help_heading = "Cluster")]
+    pub(crate) discovery: Option<String>,
     /// Keeps clusters with the same addresses apart
     #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
     #[arg(help_heading = "Cluster")]

@@ -9,11 +9,23 @@ use std::ffi::OsString;
 /// The settings that etcd does not have, with their defaults and meanings.
 ///
 /// They have no flags, so that one unit file serves both programs.
-pub(super) const OWN: &[(&str, &str, &str)] = &[(
-    "RAFTWIRE_CLIENT_THREADS",
-    "one less than the processors",
-    "How many threads serve clients, from 1 to 64",
-)];
+pub(super) const OWN: &[(&str, &str, &str)] = &[
+    (
+        "RAFTWIRE_CLIENT_THREADS",
+        "one less than the processors",
+        "How many threads serve clients, from 1 to 64",
+    ),
+    (
+        "RAFTWIRE_DNS_SERVERS",
+        "those in /etc/resolv.conf",
+        "Name servers for --discovery-srv, separated by commas",
+    ),
+    (
+        "RAFTWIRE_SCRUB_BYTES_PER_SECOND",
+        "1048576",
+        "How fast the member reads its database to find damage. 0 turns that off",
+    ),
+];
 
 /// Returns the variable for a flag.
 pub(super) fn name(flag: &str) -> String {
@@ -27,15 +39,21 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Vec<Given> {
     let variables = variables.map(|(name, value)| (name.to_string_lossy().into_owned(), value));
-    let mut variables: BTreeMap<_, _> =
-        variables.filter(|(name, value)| name.starts_with("ETCD_") && !value.is_empty()).collect();
+    let mut variables: BTreeMap<_, _> = variables.filter(|(_, value)| !value.is_empty()).collect();
     let given = |arg: &Arg| {
         let (name, text) = names(arg).find_map(|flag| variables.remove_entry(&name(flag)))?;
         Some(Given { flag: arg.get_long()?.to_owned(), text, origin: Origin::Variable(name) })
     };
     let given = command.get_arguments().filter_map(given).collect();
-    let unknown =
-        |name| format!("ignored {name}: etcd has no such variable, or a newer name replaces it");
-    warnings.extend(variables.into_keys().map(unknown));
+    for name in variables.keys().map(|name| name.escape_debug().to_string()) {
+        let why = if name.starts_with("ETCD_") {
+            "etcd has no such variable, or a newer name replaces it"
+        } else if name.starts_with("RAFTWIRE_") && OWN.iter().all(|(own, ..)| *own != name) {
+            "this member has no such variable"
+        } else {
+            continue;
+        };
+        warnings.push(format!("ignored {name}: {why}"));
+    }
     given
 }

@@ -71,7 +71,8 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
                 return Err(format!("line {line} has an alias. Write its value instead"));
             }
             (Event::Scalar(..) | Event::SequenceStart(..) | Event::MappingStart(..), _) => {
-                return Err(format!("line {line} is not of the form `key: value`"));
+                let advice = "A plain space follows the colon, and a comment begins with #";
+                return Err(format!("line {line} is not of the form `key: value`. {advice}"));
             }
             _ => {}
         }

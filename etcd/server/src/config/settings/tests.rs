@@ -20,7 +20,7 @@ fn with_file(bytes: impl AsRef<[u8]>, args: &[&str]) -> Result<Settings, String>
 
 #[test]
 fn each_lacking_flag_is_refused_or_gets_one_warning() {
-    for setting in Lacking::all().filter(|it| it.name != "max-snapshots") {
+    for setting in Lacking::all() {
         let flag = format!("--{}", setting.name);
         let arg = if setting.is_switch { flag.clone() } else { format!("{flag}=secret") };
         let said = match parse(&[&arg]) {
@@ -41,7 +41,7 @@ fn each_lacking_flag_is_refused_or_gets_one_warning() {
 
 #[test]
 fn a_value_that_asks_for_nothing_new_is_accepted() {
-    let args = ["--force-new-cluster=false", "--proxy", "off", "--discovery=", "-logger=zap"];
+    let args = ["--force-new-cluster=false", "--proxy", "off", "--discovery-proxy=", "-logger=zap"];
     assert_eq!(parse(&args).unwrap().warnings, [""; 0]);
 }
 
@@ -259,6 +259,19 @@ fn a_file_says_the_same_as_flags_however_it_is_saved() {
     for empty in ["", "# Nothing.\n", "---\n", "{}"] {
         assert_eq!(with_file(empty, &[]).unwrap().values, Values::default());
     }
+}
+
+#[test]
+fn the_file_has_the_keys_of_discovery_and_keeps_a_password_as_it_is() {
+    let file = "discovery-config:\n  token: 007\n  client:\n    endpoints: [a, b]\n    \
+        dial-timeout: 3000000000\n    secure: {insecure-transport: false, cacert: ca}\n    \
+        auth: {username: u, password: \"'p' \"}";
+    let flags = "--discovery-token=007;--discovery-endpoints=a,b;--discovery-dial-timeout=3s;\
+        --discovery-insecure-transport=false;--discovery-cacert=ca;--discovery-user=u;\
+        --discovery-password='p' ";
+    let values = with_file(file, &[]).unwrap().values;
+    assert_eq!(values, parse(&flags.split(';').collect::<Vec<_>>()).unwrap().values);
+    assert_eq!(values.founding.registry.password.unwrap().0, "'p' ");
 }
 
 #[test]

@@ -16,6 +16,7 @@ fn a_variable_about_data_access_or_limits_stops_the_start() {
     let dir = parent.path().join("data");
     for (variable, value) in [
         ("ETCD_PROXY", "on"),
+        ("ETCD_DISCOVERY", "http://127.0.0.1:9/token"),
         ("ETCD_EXPERIMENTAL_ENABLE_V2V3", "/v2"),
         // The member honours these, but not these values.
         ("ETCD_CONFIG_FILE", "/no/such/file"),
@@ -34,12 +35,22 @@ fn any_other_setting_gets_one_warning() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = member(dir.path());
     command.args(["--logger=capnslog", "--enable-pprof", "--name=default"]);
-    command.envs(["ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "ETCD_NAME"].map(|name| (name, "secret")));
+    command.envs(
+        ["ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "RAFTWIRE_WINGS", "ETCD_NAME"]
+            .map(|name| (name, "secret")),
+    );
     command.envs([("ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES", "77"), ("ETCD_PROXY", "off")]);
     let started = Started::new(&mut command);
     let log = started.log();
     let warnings: Vec<_> = log.lines().filter(|line| line.contains(r#""msg":"ignored "#)).collect();
-    let names = ["--logger", "--enable-pprof", "ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "ETCD_NAME"];
+    let names = [
+        "--logger",
+        "--enable-pprof",
+        "ETCD_DISCOVERY_PROXY",
+        "ETCD_WINGS",
+        "RAFTWIRE_WINGS",
+        "ETCD_NAME",
+    ];
     for name in names {
         assert_eq!(warnings.iter().filter(|line| line.contains(name)).count(), 1, "{name}: {log}");
     }
@@ -78,6 +89,16 @@ fn a_file_has_all_settings_and_errors_name_their_lines() {
     assert!(started.log().contains("ignored --data-dir: the file of --config-file replaces it"));
     started.stop();
     assert!(used.exists() && !unused.exists());
+}
+
+#[test]
+fn a_member_with_data_starts_with_the_flags_of_an_old_unit() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = "--enable-v2 --proxy=off --logger=capnslog --log-package-levels=a=DEBUG --debug=false \
+        --initial-cluster=default=http://localhost:2380 --name=a";
+    Started::new(member(dir.path()).args(old.split(' '))).stop();
+    let old = ["--name=a", "--discovery=http://127.0.0.1:9/token"];
+    Started::new(member(dir.path()).args(old)).stop();
 }
 
 #[test]
