@@ -1,10 +1,19 @@
-//! Reads the names in a certificate.
+//! Reads the names and the dates in a certificate.
 
+use super::TlsError;
+use super::files::Files;
 use super::handshake::invalid;
+use jiff::civil::{DateTime, date};
 use std::io;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::SystemTime;
 use tokio_rustls::TlsStream;
-use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::client::verify_server_name;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader, Tag};
 
 const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
@@ -19,6 +28,65 @@ pub fn common_name<S>(stream: &TlsStream<S>) -> Option<String> {
     Some(Names::of(certificate).ok()?.common)
 }
 
+/// A certificate from a file of this process, which is not verified.
+#[derive(Clone, Debug)]
+pub struct Certificate {
+    der: CertificateDer<'static>,
+    validity: RangeInclusive<SystemTime>,
+}
+
+impl Certificate {
+    /// Reads all certificates of a file in PEM. There is at least one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file cannot be read, or has no certificate or an invalid one.
+    pub fn read_all(path: &Path) -> Result<Vec<Self>, TlsError> {
+        let path = path.to_owned();
+        let all = Files::of([&path])?.certificates(&path)?.into_iter().map(|der| {
+            let validity = yasna::parse_der(&Names::of(&der).ok()?.validity, |reader| {
+                reader.read_sequence(|it| Ok(read_time(it.next())?..=read_time(it.next())?))
+            });
+            Some(Self { der, validity: validity.ok()? })
+        });
+        all.collect::<Option<_>>().ok_or(TlsError::Content(path, "valid certificate"))
+    }
+
+    /// Returns from when to when the certificate is valid. Times before 1970 become 1970.
+    #[must_use]
+    pub const fn validity(&self) -> &RangeInclusive<SystemTime> {
+        &self.validity
+    }
+
+    /// Returns whether a client that dials this host name or address finds it in the certificate.
+    #[must_use]
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        is_valid_for(&self.der, host)
+    }
+}
+
+pub(super) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    match (ParsedCertificate::try_from(certificate), ServerName::try_from(host)) {
+        (Ok(certificate), Ok(name)) => verify_server_name(&certificate, &name).is_ok(),
+        _ => false,
+    }
+}
+
+/// Reads a `Time`, see RFC 5280, section 4.1.2.5.
+fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<SystemTime> {
+    let time = reader.read_tagged_der()?;
+    let text = String::from_utf8_lossy(time.value());
+    let century = match time.tag() {
+        TAG_UTCTIME if *text < *"50" => "20",
+        TAG_UTCTIME => "19",
+        _ => "",
+    };
+    let time = DateTime::strptime("%Y%m%d%H%M%SZ", format!("{century}{text}"));
+    let time = time.map_err(|_| ASN1Error::new(ASN1ErrorKind::Invalid))?;
+    let since = time.duration_since(date(1970, 1, 1).into());
+    Ok(SystemTime::UNIX_EPOCH + since.try_into().unwrap_or(std::time::Duration::ZERO))
+}
+
 /// The names and addresses in a certificate.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Names {
@@ -26,10 +94,12 @@ pub(super) struct Names {
     pub(super) common: String,
     pub(super) hosts: Vec<String>,
     pub(super) addresses: Vec<IpAddr>,
+    /// The two dates, in DER.
+    validity: Vec<u8>,
 }
 
 impl Names {
-    /// Reads the certificate's names. Only pass a certificate that was verified.
+    /// Reads the certificate's names. Only pass a certificate that was verified, or one of this process.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> io::Result<Self> {
         yasna::parse_der(certificate, Self::read).map_err(invalid)
     }
@@ -43,10 +113,11 @@ impl Names {
                 reader.read_optional(|reader| {
                     reader.read_tagged(version, |reader| reader.read_der())
                 })?;
-                // The serial number, the algorithm of the signature, the issuer, and the validity.
-                for _ in 0..4 {
+                // The serial number, the algorithm of the signature, and the issuer.
+                for _ in 0..3 {
                     reader.next().read_der()?;
                 }
+                names.validity = reader.next().read_der()?;
                 names.read_subject(reader.next())?;
                 let _public_key = reader.next().read_der()?;
                 for unique_id in [1, 2].map(Tag::context) {

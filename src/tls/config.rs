@@ -17,11 +17,14 @@ pub struct TlsConfig {
     /// The certificates of the CAs that sign those of clients and servers. None by default.
     ///
     /// With a CA, each client must have a certificate. Without one, anybody may connect, and this process opens
-    /// no connections unless [`check_servers`](Self::check_servers) is off.
+    /// no connections unless it has a [`server_ca`](Self::server_ca), or [`check_servers`](Self::check_servers) is off.
     ///
     /// To replace a CA without an interruption, add the new one to the file of each process. Then
     /// replace the certificates, and then remove the old CA.
     pub ca: Option<PathBuf>,
+    /// The CAs that sign the certificates of servers if there is no [`ca`](Self::ca), such as those of the system.
+    /// None by default.
+    pub server_ca: Option<PathBuf>,
     /// The certificates that the CAs have revoked, in PEM or DER. None by default.
     pub crl: Option<PathBuf>,
     /// The names of which each certificate must have one. Any by default.
@@ -31,8 +34,8 @@ pub struct TlsConfig {
     /// If the certificate contains host names, one of them must resolve to the address, or the address to one of
     /// them. A certificate without names and addresses may be used from anywhere.
     pub check_addresses: bool,
-    /// Whether the certificates of servers are checked. On by default. If it is off, anybody on the network path can
-    /// read and change everything.
+    /// Whether the certificates of servers and their names are checked. On by default.
+    /// If it is off, anybody on the network path can read and change everything.
     pub check_servers: bool,
     /// The name that servers' certificates must contain, instead of the host that is dialed.
     pub server_name: Option<String>,
@@ -42,7 +45,7 @@ pub struct TlsConfig {
     pub version_max: TlsVersion,
     /// The cipher suites for TLS 1.2, by their IANA names. Empty by default, which allows all that are secure.
     ///
-    /// As in etcd, the suites of TLS 1.3 are always allowed.
+    /// As in etcd, the suites of TLS 1.3 are always allowed, and the list may name them.
     pub cipher_suites: Vec<String>,
     /// The protocols to choose from by ALPN. Only `http/1.1` by default.
     ///
@@ -93,6 +96,7 @@ impl TlsConfig {
             certificate: KeyPairFiles { certificate: certificate.into(), key: key.into() },
             client_certificate: None,
             ca: None,
+            server_ca: None,
             crl: None,
             allowed: AllowedNames::Any,
             check_addresses: true,

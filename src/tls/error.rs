@@ -17,12 +17,14 @@ pub enum TlsError {
     Content(PathBuf, &'static str),
     /// A certificate, its key or a list of revoked certificates cannot be used.
     Rejected(PathBuf, rustls::Error),
-    /// There is no such cipher suite for TLS 1.2.
+    /// There is no such cipher suite.
     CipherSuite(String),
     /// `version_min` is above `version_max`.
     Versions,
     /// The certificate could not be generated.
     Generate(rcgen::Error),
+    /// TLS 1.2 is the only version, and all cipher suites are for TLS 1.3.
+    NoCipherSuite,
 }
 
 impl fmt::Display for TlsError {
@@ -32,6 +34,9 @@ impl fmt::Display for TlsError {
             Self::Content(path, what) => write!(f, "{} contains no {what} in PEM", path.display()),
             Self::Rejected(path, error) => write!(f, "cannot use {}: {error}", path.display()),
             Self::CipherSuite(name) => write!(f, "unknown or insecure cipher suite: {name}"),
+            Self::NoCipherSuite => {
+                f.write_str("none of the cipher suites can be used with TLS 1.2")
+            }
             Self::Versions => f.write_str("the lowest TLS version is above the highest"),
             Self::Generate(error) => write!(f, "cannot generate a certificate: {error}"),
         }

@@ -1,5 +1,7 @@
 //! Reads the files of a [`TlsConfig`], and makes rustls's configurations of them.
 
+use super::verify::Trust;
+use super::version_1::readable;
 use super::{KeyPairFiles, TlsConfig, TlsError, TlsVersion};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,23 +9,16 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::rustls;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
-use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
-use tokio_rustls::rustls::crypto::{
-    CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature,
-};
+use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
 };
-use tokio_rustls::rustls::server::{
-    NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
-};
+use tokio_rustls::rustls::server::{NoServerSessionStorage, VerifierBuilderError};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    CipherSuite, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
-    version,
+    CipherSuite, ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, version,
 };
 
 /// The longest file that is read. Lists of revoked certificates may have megabytes.
@@ -45,7 +40,11 @@ impl Files {
     pub(super) fn read(config: &TlsConfig) -> Result<Self, TlsError> {
         let pairs = [Some(&config.certificate), config.client_certificate.as_ref()];
         let pairs = pairs.into_iter().flatten().flat_map(|pair| [&pair.certificate, &pair.key]);
-        let files = pairs.chain(&config.ca).chain(&config.crl).map(|path| {
+        Self::of(pairs.chain(config.ca.as_ref().or(config.server_ca.as_ref())).chain(&config.crl))
+    }
+
+    pub(super) fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Result<Self, TlsError> {
+        let files = paths.into_iter().map(|path| {
             let contents = read(path).map_err(|error| TlsError::File(path.clone(), error))?;
             Ok((path.clone(), contents))
         });
@@ -75,10 +74,7 @@ impl Files {
             config.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         let roots = config.ca.as_ref().map(|path| self.roots(path)).transpose()?;
         let crls = self.crls(config)?;
-        let rejected = |pair: &KeyPairFiles| {
-            let path = pair.key.clone();
-            move |error| TlsError::Rejected(path, error)
-        };
+        let trust = Trust { provider: &provider, crls: &crls, allowed: &config.allowed };
         // This only fails for the lists of revoked certificates, because the CA's file is not empty.
         let rejected_crl = |error: VerifierBuilderError| {
             let path = config.crl.clone().unwrap_or_default();
@@ -89,43 +85,30 @@ impl Files {
             .with_protocol_versions(&versions)
             .map_err(|_| TlsError::Versions)?;
         let server = match &roots {
-            Some(roots) => server.with_client_cert_verifier(
-                WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-                    .with_crls(crls.clone())
-                    .allow_unknown_revocation_status()
-                    .build()
-                    .map_err(rejected_crl)?,
-            ),
+            Some(roots) => {
+                server.with_client_cert_verifier(trust.clients(roots).map_err(rejected_crl)?)
+            }
             None => server.with_no_client_auth(),
         };
-        let (chain, key) = self.key_pair(&config.certificate)?;
-        let mut server =
-            server.with_single_cert(chain, key).map_err(rejected(&config.certificate))?;
+        let mut server = server.with_cert_resolver(self.key_pair(&config.certificate, &provider)?);
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.alpn_protocols.clone_from(&protocols);
 
-        let verifier: Option<Arc<dyn ServerCertVerifier>> = match roots {
-            _ if !config.check_servers => Some(Arc::new(AnyServer(provider.clone()))),
-            Some(roots) => Some(
-                WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
-                    .with_crls(crls)
-                    .allow_unknown_revocation_status()
-                    .build()
-                    .map_err(rejected_crl)?,
-            ),
-            None => None,
+        let verifier = match (roots, &config.server_ca) {
+            _ if !config.check_servers => Some(trust.servers(None)),
+            (Some(roots), _) => Some(trust.servers(Some(roots))),
+            (None, Some(path)) => Some(trust.servers(Some(self.usable_roots(path)?))),
+            (None, None) => None,
         };
-        let client = verifier.map(|verifier| {
+        let client = verifier.transpose().map_err(rejected_crl)?.map(|verifier| {
             let pair = config.client_certificate.as_ref().unwrap_or(&config.certificate);
-            let (chain, key) = self.key_pair(pair)?;
-            let mut client = ClientConfig::builder_with_provider(provider)
+            let mut client = ClientConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&versions)
                 .map_err(|_| TlsError::Versions)?
                 .dangerous()
                 .with_custom_certificate_verifier(verifier)
-                .with_client_auth_cert(chain, key)
-                .map_err(rejected(pair))?;
+                .with_client_cert_resolver(self.key_pair(pair, &provider)?);
             client.resumption = Resumption::disabled();
             client.alpn_protocols = protocols;
             Ok(Arc::new(client))
@@ -133,7 +116,10 @@ impl Files {
         Ok(Sides { server: Arc::new(server), client: client.transpose()? })
     }
 
-    fn certificates(&self, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pub(super) fn certificates(
+        &self,
+        path: &Path,
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.pem(path)).collect();
         let found = found.ok().filter(|found| !found.is_empty());
         found.ok_or_else(|| TlsError::Content(path.to_owned(), "certificate"))
@@ -142,14 +128,21 @@ impl Files {
     fn key_pair(
         &self,
         pair: &KeyPairFiles,
-    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
+        provider: &CryptoProvider,
+    ) -> Result<Arc<SingleCertAndKey>, TlsError> {
         let pem = self.pem(&pair.key);
         let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
             let is_encrypted = String::from_utf8_lossy(&pem).contains("ENCRYPTED");
             let what = if is_encrypted { "unencrypted private key" } else { "private key" };
             TlsError::Content(pair.key.clone(), what)
         })?;
-        Ok((self.certificates(&pair.certificate)?, key))
+        let chain = self.certificates(&pair.certificate)?;
+        // rustls reads the certificate to compare it with the key. The other side gets the original.
+        let read = chain.iter().map(|it| readable(it).into_owned()).collect();
+        let mut certified = CertifiedKey::from_der(read, key, provider)
+            .map_err(|error| TlsError::Rejected(pair.key.clone(), error))?;
+        certified.cert = chain;
+        Ok(Arc::new(certified.into()))
     }
 
     fn roots(&self, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
@@ -158,6 +151,15 @@ impl Files {
             roots.add(certificate).map_err(|error| TlsError::Rejected(path.to_owned(), error))?;
         }
         Ok(Arc::new(roots))
+    }
+
+    /// Returns the CAs of a file that may also have some which rustls cannot read, as that of a system.
+    fn usable_roots(&self, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
+        let mut roots = RootCertStore::empty();
+        match roots.add_parsable_certificates(self.certificates(path)?) {
+            (0, _) => Err(TlsError::Content(path.to_owned(), "certificate")),
+            _ => Ok(Arc::new(roots)),
+        }
     }
 
     fn crls(
@@ -199,65 +201,18 @@ fn provider(config: &TlsConfig) -> Result<CryptoProvider, TlsError> {
     if wanted.is_empty() {
         return Ok(provider);
     }
-    let mut allowed = Vec::new();
-    for suite in &provider.cipher_suites {
-        let name = format!("{:?}", suite.suite());
+    let is_named = |suite: &SupportedCipherSuite, wanted: &String| {
+        let name = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
         // etcd also accepts the names of the ChaCha20 suites without their hash.
-        let is_wanted = |wanted: &&String| {
-            Some(wanted.as_str()) == name.strip_suffix("_SHA256") || **wanted == name
-        };
-        if suite.tls13().is_some() {
-            allowed.push((*suite, None));
-        } else if let Some(wanted) = wanted.iter().find(is_wanted) {
-            allowed.push((*suite, Some(wanted)));
-        }
-    }
-    if let Some(unknown) =
-        wanted.iter().find(|name| !allowed.iter().any(|(_, wanted)| *wanted == Some(name)))
-    {
+        *wanted == name || Some(wanted.as_str()) == name.strip_suffix("_SHA256")
+    };
+    let suites = &mut provider.cipher_suites;
+    if let Some(unknown) = wanted.iter().find(|name| !suites.iter().any(|it| is_named(it, name))) {
         return Err(TlsError::CipherSuite(unknown.clone()));
     }
-    provider.cipher_suites = allowed.into_iter().map(|(suite, _)| suite).collect();
+    suites.retain(|it| it.tls13().is_some() || wanted.iter().any(|name| is_named(it, name)));
+    if config.version_max == TlsVersion::V1_2 && suites.iter().all(|it| it.tls13().is_some()) {
+        return Err(TlsError::NoCipherSuite);
+    }
     Ok(provider)
-}
-
-/// Accepts the certificate of any server. The server must still have the key of its certificate.
-#[derive(Debug)]
-struct AnyServer(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

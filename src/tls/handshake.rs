@@ -3,7 +3,7 @@
 use super::address::check_address;
 use super::certificate::Names;
 use super::files::{Files, Sides};
-use super::{AllowedNames, TlsConfig, TlsError};
+use super::{TlsConfig, TlsError};
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
@@ -12,10 +12,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{self, InvalidMessage};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{self, AlertDescription, CertificateError, InvalidMessage};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 /// The shortest time between two reads of the files.
@@ -130,11 +128,10 @@ impl Tls {
         let accepting = async {
             let acceptor = TlsAcceptor::from(self.sides().await?.server);
             let stream = acceptor.accept(socket).await?;
-            if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
-                self.check_names(certificate)?;
-                if let Some(from) = from.filter(|_| self.0.config.check_addresses) {
-                    check_address(&Names::of(certificate)?, from.to_canonical()).await?;
-                }
+            if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
+                && let Some(from) = from.filter(|_| self.0.config.check_addresses)
+            {
+                check_address(&Names::of(certificate)?, from.to_canonical()).await?;
             }
             Ok(stream.into())
         };
@@ -158,11 +155,7 @@ impl Tls {
             let client = self.sides().await?.client;
             let client =
                 client.ok_or_else(|| invalid("there is no CA to check the server with"))?;
-            let stream = TlsConnector::from(client).connect(name, socket).await?;
-            if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
-                self.check_names(certificate)?;
-            }
-            Ok(stream.into())
+            Ok(TlsConnector::from(client).connect(name, socket).await?.into())
         };
         self.in_time(connecting).await
     }
@@ -177,28 +170,34 @@ impl Tls {
             Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
                 invalid("the other side does not use TLS")
             }
+            // The next two texts begin as in etcd, because operators search their logs for them.
+            Some(rustls::Error::InvalidCertificate(CertificateError::NotValidForName)) => invalid(
+                "client certificate authentication failed: the certificate has none of the allowed names",
+            ),
+            Some(&rustls::Error::AlertReceived(alert)) => {
+                invalid(format!("remote error: tls: {}", alert_text(alert)))
+            }
             _ => error,
         })
     }
+}
 
-    /// Checks that a certificate has an allowed name.
-    fn check_names(&self, certificate: &CertificateDer<'_>) -> io::Result<()> {
-        let is_allowed = match &self.0.config.allowed {
-            AllowedNames::Any => true,
-            AllowedNames::Common(names) => names.contains(&Names::of(certificate)?.common),
-            AllowedNames::Hosts(hosts) => {
-                let certificate = ParsedCertificate::try_from(certificate).map_err(invalid)?;
-                hosts.iter().any(|host| {
-                    let name = ServerName::try_from(host.as_str());
-                    name.is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
-                })
-            }
-        };
-        match is_allowed {
-            true => Ok(()),
-            false => Err(invalid("the certificate has none of the allowed names")),
-        }
+/// Returns Go's text for the alerts that concern certificates and settings.
+fn alert_text(alert: AlertDescription) -> String {
+    match alert {
+        AlertDescription::BadCertificate => "bad certificate",
+        AlertDescription::CertificateExpired => "expired certificate",
+        AlertDescription::CertificateRequired => "certificate required",
+        AlertDescription::CertificateRevoked => "revoked certificate",
+        AlertDescription::CertificateUnknown => "unknown certificate",
+        AlertDescription::DecryptError => "error decrypting message",
+        AlertDescription::HandshakeFailure => "handshake failure",
+        AlertDescription::ProtocolVersion => "protocol version not supported",
+        AlertDescription::UnknownCA => "unknown certificate authority",
+        AlertDescription::UnsupportedCertificate => "unsupported certificate",
+        other => return format!("{other:?}"),
     }
+    .to_owned()
 }
 
 pub(super) fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

@@ -21,6 +21,8 @@
 //! | a client, if there is a CA | be signed by the CA, be valid now, and be [used from an address](TlsConfig::check_addresses) that it contains |
 //! | both | not be [revoked](TlsConfig::crl), and have one of the [allowed names](TlsConfig::allowed) |
 //!
+//! As in Go, the certificate of a client may be in version 1 of X.509.
+//!
 //! Each connection is checked in full. Sessions are never resumed, so a revoked certificate opens no new
 //! connection. Connections that are open stay open.
 //!
@@ -34,8 +36,10 @@ mod error;
 mod files;
 mod handshake;
 mod self_signed;
+mod verify;
+mod version_1;
 
-pub use certificate::common_name;
+pub use certificate::{Certificate, common_name};
 pub use config::{AllowedNames, KeyPairFiles, TlsConfig, TlsVersion};
 pub use error::TlsError;
 pub use handshake::Tls;

@@ -1,6 +1,6 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
 
-use super::accept::{accept_connections, serve_connection};
+use super::accept::{Listener, accept_connections, serve_connection};
 use super::context::TaskContext;
 use super::peer::Peer;
 use super::peers::Peers;
@@ -140,8 +140,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Fails if the transport is not running, or if the listener cannot be made non-blocking.
     pub fn serve(&self, listener: TcpListener) -> Result<(), TransportError> {
         listener.set_nonblocking(true)?;
-        let mut state = self.tasks.state();
-        let listener = match &state.phase {
+        let listener = match &self.tasks.state().phase {
             Phase::Started { runtime, .. } => {
                 let _runtime = runtime.enter();
                 tokio::net::TcpListener::from_std(listener)?
@@ -149,12 +148,30 @@ impl<M: TransportMessage> Transport<M> {
             Phase::New => return Err(TransportError::NotStarted),
             Phase::Stopped => return Err(TransportError::Stopped),
         };
+        self.listen(Listener::Tcp(listener), self.config.has_tls())
+    }
+
+    /// Accepts connections from `listener` until the transport stops. They need TLS only with `needs_tls`.
+    ///
+    /// The listener should belong to the runtime of the transport. Whoever may connect to a Unix socket
+    /// gets the limits of a peer's address.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the transport is not running, or if TLS is needed and the settings have none.
+    pub fn listen(&self, listener: Listener, needs_tls: bool) -> Result<(), TransportError> {
+        if needs_tls && !self.config.has_tls() {
+            return Err(TransportError::Config(
+                "a listener needs TLS, and there is no certificate",
+            ));
+        }
         // The task must not keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
-        let serve = move |socket, from| {
+        let serve = move |socket, from: Option<SocketAddr>| {
             let tasks = tasks.upgrade().ok_or(TransportError::Stopped)?;
-            tasks.serve(socket, Some(from), true)
+            tasks.serve(socket, from, from.is_none(), needs_tls)
         };
+        let mut state = self.tasks.state();
         let task = state.spawn(|context| accept_connections(context, listener, serve))?;
         state.services.push(task);
         Ok(())
@@ -174,7 +191,7 @@ impl<M: TransportMessage> Transport<M> {
         socket: BoxSocket,
         from: Option<SocketAddr>,
     ) -> Result<(), TransportError> {
-        self.tasks.serve(socket, from, false)
+        self.tasks.serve(socket, from, false, false)
     }
 
     /// Adds a peer: the transport dials it and accepts its streams.
@@ -463,10 +480,11 @@ impl<M: TransportMessage> Tasks<M> {
         &self,
         socket: BoxSocket,
         from: Option<SocketAddr>,
+        is_unix: bool,
         adds_tls: bool,
     ) -> Result<(), TransportError> {
         self.state().spawn(|context| {
-            let is_peer = from.is_some_and(|from| context.peers.have_address(from.ip()));
+            let is_peer = is_unix || from.is_some_and(|from| context.peers.have_address(from.ip()));
             #[cfg_attr(not(feature = "tls"), expect(unused_mut, reason = "only TLS changes it"))]
             let mut slot = context.slots.take(from, is_peer);
             async move {

@@ -55,10 +55,10 @@ pub struct TransportConfig {
     /// The certificates, and the checks of those of peers. None by default.
     ///
     /// With it, the transport speaks TLS on all connections from [`serve`](super::Transport::serve), and on those to
-    /// peers whose URL begins with `https`.
+    /// peers whose URL begins with `https` or `unixs`.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::tls::Tls>,
-    /// Connects to peers. By default over TCP, with the options in `socket`.
+    /// Connects to peers. By default over TCP or a Unix socket, with the options in `socket`.
     pub dial: Option<Arc<dyn Dial>>,
     /// The options of all sockets that the transport itself dials and accepts.
     pub socket: SocketOptions,
@@ -101,6 +101,13 @@ impl TransportConfig {
             http_handler: None,
             polling: Polling::Adaptive,
         }
+    }
+
+    pub(crate) const fn has_tls(&self) -> bool {
+        #[cfg(feature = "tls")]
+        return self.tls.is_some();
+        #[cfg(not(feature = "tls"))]
+        false
     }
 
     /// Checks for settings that cannot work.

@@ -115,7 +115,10 @@ impl TakenSlots {
     /// evict them.
     fn make_room_at(&mut self, address: Option<IpAddr>, is_authenticated: bool) {
         self.make_room(PER_ADDRESS_MAX, |entry| {
-            address.is_some() && entry.from == address && entry.is_authenticated == is_authenticated
+            // Peers on Unix sockets have no address, and share one limit.
+            (address.is_some() || entry.is_peer)
+                && entry.from == address
+                && entry.is_authenticated == is_authenticated
         });
     }
 

@@ -86,6 +86,11 @@ fn write(event: &Event<'_>) {
             let from = from.map(tracing::field::display);
             warn!(from, reason = reason.trim_end(), "refused a stream");
         }
+        // The message is that of etcd, because operators search their logs for it.
+        Event::Refused { from, status: None, reason } => {
+            let from = from.map(tracing::field::display);
+            warn!("remote-addr" = from, error = reason, "rejected connection on peer endpoint");
+        }
         Event::Refused { from, status, reason } => {
             let from = from.map(tracing::field::display);
             info!(from, status, reason = reason.trim_end(), "refused a request");

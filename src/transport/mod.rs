@@ -150,7 +150,7 @@ mod stream_codec;
 mod url;
 mod version;
 
-pub use accept::{HttpResponse, SnapshotReader};
+pub use accept::{HttpResponse, Listener, SnapshotReader};
 pub use api::{Transport, TransportMessage};
 pub use config::{Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
 pub use driver::Driver;

@@ -64,7 +64,9 @@ pub(crate) fn sender(headers: &Headers) -> Option<MemberId> {
 fn parse_urls(text: &[u8]) -> Option<Vec<PeerUrl>> {
     let urls = std::str::from_utf8(text).ok()?.split(',').take(URLS_MAX + 1);
     let urls: Vec<PeerUrl> = urls.map(|url| url.trim().parse().ok()).collect::<Option<_>>()?;
-    (urls.len() <= URLS_MAX).then_some(urls)
+    // A stranger must not lead this member to any socket of its machine. etcd dials no path either.
+    let has_path = urls.iter().any(|url| url.authority().contains('/'));
+    (urls.len() <= URLS_MAX && !has_path).then_some(urls)
 }
 
 #[cfg(test)]
@@ -78,7 +80,7 @@ mod tests {
             parsed.iter().map(ToString::to_string).collect::<Vec<_>>(),
             ["http://b:1", "http://a:2"]
         );
-        for text in ["", ",", "http://a:1,", "http://a", "unix://a:1", "http://a:1,b", "\u{fc}"] {
+        for text in ["", ",", "http://a:1,", "http://a", "unix:///a", "http://a:1,b", "\u{fc}"] {
             assert_eq!(parse_urls(text.as_bytes()), None, "{text}");
         }
         let urls = |count| vec!["http://a:1"; count].join(",");

@@ -170,7 +170,7 @@ impl SocketOptions {
     }
 }
 
-/// Connects over TCP, and over TLS if the URL begins with `https`.
+/// Connects over TCP or a Unix socket, and over TLS if the URL begins with `https` or `unixs`.
 #[derive(Clone, Debug)]
 pub struct TcpDial {
     options: SocketOptions,
@@ -200,7 +200,11 @@ impl TcpDial {
         Self { tls, ..self }
     }
 
-    async fn connect(self, url: &PeerUrl) -> io::Result<TcpStream> {
+    async fn connect(self, url: &PeerUrl) -> io::Result<BoxSocket> {
+        #[cfg(unix)]
+        if url.is_unix() {
+            return Ok(Box::new(tokio::net::UnixStream::connect(url.authority()).await?));
+        }
         let addresses: Vec<_> = lookup_host((url.host(), url.port())).await?.collect();
         let part = self.timeout / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
@@ -208,7 +212,7 @@ impl TcpDial {
             match tokio::time::timeout(part, TcpStream::connect(address)).await {
                 Ok(Ok(socket)) => {
                     self.options.apply(&socket)?;
-                    return Ok(socket);
+                    return Ok(Box::new(socket));
                 }
                 Ok(Err(error)) => last = error,
                 Err(_) => last = io::ErrorKind::TimedOut.into(),
@@ -223,11 +227,11 @@ impl Dial for TcpDial {
         let (url, dialer) = (url.clone(), self.clone());
         Box::pin(async move {
             if !url.is_tls() {
-                return Ok(Box::new(dialer.connect(&url).await?) as BoxSocket);
+                return dialer.connect(&url).await;
             }
             #[cfg(feature = "tls")]
             if let Some(tls) = dialer.tls.clone() {
-                let socket: BoxSocket = Box::new(dialer.connect(&url).await?);
+                let socket = dialer.connect(&url).await?;
                 return Ok(Box::new(tls.connect(socket, url.host()).await?) as BoxSocket);
             }
             let text = "a URL with https needs TransportConfig::tls";

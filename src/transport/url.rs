@@ -4,9 +4,11 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// The address of a peer: `http://HOST:PORT` or `https://HOST:PORT`.
+/// The address of a peer: `http://HOST:PORT`, `https://HOST:PORT`, `unix://FILE` or `unixs://FILE`.
 ///
-/// `https` needs [`TransportConfig`](super::TransportConfig)`::tls`, or a [`Dial`](super::Dial) that adds TLS itself.
+/// etcd can only dial a file of the form `NAME:NUMBER` in its working directory.
+///
+/// `https` and `unixs` need [`TransportConfig`](super::TransportConfig)`::tls`, or a [`Dial`](super::Dial) that adds TLS itself.
 ///
 /// ```
 /// use raftwire::transport::{PeerUrl, UrlError};
@@ -25,9 +27,9 @@ pub struct PeerUrl {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UrlError {
-    /// The URL does not begin with `http://` or `https://`.
+    /// The URL does not begin with `http://`, `https://`, `unix://` or `unixs://`.
     Scheme,
-    /// The URL names a unix socket (`unix`, `unixs`), which is not supported.
+    /// The URL names a unix socket (`unix`, `unixs`), which this system does not have.
     Unsupported,
     /// Something follows the port.
     Path,
@@ -40,8 +42,12 @@ pub enum UrlError {
 impl fmt::Display for UrlError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Scheme => "invalid peer URL: it must begin with http:// or https://",
-            Self::Unsupported => "invalid peer URL: unix and unixs are not supported",
+            Self::Scheme => {
+                "invalid peer URL: it must begin with http://, https://, unix:// or unixs://"
+            }
+            Self::Unsupported => {
+                "invalid peer URL: unix and unixs are not supported on this system"
+            }
             Self::Path => "invalid peer URL: nothing may follow the port",
             Self::Host => "invalid peer URL: the host is missing or invalid",
             Self::Port => "invalid peer URL: it needs a port from 1 to 65535",
@@ -54,7 +60,7 @@ impl std::error::Error for UrlError {}
 impl PeerUrl {
     /// Keeps an address that another member has accepted, even if it is not valid here.
     ///
-    /// etcd accepts more addresses, such as `unix://a:1`. A list of members must keep them as they
+    /// etcd accepts more addresses, such as `http://a:0`. A list of members must keep them as they
     /// are. The transport never dials an address that is not valid.
     #[must_use]
     pub fn verbatim(text: &str) -> Self {
@@ -65,27 +71,38 @@ impl PeerUrl {
         self.text.split_once("://").unwrap_or_default()
     }
 
-    /// Whether the scheme is `https`.
+    /// Whether the scheme is `https` or `unixs`.
     #[must_use]
     pub fn is_tls(&self) -> bool {
-        self.parts().0 == "https"
+        matches!(self.parts().0, "https" | "unixs")
     }
 
-    /// Returns `HOST:PORT`.
+    /// Whether the scheme is `unix` or `unixs`.
+    #[must_use]
+    pub fn is_unix(&self) -> bool {
+        matches!(self.parts().0, "unix" | "unixs")
+    }
+
+    /// Returns `HOST:PORT`, or the file of a Unix socket.
     #[must_use]
     pub fn authority(&self) -> &str {
         self.parts().1
     }
 
     /// Returns the host name or address. An IPv6 address has no brackets.
+    ///
+    /// The host of a Unix socket is the name in its certificate: `NAME` for `NAME:NUMBER`, and else `localhost`.
     #[must_use]
     pub fn host(&self) -> &str {
+        if self.is_unix() && (self.port() == 0 || self.authority().contains('/')) {
+            return "localhost";
+        }
         let (host, _) = self.authority().rsplit_once(':').unwrap_or_default();
         let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         inner.unwrap_or(host)
     }
 
-    /// Returns the port.
+    /// Returns the port, or 0 for a Unix socket without one.
     #[must_use]
     pub fn port(&self) -> u16 {
         let (_, port) = self.authority().rsplit_once(':').unwrap_or_default();
@@ -109,6 +126,12 @@ impl FromStr for PeerUrl {
         };
         match scheme {
             "http" | "https" => {}
+            "unix" | "unixs" if cfg!(unix) => {
+                // The others have a meaning in a URL or in a list of URLs.
+                let allowed = |byte: u8| byte.is_ascii_graphic() && !b"?#%@,".contains(&byte);
+                let is_file = !authority.is_empty() && authority.bytes().all(allowed);
+                return is_file.then(|| Self::verbatim(text)).ok_or(UrlError::Host);
+            }
             "unix" | "unixs" => return Err(UrlError::Unsupported),
             _ => return Err(UrlError::Scheme),
         }
@@ -188,7 +211,7 @@ impl UrlPicker {
     pub(crate) fn has_address(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         let names = |url: &PeerUrl| url.host().parse().is_ok_and(|host: IpAddr| host == address);
-        self.reached.contains(&address) || self.urls.iter().any(names)
+        self.reached.contains(&address) || self.urls.iter().filter(|url| !url.is_unix()).any(names)
     }
 }
 
@@ -198,10 +221,10 @@ mod tests {
 
     #[test]
     fn never_dials_an_address_that_is_not_valid() {
-        let [unix, valid] = ["unix://a:1", "http://b:2"].map(PeerUrl::verbatim);
-        assert_eq!(unix.to_string(), "unix://a:1");
-        assert_eq!(UrlPicker::new(std::slice::from_ref(&unix)).current(), None);
-        let mut picker = UrlPicker::new(&[unix, valid.clone()]);
+        let [invalid, valid] = ["http://a:0", "http://b:2"].map(PeerUrl::verbatim);
+        assert_eq!(invalid.to_string(), "http://a:0");
+        assert_eq!(UrlPicker::new(std::slice::from_ref(&invalid)).current(), None);
+        let mut picker = UrlPicker::new(&[invalid, valid.clone()]);
         picker.failed(&valid);
         assert_eq!(picker.current(), Some(valid));
     }
@@ -221,12 +244,28 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
+    fn parses_unix_sockets() {
+        for (text, file, host) in [
+            ("unix://a:1", "a:1", "a"),
+            ("unixs://a.sock", "a.sock", "localhost"),
+            ("unixs:///run/a:1", "/run/a:1", "localhost"),
+        ] {
+            let url: PeerUrl = text.parse().unwrap();
+            assert_eq!((url.is_unix(), url.authority(), url.host()), (true, file, host));
+            assert_eq!(url.is_tls(), text.starts_with("unixs"), "{text}");
+        }
+        for text in ["unix://", "unix://a\r\nb", "unix://a,b", "unix://a?b"] {
+            assert_eq!(text.parse::<PeerUrl>(), Err(UrlError::Host), "{text}");
+        }
+    }
+
+    #[test]
     fn explains_invalid_urls() {
         for (text, error) in [
             ("", UrlError::Scheme),
             ("a:1", UrlError::Scheme),
             ("ftp://a:1", UrlError::Scheme),
-            ("unix://a:1", UrlError::Unsupported),
             ("http://a:1/", UrlError::Path),
             ("http://a:1?b", UrlError::Path),
             ("http://a", UrlError::Port),

@@ -13,5 +13,6 @@ mod raft_rs;
 mod servers;
 mod support;
 mod tls;
+mod tls_version_1;
 mod transport;
 mod zero_copy;

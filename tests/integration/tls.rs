@@ -153,6 +153,7 @@ async fn refuses_servers_without_a_valid_certificate() {
     let allowed = with(&client, |it| it.allowed = hosts);
     let unchecked = with(&client, |it| it.check_servers = false);
     let without_ca = with(&client, |it| (it.ca, it.crl) = (None, None));
+    let system = with(&without_ca, |it| it.server_ca = Some(authority.path("ca.crt")));
     let issue = |hosts: &[&str], set: fn(&mut CertificateParams)| {
         tls(&authority.issue_with("server", hosts, set))
     };
@@ -167,6 +168,8 @@ async fn refuses_servers_without_a_valid_certificate() {
         ("revoked", revoked, &client, "Revoked"),
         ("foreign", tls(&foreign), &client, "BadSignature"),
         ("valid, but there is no CA", issue(&[LOCAL], |_| {}), &without_ca, "there is no CA"),
+        ("valid for the CA of servers", issue(&[LOCAL], |_| {}), &system, ""),
+        ("foreign for the CA of servers", tls(&foreign), &system, "BadSignature"),
         ("foreign, but unchecked", tls(&foreign), &unchecked, ""),
         ("the expected name", issue(&["etcd.local"], |_| {}), &named, ""),
         ("another name", issue(&[LOCAL], |_| {}), &named, "not valid for name"),
@@ -179,6 +182,16 @@ async fn refuses_servers_without_a_valid_certificate() {
         assert!(reason.contains(expected), "{name}: {reason}");
         assert_eq!(connected.is_ok(), expected.is_empty(), "{name}: {reason}");
     }
+}
+
+#[tokio::test]
+async fn the_other_side_learns_that_its_name_is_not_allowed() {
+    let authority = Authority::new();
+    let member = authority.issue("member", &[LOCAL]);
+    let client = with(&member, |it| it.allowed = AllowedNames::Common(vec!["other".into()]));
+    let [accepted, connected] = connect(&tls(&member), &tls(&client), LOCAL).await;
+    assert_eq!(reason(&accepted), "remote error: tls: bad certificate");
+    assert!(reason(&connected).starts_with("client certificate authentication failed"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -266,9 +279,17 @@ async fn limits_versions_and_cipher_suites() {
     assert_eq!(connects(&one_suite, &new).await.unwrap().0, TLSv1_3);
     assert_eq!(connects(&one_suite, &old).await, Some((TLSv1_2, format!("{suite}_SHA256"))));
 
+    let names = [suite, "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", "TLS_AES_256_GCM_SHA384"];
+    let several = with(&member, |it| it.cipher_suites = names.map(String::from).into());
+    assert_eq!(connects(&several, &old).await, Some((TLSv1_2, names[1].into())));
+    let only_new = with(&member, |it| it.cipher_suites = vec![names[2].into()]);
+    assert_eq!(connects(&only_new, &member).await.unwrap().0, TLSv1_3);
+    assert_eq!(connects(&only_new, &old).await, None);
+
     let refused = |config| Tls::new(config).unwrap_err().to_string();
     let weak = with(&member, |it| it.cipher_suites = vec!["TLS_RSA_WITH_RC4_128_SHA".into()]);
     assert!(refused(weak).contains("TLS_RSA_WITH_RC4_128_SHA"));
+    assert!(refused(with(&only_new, |it| it.version_max = TlsVersion::V1_2)).contains("TLS 1.2"));
     let none = with(&new, |it| it.version_max = TlsVersion::V1_2);
     assert!(refused(none).contains("lowest TLS version"));
 }

@@ -1,29 +1,60 @@
 //! Accepts connections from a listener.
 
 use crate::transport::context::TaskContext;
-use crate::transport::{BoxSocket, Event, TransportError, TransportMessage};
+use crate::transport::{BoxSocket, Event, SocketOptions, TransportError, TransportMessage};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 /// The pause after an error of the listener, for example if the process has too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
+/// A socket that listens.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Listener {
+    /// For URLs with `http` and `https`.
+    Tcp(tokio::net::TcpListener),
+    /// For URLs with `unix` and `unixs`.
+    #[cfg(unix)]
+    Unix(tokio::net::UnixListener),
+}
+
+impl Listener {
+    /// Waits for a connection. One over TCP gets the `options`, and has an address.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the system does, for example because the process has too many open files.
+    pub async fn accept(
+        &self,
+        options: &SocketOptions,
+    ) -> io::Result<(BoxSocket, Option<SocketAddr>)> {
+        match self {
+            Self::Tcp(listener) => {
+                let (socket, from) = listener.accept().await?;
+                // This fails if the other side has already disconnected. Then the first read fails too.
+                let _ = options.apply(&socket);
+                Ok((Box::new(socket), Some(from)))
+            }
+            #[cfg(unix)]
+            Self::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
+        }
+    }
+}
+
 /// Passes connections to `serve` until `serve` fails, which means that the transport has stopped.
 pub(crate) async fn accept_connections<M: TransportMessage>(
     context: Arc<TaskContext<M>>,
-    listener: TcpListener,
-    serve: impl Fn(BoxSocket, SocketAddr) -> Result<(), TransportError>,
+    listener: Listener,
+    serve: impl Fn(BoxSocket, Option<SocketAddr>) -> Result<(), TransportError>,
 ) {
     loop {
-        match listener.accept().await {
+        match listener.accept(&context.config.socket).await {
             Ok((socket, from)) => {
-                // This fails if the peer has already disconnected. Then the first read fails too.
-                let _ = context.config.socket.apply(&socket);
-                if serve(Box::new(socket), from).is_err() {
+                if serve(socket, from).is_err() {
                     return;
                 }
             }

@@ -26,6 +26,7 @@ mod snapshot_request;
 pub(crate) use connection::serve_connection;
 #[cfg(feature = "tls")]
 pub(crate) use cpu_share::CpuShare;
+pub use listener::Listener;
 pub(crate) use listener::accept_connections;
 pub use response::HttpResponse;
 pub use snapshot_reader::SnapshotReader;

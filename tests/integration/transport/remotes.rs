@@ -95,7 +95,7 @@ async fn does_not_learn_invalid_or_removed_members() {
     for (from, urls, status) in [
         (3, "", "404"),
         (3, "http://a:1,b", "404"),
-        (3, "unix://a", "404"),
+        (3, "unix:///a", "404"),
         (1, "http://a:1", "404"),
         (0, "http://a:1", "404"),
         (5, "http://a:1", "410"),
