@@ -32,7 +32,7 @@ use peer_handler::PeerHandler;
 use prometheus::Registry;
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
-use raftwire::transport::{Driver, Transport, TransportError};
+use raftwire::transport::{Driver, Listener, Transport, TransportConfig, TransportError};
 use raftwire_storage::disk::Disk;
 use std::io;
 use std::net::TcpListener;
@@ -87,10 +87,19 @@ impl<S: StateMachine> Node<S> {
         listener: TcpListener,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, NodeError> {
-        Self::start_with(config, &StartOptions::default(), open_machine, listener, disk)
+        if config.urls().iter().any(|url| url.is_tls() != config.tls.is_some()) {
+            let text =
+                "this member's URLs must begin with https if it uses TLS, and otherwise with http";
+            return Err(NodeError::Config(text));
+        }
+        let node = Self::start_with(config, &StartOptions::default(), open_machine, disk, |_| {})?;
+        node.listen(listener)?;
+        Ok(node)
     }
 
-    /// Starts a member like [`start`](Self::start), with more settings.
+    /// Starts a member that accepts no peers until [`listen_on`](Self::listen_on) is called.
+    ///
+    /// `adjust` may change the settings of the transport, such as its timeouts.
     ///
     /// # Errors
     ///
@@ -100,17 +109,12 @@ impl<S: StateMachine> Node<S> {
         config: NodeConfig,
         options: &StartOptions,
         open_machine: impl FnOnce(&Path) -> io::Result<S>,
-        listener: TcpListener,
         disk: Arc<dyn Disk>,
+        adjust: impl FnOnce(&mut TransportConfig),
     ) -> Result<Self, NodeError> {
         // The span shows the member's id in log lines. It is off at the default log level.
         let span = debug_span!("member", id = %config.id);
         let entered = span.enter();
-        if config.urls().iter().any(|url| url.is_tls() != config.tls.is_some()) {
-            let text =
-                "this member's URLs must begin with https if it uses TLS, and otherwise with http";
-            return Err(NodeError::Config(text));
-        }
         let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let unix_ms = u64::try_from(unix.as_millis()).unwrap_or_default();
         let mut member = Member::open_with(config.clone(), options, open_machine, &disk, unix_ms)?;
@@ -119,7 +123,7 @@ impl<S: StateMachine> Node<S> {
         let mailbox = Arc::new(Mailbox::new(&member, recorder));
         let driver = Driver::start().map_err(NodeError::Thread)?;
         let (removed, metrics) = (member.members().removed(), member.metrics.clone());
-        let transport = start_transport(&config, &mailbox, removed, driver.handle(), listener)
+        let transport = start_transport(&config, &mailbox, removed, driver.handle(), adjust)
             .map_err(NodeError::Transport)?;
         drop(entered);
         let run = run::run(member, mailbox.clone(), transport.clone(), config.clone());
@@ -263,6 +267,15 @@ impl<S: StateMachine> Node<S> {
         self.running.transport.serve(listener).map_err(NodeError::Transport)
     }
 
+    /// Accepts peers at a listener, which should belong to the runtime of [`handle`](Self::handle).
+    ///
+    /// # Errors
+    ///
+    /// TLS is needed and the settings have none, or the transport has stopped.
+    pub fn listen_on(&self, listener: Listener, needs_tls: bool) -> Result<(), NodeError> {
+        self.running.transport.listen(listener, needs_tls).map_err(NodeError::Transport)
+    }
+
     /// Returns for how long this member has been connected to `peer`, if it is.
     #[must_use]
     pub fn connected_for(&self, peer: MemberId) -> Option<Duration> {
@@ -313,18 +326,18 @@ fn start_transport<S: StateMachine>(
     mailbox: &Arc<Mailbox<S>>,
     removed: impl Iterator<Item = MemberId>,
     runtime: &Handle,
-    listener: TcpListener,
+    adjust: impl FnOnce(&mut TransportConfig),
 ) -> Result<Transport<Message>, TransportError> {
-    let mut settings = raftwire::transport::TransportConfig::new(config.id, config.cluster);
+    let mut settings = TransportConfig::new(config.id, config.cluster);
     settings.codec.dialect = config.dialect;
     settings.pool = config.pool.clone();
     settings.polling = config.polling;
     settings.http_handler.clone_from(&config.http_handler);
     settings.tls.clone_from(&config.tls);
     settings.urls = config.urls().to_vec();
+    adjust(&mut settings);
     let transport = Transport::new(settings)?;
     removed.for_each(|member| transport.remove_peer(member));
     transport.start(Arc::new(PeerHandler::new(mailbox.clone())), runtime)?;
-    transport.serve(listener)?;
     Ok(transport)
 }

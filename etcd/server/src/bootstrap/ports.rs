@@ -1,70 +1,186 @@
-//! Opens the ports for members and clients, and hands them to those who serve them.
+//! Opens the ports for members, clients and metrics, and hands them to those who serve them.
+
+mod certificates;
+mod socket;
+#[cfg(test)]
+mod tests;
 
 use super::parts::Parts;
 use crate::client::{Acceptor, Port, Serves};
-use crate::config::protection::{self, ProtectionError};
+use crate::config::protection::{Protection, ProtectionError};
+use crate::config::values::ports::PortsConfig;
 use crate::config::{Config, ListenUrl};
 use crate::member::Server;
+use certificates::Findings;
 use hyper::body::Incoming;
-use hyper::{Request, Response};
-use raftwire::tls::Tls;
+use hyper::header::{CONNECTION, HeaderValue};
+use hyper::{Request, Response, StatusCode};
+use raftwire::tls::{Tls, TlsError};
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use raftwire_storage::disk::Disk;
+use socket::{Binder, Bound};
 use std::io;
-use std::net::TcpListener;
 use std::sync::Arc;
 use thiserror::Error;
 use tokio::task::JoinSet;
-use tracing::info;
+use tracing::{info, warn};
 
 /// Why a port cannot be used.
 #[derive(Debug, Error)]
 pub(super) enum PortsError {
     #[error("cannot listen on {url}: {error}")]
     Listen { url: ListenUrl, error: io::Error },
+    #[error("--{0} and --{1} both have the address of {2}. Give each its own port")]
+    Twice(&'static str, &'static str, ListenUrl),
     #[error("cannot accept connections: {0}")]
     Accept(#[from] io::Error),
     #[error("{0}")]
     Protection(#[from] ProtectionError),
+    #[error("cannot use TLS: {0}")]
+    Tls(#[from] TlsError),
+    #[error("{}", .0.join("; "))]
+    Certificates(Vec<String>),
 }
 
-/// All sockets on which the member listens. Keep it until the member ends.
+/// An address to listen on, and what it is for.
+#[derive(Debug)]
+struct Plan<'a> {
+    flag: &'static str,
+    url: &'a ListenUrl,
+    /// `None` is for members.
+    serves: Option<Serves>,
+    /// The flag has the address with and without TLS.
+    has_both: bool,
+}
+
+/// A socket that listens, and what it is for.
+#[derive(Debug)]
+struct Open {
+    bound: Bound,
+    serves: Option<Serves>,
+    tls: Option<Tls>,
+    is_tls_optional: bool,
+}
+
+/// All sockets on which the member listens. Dropping it removes the files of Unix sockets.
 #[derive(Debug)]
 pub(super) struct Ports {
     peer_tls: Option<Tls>,
-    peers: Vec<TcpListener>,
-    clients: Vec<(TcpListener, Option<Tls>)>,
+    config: PortsConfig,
+    /// The sockets that nobody serves yet.
+    waiting: Vec<Open>,
+    _binder: Binder,
 }
 
-/// Checks the addresses and the certificates. Writes nothing, and opens no port.
+/// Returns each address once.
+fn plan(config: &Config) -> Result<Vec<Plan<'_>>, PortsError> {
+    let main = if config.listen_client_http_urls.is_empty() { Serves::All } else { Serves::Grpc };
+    let mut plans: Vec<Plan<'_>> = Vec::new();
+    for (flag, urls, serves) in [
+        ("listen-peer-urls", &config.listen_peer_urls, None),
+        ("listen-client-urls", &config.listen_client_urls, Some(main)),
+        ("listen-client-http-urls", &config.listen_client_http_urls, Some(Serves::Http)),
+        ("listen-metrics-urls", &config.ports.listen_metrics_urls, Some(Serves::Metrics)),
+    ] {
+        for url in urls {
+            // With port 0, each flag gets a port of its own. So does each URL for members.
+            let may_share =
+                |it: &Plan<'_>| it.flag == flag && serves.is_some() || !url.has_any_port();
+            match plans.iter_mut().find(|it| it.url.has_address_of(url) && may_share(it)) {
+                None => plans.push(Plan { flag, url, serves, has_both: false }),
+                Some(same) if same.flag == flag && same.url == url => {}
+                Some(same) if same.flag == flag && serves.is_some() => same.has_both = true,
+                Some(other) => return Err(PortsError::Twice(other.flag, flag, url.clone())),
+            }
+        }
+    }
+    Ok(plans)
+}
+
+/// Checks the addresses and the certificates. Writes nothing, and listens nowhere. Call it outside of a runtime.
 ///
-/// Returns a line for each thing that an operator should know, although the member would start.
+/// Returns a line for each thing that an operator should know, although the member would work.
 pub(super) fn check(config: &Config) -> Result<Vec<String>, PortsError> {
-    if !config.tls.auto_tls {
-        protection::clients(config)?;
+    for Plan { url, .. } in plan(config)? {
+        socket::check(url).map_err(|error| PortsError::Listen { url: url.clone(), error })?;
     }
-    if !config.tls.peer_auto_tls {
-        protection::members(config)?;
+    let protection = Protection::new(config, false)?;
+    let mut findings = Findings::of_dates(&protection)?;
+    if let Some(tls) = protection.clients.as_ref().filter(|tls| tls.config().check_servers) {
+        findings.check_client_urls(config, tls)?;
     }
-    Ok(Vec::new())
+    if let Some(tls) = &protection.members {
+        findings.check_peer_urls(config, tls)?;
+    }
+    match findings.faults.is_empty() {
+        true => Ok([protection.warnings, findings.warnings].concat()),
+        false => Err(PortsError::Certificates(findings.faults)),
+    }
+}
+
+/// Answers for a member that waits for the other founders. It is alive, and not ready.
+fn answer_probe(request: Request<Incoming>) -> Response<String> {
+    let mut query = request.uri().query().unwrap_or_default().split('&');
+    let (status, text) = match request.uri().path() {
+        "/livez" => (StatusCode::OK, "ok\n"),
+        "/health" if query.any(|it| it == "serializable=true") => {
+            (StatusCode::OK, r#"{"health":"true","reason":""}"#)
+        }
+        "/health" => {
+            (StatusCode::SERVICE_UNAVAILABLE, r#"{"health":"false","reason":"RAFT NO LEADER"}"#)
+        }
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "the member waits for the other founders\n"),
+    };
+    let mut response = Response::new(text.to_owned());
+    *response.status_mut() = status;
+    // Later requests must reach the member itself.
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+impl Open {
+    fn port(&self) -> io::Result<Port> {
+        let (tls, is_tls_optional) = (self.tls.clone(), self.is_tls_optional);
+        Ok(Port { listener: self.bound.try_clone()?.into_listener()?, tls, is_tls_optional })
+    }
+
+    /// Serves clients. `message` is that of the line in the log.
+    fn serve(self, parts: &Parts, message: &str) -> io::Result<()> {
+        if let Some(serves) = self.serves {
+            info!(address = self.bound.address, "{message}");
+            tokio::spawn(parts.clients.clone().serve(self.port()?, serves));
+        }
+        Ok(())
+    }
 }
 
 impl Ports {
     /// Reads the certificates, and listens. It may write a certificate into the data directory.
     pub(super) fn open(config: &Config) -> Result<Self, PortsError> {
-        let (tls, peer_tls) = (protection::clients(config)?, protection::members(config)?);
-        let (mut peers, mut clients) = (Vec::new(), Vec::new());
-        for url in &config.listen_peer_urls {
-            peers.extend(listen(url)?);
+        let (plans, protection) = (plan(config)?, Protection::new(config, true)?);
+        // The member starts all the same, because the files can be replaced while it runs.
+        let dates = Findings::of_dates(&protection).unwrap_or_default();
+        for warning in protection.warnings.iter().chain(&dates.faults).chain(&dates.warnings) {
+            warn!("{warning}");
         }
-        for url in config.listen_client_urls.iter().chain(&config.listen_client_http_urls) {
-            let tls = tls.clone().filter(|_| url.is_tls);
-            clients.extend(listen(url)?.into_iter().map(|listener| (listener, tls.clone())));
+        let (mut binder, mut waiting) = (Binder::new(config.ports.socket_reuse_port), Vec::new());
+        for Plan { url, serves, has_both, .. } in plans {
+            let tls = match serves {
+                None => {
+                    protection.members.clone().filter(|_| url.is_tls || protection.forces_peer_tls)
+                }
+                Some(_) => protection.clients.clone().filter(|_| url.is_tls || has_both),
+            };
+            let sockets = binder.listen(url);
+            for bound in sockets.map_err(|error| PortsError::Listen { url: url.clone(), error })? {
+                waiting.push(Open { bound, serves, tls: tls.clone(), is_tls_optional: has_both });
+            }
         }
-        for address in peers.iter().filter_map(|listener| listener.local_addr().ok()) {
-            info!(address = address.to_string(), "accepting members");
+        for open in waiting.iter().filter(|it| it.serves.is_none()) {
+            info!(address = open.bound.address, "accepting members");
         }
-        Ok(Self { peer_tls, peers, clients })
+        let (peer_tls, config) = (protection.members, config.ports.clone());
+        Ok(Self { peer_tls, config, waiting, _binder: binder })
     }
 
     /// Returns the TLS with which this member connects to others.
@@ -72,48 +188,57 @@ impl Ports {
         self.peer_tls.as_ref()
     }
 
-    /// Answers members before this one has started. Stops when the result is dropped.
+    /// Answers members and probes before this one has started. Stops when the result is dropped.
     pub(super) fn answer_members(
         &self,
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
     ) -> io::Result<JoinSet<()>> {
         let (acceptor, mut tasks) = (Acceptor::default(), JoinSet::new());
-        for listener in &self.peers {
-            let port = Port::tcp(listener.try_clone()?.try_into()?, self.peer_tls.clone());
-            tasks.spawn(acceptor.clone().answer(port, answer.clone()));
+        for open in &self.waiting {
+            let acceptor = acceptor.clone();
+            match open.serves {
+                None => tasks.spawn(acceptor.answer(open.port()?, "peer", answer.clone())),
+                Some(Serves::Metrics) => {
+                    tasks.spawn(acceptor.answer(open.port()?, "client", answer_probe))
+                }
+                Some(_) => continue,
+            };
         }
         Ok(tasks)
     }
 
-    /// Starts the member, with the TLS for members.
+    /// Starts the member, with the TLS and the timeouts for members.
     pub(super) fn start_server(
-        &mut self,
+        &self,
         mut node: NodeConfig,
         options: &StartOptions,
         disk: Arc<dyn Disk>,
     ) -> Result<Server, NodeError> {
         node.tls.clone_from(&self.peer_tls);
-        // `peers` is not empty, because `Config::new` refuses an empty --listen-peer-urls.
-        Server::start_with(node, options, self.peers.remove(0), disk)
+        let PortsConfig { raft_read_timeout: read, raft_write_timeout: write, .. } = self.config;
+        Server::start_with(node, options, disk, |transport| {
+            (transport.timeouts.read, transport.timeouts.write) = (read, write);
+            // Otherwise the system would end a stream before the timeout does.
+            transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
+        })
     }
 
     /// Serves what needs no quorum: the other members, metrics and probes. Call it within a runtime.
     pub(super) fn serve_members(&mut self, parts: &Parts) -> Result<(), PortsError> {
         let node = &parts.member.server.node;
-        Ok(self.peers.drain(..).try_for_each(|it| node.listen(it)).map_err(io::Error::other)?)
+        for Open { bound, tls, .. } in self.waiting.extract_if(.., |it| it.serves.is_none()) {
+            let _entered = node.handle().enter();
+            node.listen_on(bound.into_listener()?, tls.is_some()).map_err(io::Error::other)?;
+        }
+        let mut metrics = self.waiting.extract_if(.., |it| it.serves == Some(Serves::Metrics));
+        Ok(metrics.try_for_each(|open| open.serve(parts, "serving metrics"))?)
     }
 
     /// Serves the clients. Call it within a runtime.
     pub(super) fn serve_clients(&mut self, parts: &Parts) -> Result<(), PortsError> {
-        for (listener, tls) in self.clients.drain(..) {
-            info!(address = listener.local_addr()?.to_string(), "serving client traffic");
-            let port = Port::tcp(listener.try_into()?, tls);
-            tokio::spawn(parts.clients.clone().serve(port, Serves::All));
-        }
-        Ok(())
+        Ok(self
+            .waiting
+            .drain(..)
+            .try_for_each(|open| open.serve(parts, "serving client traffic"))?)
     }
-}
-
-fn listen(url: &ListenUrl) -> Result<Vec<TcpListener>, PortsError> {
-    url.listen().map_err(|error| PortsError::Listen { url: url.clone(), error })
 }

@@ -1,18 +1,21 @@
 //! Accepts connections.
 
-use super::http1::serve_http1;
+use super::http1::{HEAD_TIME_MAX, serve_http1};
 use crate::config::files_max;
 use bytes::BytesMut;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use raftwire::tls::{Tls, common_name};
-use raftwire::transport::{BoxSocket, SocketOptions};
+use raftwire::transport::{BoxSocket, Listener, SocketOptions};
 use std::error::Error;
+use std::io::{self, Cursor};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, join, split};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tracing::{debug, warn};
 
@@ -22,16 +25,25 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Files that connections must leave for the log, the database and the other members, as in etcd.
 const RESERVED_FILES: u64 = 150;
 
+/// Anybody who reaches a port can be rejected at any rate. So the log gets only this many lines in a period.
+const REJECTIONS_MAX: u32 = 50;
+const REJECTIONS_PERIOD: Duration = Duration::from_secs(10);
+
+/// The first byte of a client with TLS. No request in HTTP begins with it.
+const TLS_HANDSHAKE: u8 = 22;
+
 /// A socket that listens, with its TLS.
 #[derive(Debug)]
 pub(crate) struct Port {
-    listener: TcpListener,
-    tls: Option<Tls>,
+    pub(crate) listener: Listener,
+    pub(crate) tls: Option<Tls>,
+    /// Whether clients may also come without the TLS.
+    pub(crate) is_tls_optional: bool,
 }
 
 impl Port {
     pub(crate) const fn tcp(listener: TcpListener, tls: Option<Tls>) -> Self {
-        Self { listener, tls }
+        Self { listener: Listener::Tcp(listener), tls, is_tls_optional: false }
     }
 }
 
@@ -49,33 +61,42 @@ pub(crate) struct Remote {
 #[derive(Clone, Debug)]
 pub(crate) struct Acceptor {
     connections: Arc<Semaphore>,
+    /// Who connects: `client` or `peer`.
+    endpoint: &'static str,
+    /// When the period began, and how many connections it has rejected.
+    rejections: Arc<Mutex<(Instant, u32)>>,
 }
 
 impl Default for Acceptor {
     fn default() -> Self {
         let files =
             usize::try_from(files_max().saturating_sub(RESERVED_FILES)).unwrap_or(usize::MAX);
-        Self { connections: Arc::new(Semaphore::new(files.clamp(1, Semaphore::MAX_PERMITS))) }
+        Self {
+            connections: Arc::new(Semaphore::new(files.clamp(1, Semaphore::MAX_PERMITS))),
+            endpoint: "client",
+            rejections: Arc::new(Mutex::new((Instant::now(), 0))),
+        }
     }
 }
 
 impl Acceptor {
-    /// Answers each request with a text, in HTTP/1.1.
+    /// Answers each request with a text, in HTTP/1.1. `endpoint` says in the log who connects.
     pub(crate) async fn answer(
         self,
         port: Port,
+        endpoint: &'static str,
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
     ) {
         let answer = move |request| std::future::ready(answer(request).map(Body::new));
         let serve = move |socket, _| serve_http1(socket, BytesMut::new(), answer.clone());
-        self.accept(port, serve).await;
+        Self { endpoint, ..self }.accept(port, serve).await;
     }
 
     /// Passes each connection to `serve`, with the common name of its certificate. Each gets a task, which
     /// any thread of the runtime may run.
     pub(crate) async fn accept<F>(
         self,
-        Port { listener, tls }: Port,
+        Port { listener, tls, is_tls_optional }: Port,
         serve: impl Fn(BoxSocket, Remote) -> F + Clone + Send + Sync + 'static,
     ) where
         F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
@@ -85,7 +106,7 @@ impl Acceptor {
         options.user_timeout = None;
         loop {
             let permit = self.connections.clone().acquire_owned().await;
-            let (socket, from) = match listener.accept().await {
+            let (socket, from) = match listener.accept(&options).await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     warn!("cannot accept a connection: {error}");
@@ -93,30 +114,56 @@ impl Acceptor {
                     continue;
                 }
             };
-            // The connection may have ended already.
-            let _ = options.apply(&socket);
-            let (serve, tls) = (serve.clone(), tls.clone());
+            let (this, serve, tls) = (self.clone(), serve.clone(), tls.clone());
             tokio::spawn(async move {
-                let (_permit, is_tls) = (permit, tls.is_some());
-                let (socket, name): (BoxSocket, _) = match tls {
-                    None => (Box::new(socket), None),
-                    Some(tls) => match tls.accept(socket, Some(from.ip())).await {
-                        Ok(socket) => {
-                            let name = common_name(&socket);
-                            (Box::new(socket), name)
-                        }
-                        Err(error) => {
-                            let reason = error.to_string();
-                            return warn!(%from, reason, "rejected connection on client endpoint");
-                        }
-                    },
+                let _permit = permit;
+                let (socket, remote) = match secure(socket, from, tls, is_tls_optional).await {
+                    Ok(secured) => secured,
+                    Err(error) => return this.log_rejection(from, &error),
                 };
-                if let Err(error) =
-                    serve(socket, Remote { address: Some(from), is_tls, common_name: name }).await
-                {
-                    debug!(%from, "the connection of a client ended: {error}");
+                if let Err(error) = serve(socket, remote).await {
+                    debug!(?from, "the connection of a client ended: {error}");
                 }
             });
         }
     }
+
+    fn log_rejection(&self, from: Option<SocketAddr>, error: &io::Error) {
+        let mut rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
+        let (begin, count) = &mut *rejections;
+        if begin.elapsed() >= REJECTIONS_PERIOD {
+            (*begin, *count) = (Instant::now(), 0);
+        }
+        *count = count.saturating_add(1);
+        let (count, endpoint) = (*count, self.endpoint);
+        drop(rejections);
+        if count <= REJECTIONS_MAX {
+            let (from, error) = (from.map(|from| from.to_string()), error.to_string());
+            warn!("remote-addr" = from, error, "rejected connection on {endpoint} endpoint");
+        } else if count == REJECTIONS_MAX + 1 {
+            warn!("too many rejected connections: the next ones are not logged for a few seconds");
+        }
+    }
+}
+
+/// Makes the handshake of TLS, if the port needs it or the client wants it.
+async fn secure(
+    mut socket: BoxSocket,
+    address: Option<SocketAddr>,
+    mut tls: Option<Tls>,
+    is_tls_optional: bool,
+) -> io::Result<(BoxSocket, Remote)> {
+    if is_tls_optional && tls.is_some() {
+        let mut first = Vec::with_capacity(1);
+        timeout(HEAD_TIME_MAX, socket.read_buf(&mut first)).await??;
+        tls = tls.filter(|_| first.first() == Some(&TLS_HANDSHAKE));
+        let (reader, writer) = split(socket);
+        socket = Box::new(join(Cursor::new(first).chain(reader), writer));
+    }
+    let Some(tls) = tls else {
+        return Ok((socket, Remote { address, is_tls: false, common_name: None }));
+    };
+    let socket = tls.accept(socket, address.map(|address| address.ip())).await?;
+    let remote = Remote { address, is_tls: true, common_name: common_name(&socket) };
+    Ok((Box::new(socket), remote))
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, PartialEq, Eq, clap::Args)]
 #[command(next_help_heading = "TLS")]
 pub struct TlsFlags {
-    /// Certificate for clients. With it, the URLs for clients begin with https
+    /// Certificate for the URLs of clients and metrics that begin with https or unixs
     #[arg(long, value_name = "FILE", requires = "key_file")]
     pub cert_file: Option<PathBuf>,
     /// Key of --cert-file
@@ -25,7 +25,7 @@ pub struct TlsFlags {
     /// Use TLS for clients, with a generated certificate
     #[arg(long)]
     pub auto_tls: bool,
-    /// Certificate for members. With it, the URLs for members begin with https
+    /// Certificate for the URLs of members that begin with https or unixs
     #[arg(long, value_name = "FILE", requires = "peer_key_file")]
     pub peer_cert_file: Option<PathBuf>,
     /// Key of --peer-cert-file

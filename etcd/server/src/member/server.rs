@@ -3,10 +3,13 @@
 use super::applier::{Applied, Applier};
 use crate::state::{Operation, Proposal, User};
 use bytes::{Bytes, BytesMut};
+use raftwire::transport::TransportConfig;
 use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest};
 use raftwire_storage::disk::Disk;
+use std::io;
 use std::net::TcpListener;
+use std::path::Path;
 use std::sync::Arc;
 
 /// A running member of an etcd cluster. All clones refer to the same member.
@@ -27,25 +30,32 @@ impl Server {
         listener: TcpListener,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, NodeError> {
-        Self::start_with(config, &StartOptions::default(), listener, disk)
+        let open = Self::opener(&config, disk.clone());
+        Ok(Self { node: Node::start(config, open, listener, disk)? })
     }
 
-    /// Starts a member with more settings.
+    /// Starts a member that accepts no peers yet. See [`Node::start_with`].
     pub(crate) fn start_with(
         config: NodeConfig,
-        more: &StartOptions,
-        listener: TcpListener,
+        options: &StartOptions,
         disk: Arc<dyn Disk>,
+        adjust: impl FnOnce(&mut TransportConfig),
     ) -> Result<Self, NodeError> {
-        let files = disk.clone();
+        let open = Self::opener(&config, disk.clone());
+        Ok(Self { node: Node::start_with(config, options, open, disk, adjust)? })
+    }
+
+    /// Returns the function that opens the store in a directory.
+    fn opener(
+        config: &NodeConfig,
+        files: Arc<dyn Disk>,
+    ) -> impl FnOnce(&Path) -> io::Result<Applier> + use<> {
         let mut options = raftwire_mvcc::Options::default();
-        options.watch_fragment_bytes = message_bytes_max(&config);
+        options.watch_fragment_bytes = message_bytes_max(config);
         // As in etcd, a lease lives for at least 1.5 election timeouts.
         let ttl_min = (config.election_timeout().as_millis() * 3).div_ceil(2000);
         options.lease_ttl_min = ttl_min.try_into().unwrap_or(i64::MAX);
-        let open = |dir: &std::path::Path| Applier::open(files, dir, options);
-        let node = Node::start_with(config, more, open, listener, disk)?;
-        Ok(Self { node })
+        move |dir| Applier::open(files, dir, options)
     }
 
     /// Puts `value` at `key`. Returns once the put is committed and applied on this member.

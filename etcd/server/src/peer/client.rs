@@ -6,11 +6,12 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Request, Response, header};
 use hyper_util::rt::TokioIo;
 use raftwire::tls::Tls;
-use raftwire::transport::{BoxSocket, PeerUrl};
+use raftwire::transport::{BoxSocket, Dial, PeerUrl, SocketOptions, TcpDial};
+use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tracing::{debug, warn};
 
 /// The maximum size of a response. The keys of a lease may be many.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -22,13 +23,16 @@ type Connection = SendRequest<Full<Bytes>>;
 /// An HTTP client that keeps its connections open.
 #[derive(Debug)]
 pub(crate) struct PeerClient {
-    tls: Option<Tls>,
+    dial: TcpDial,
+    /// The last error of TLS that was logged.
+    logged: Mutex<String>,
     idle: Mutex<Vec<(PeerUrl, Connection)>>,
 }
 
 impl PeerClient {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
-        Self { tls, idle: Mutex::default() }
+        let dial = TcpDial::new(SocketOptions::default(), CONNECT_TIME_MAX).with_tls(tls);
+        Self { dial, logged: Mutex::default(), idle: Mutex::default() }
     }
 
     /// Returns the first response from one of the addresses of a member.
@@ -65,16 +69,21 @@ impl PeerClient {
     }
 
     async fn open_socket(&self, url: &PeerUrl) -> Option<BoxSocket> {
-        let opened = async {
-            let socket = TcpStream::connect(url.authority()).await.ok()?;
-            socket.set_nodelay(true).ok()?;
-            let socket: BoxSocket = match self.tls.as_ref().filter(|_| url.is_tls()) {
-                Some(tls) => Box::new(tls.connect(socket, url.host()).await.ok()?),
-                None => Box::new(socket),
-            };
-            Some(socket)
+        let error = match timeout(CONNECT_TIME_MAX, self.dial.dial(url)).await.ok()? {
+            Ok(socket) => return Some(socket),
+            Err(error) => error,
         };
-        timeout(CONNECT_TIME_MAX, opened).await.ok()?
+        // A member may be down. But a fault of TLS does not go away by itself.
+        let is_tls =
+            matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Unsupported);
+        let (error, mut logged) = (error.to_string(), self.logged.lock().ok()?);
+        if is_tls && *logged != error {
+            warn!(address = url.to_string(), error, "cannot use TLS with another member");
+            *logged = error;
+        } else {
+            debug!(address = url.to_string(), error, "cannot connect to another member");
+        }
+        None
     }
 
     async fn connect(&self, url: &PeerUrl) -> Option<Connection> {

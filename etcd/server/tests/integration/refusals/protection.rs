@@ -111,10 +111,6 @@ fn protection_that_cannot_take_effect_stops_the_start() {
     }
     let generated = ["--peer-auto-tls", "--peer-client-cert-auth"];
     refused(member(dir.path()).args(generated), "without --peer-trusted-ca-file");
-    refused(
-        member(dir.path()).arg("--peer-auto-tls"),
-        "--initial-advertise-peer-urls must begin with https",
-    );
     let both = ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"];
     refused(with_certificates(dir.path(), &authority).args(both), "use only one of");
 }

@@ -1,0 +1,76 @@
+//! What `check` finds.
+
+use super::*;
+use crate::config::Settings;
+use raftwire_testkit::authority::Authority;
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
+use std::time::{Duration, SystemTime};
+
+/// Returns the fault, or the warnings after `works`.
+fn checked(flags: &str) -> String {
+    let settings = Settings::parse(format!("etcd {flags}").split_whitespace().map(Into::into));
+    match check(&Config::new(&settings.unwrap()).unwrap()) {
+        Ok(warnings) => format!("works: {}.", warnings.join("; ")),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[test]
+fn finds_the_faults_of_certificates() {
+    let authority = Authority::new();
+    let dir = authority.folder.path().display();
+    let flags = format!(
+        "--listen-peer-urls=https://127.0.0.1:1 --initial-advertise-peer-urls=https://a:1 \
+        --listen-client-urls=https://127.0.0.1:2 --advertise-client-urls=https://b:2 \
+        --cert-file={dir}/m.crt --key-file={dir}/m.key --peer-cert-file={dir}/m.crt \
+        --peer-key-file={dir}/m.key --peer-trusted-ca-file={dir}/ca.crt"
+    );
+    let expect = |hosts: &[&str], set: fn(&mut CertificateParams), expected: &str| {
+        authority.issue_with("m", hosts, set);
+        let found = checked(&flags);
+        assert!(found.contains(expected), "{expected}: {found}");
+        found.starts_with("works")
+    };
+    let both = &["a", "b"];
+    assert!(expect(both, |_| {}, "works: ."));
+    assert!(expect(&["a"], |_| {}, "lacks b, so clients refuse https://b:2"));
+    let soon = |it: &mut CertificateParams| {
+        it.not_after =
+            (SystemTime::from(jiff::Timestamp::now()) + Duration::from_secs(3600)).into();
+    };
+    assert!(expect(both, soon, "m.crt expires at"));
+    assert!(!expect(&["b"], |_| {}, "not valid for name"));
+    assert!(!expect(both, |it| it.not_after = date_time_ymd(2020, 1, 1), "expired at 2020-01-01"));
+    assert!(!expect(both, |it| it.not_before = date_time_ymd(4000, 1, 1), "not valid before 4000"));
+    let server = |it: &mut CertificateParams| {
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    };
+    assert!(!expect(both, server, "client authentication"));
+    std::fs::copy(Authority::new().path("ca.crt"), authority.path("ca.crt")).unwrap();
+    assert!(!expect(both, |_| {}, "members would refuse the certificate of https://a:1"));
+}
+
+#[test]
+fn finds_the_faults_of_addresses_and_writes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().display();
+    let generated = format!(
+        "--data-dir={dir} --auto-tls --peer-auto-tls --listen-client-urls=unixs://{dir}/socket \
+        --listen-peer-urls=https://0.0.0.0:1"
+    );
+    for (flags, expected) in [
+        (generated, "works: ."),
+        (format!("--listen-client-urls=unix://{dir}/missing/socket"), "No such file"),
+        (format!("--listen-client-urls=unix://{dir}"), "no socket"),
+        ("--listen-metrics-urls=http://localhost:2379".into(), "both have the address"),
+        ("--listen-client-http-urls=http://localhost:2379".into(), "both have the address"),
+        (
+            "--listen-metrics-urls=https://localhost:1".into(),
+            "must be provided for metrics secure url",
+        ),
+    ] {
+        let found = checked(&flags);
+        assert!(found.contains(expected), "{flags}: {found}");
+    }
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+}
