@@ -3,7 +3,7 @@
 use super::advice::with_advice;
 use super::data_dir::{Contents, DataDir};
 use super::founders::{self, Founders};
-use super::{format_0, ports};
+use super::{format_0, log, ports};
 use crate::config::{ClusterState, Config, Settings};
 use crate::state::ClusterVersion;
 use raftwire::{ClusterId, MemberId};
@@ -30,6 +30,7 @@ impl Settings {
         for warning in self.all_warnings() {
             line("warning", warning);
         }
+        report.passed("log", log::check(self));
         if let Some(config) = report.passed("settings", Config::new(self)) {
             report.check(&config);
         }
