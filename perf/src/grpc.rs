@@ -9,6 +9,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
 use h2::{RecvStream, SendStream};
 use prost::Message;
+use raftwire::tls::Tls;
+use raftwire::transport::BoxSocket;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::codegen::http::{HeaderMap, Request};
@@ -29,35 +31,63 @@ pub(crate) fn frame(message: &impl Message) -> Bytes {
     frame.into()
 }
 
+/// How to reach a member.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    pub(crate) address: SocketAddr,
+    pub(crate) tls: Option<Tls>,
+    /// Goes with each request.
+    pub(crate) token: Option<String>,
+}
+
+impl From<SocketAddr> for Target {
+    fn from(address: SocketAddr) -> Self {
+        Self { address, tls: None, token: None }
+    }
+}
+
 /// A connection to a member.
 #[derive(Clone)]
 pub(crate) struct Channel {
     requests: SendRequest<Bytes>,
-    address: SocketAddr,
+    target: Target,
 }
 
 impl Channel {
-    pub(crate) async fn connect(address: SocketAddr) -> Result<Self, String> {
+    pub(crate) async fn connect(target: impl Into<Target>) -> Result<Self, String> {
+        let target: Target = target.into();
+        let address = target.address;
         let failed =
             |error: &dyn std::error::Error| format!("cannot connect to {address}: {error}");
         let socket = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
         socket.set_nodelay(true).map_err(|error| failed(&error))?;
+        let socket: BoxSocket = match &target.tls {
+            Some(tls) => {
+                let host = address.ip().to_string();
+                Box::new(tls.connect(socket, &host).await.map_err(|error| failed(&error))?)
+            }
+            None => Box::new(socket),
+        };
         let mut builder = Builder::new();
         builder.initial_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
         let (requests, connection) =
             builder.handshake(WholeWrites(socket)).await.map_err(|error| failed(&error))?;
         // Calls report why the connection ended.
         tokio::spawn(connection);
-        Ok(Self { requests, address })
+        Ok(Self { requests, target })
     }
 
     /// Returns a method of the member, such as `KV/Put`.
     pub(crate) fn method(&self, name: &str) -> Result<Method, String> {
-        let head = Request::post(format!("http://{}/etcdserverpb.{name}", self.address))
+        let Target { address, tls, token } = &self.target;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let mut head = Request::post(format!("{scheme}://{address}/etcdserverpb.{name}"))
             .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .body(())
-            .map_err(|error| error.to_string())?;
+            .header("te", "trailers");
+        if let Some(token) = token {
+            head = head.header("token", token);
+        }
+        let head = head.body(()).map_err(|error| error.to_string())?;
         Ok(Method { requests: self.requests.clone(), head })
     }
 

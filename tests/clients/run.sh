@@ -60,8 +60,10 @@ until (exec 3<>/dev/tcp/127.0.0.1/2379) 2>/dev/null; do
     sleep 0.1
 done
 
-# Authentication is missing. test_cluster starts other members in containers.
-client_tests --offline -- --include-ignored --skip auth --skip test_role --skip test_user --skip test_cluster
+# test_cluster starts other members in containers.
+client_tests --offline -- --include-ignored --skip auth --skip test_cluster
+# These turn the authentication on, so nothing else may run beside them.
+client_tests --offline -- --include-ignored --test-threads 1 auth
 
 # The port also serves HTTP/1.1, so a client without the preface gets an answer in that version.
 "$h2spec" --port 2379 --path /etcdserverpb.KV/Range --timeout 5 >"$work/h2spec.log" || true

@@ -178,7 +178,9 @@ impl Database {
             // A damaged page must not prevent changes elsewhere.
             *sweep = Sweep::default();
         }
-        if batch.buckets.is_empty() {
+        // Without changes, a commit is needed only to cut off the pages that the last one has freed.
+        let free_at_end = end.saturating_sub(space.end()) * self.store.page_bytes as u64;
+        if batch.buckets.is_empty() && free_at_end < CUT_BYTES_MIN {
             return Ok(());
         }
         let mut editor = Editor::new(&self.store, space, buffer);

@@ -5,8 +5,8 @@ use crate::config::values::auth::TokenKind;
 use crate::error::Error;
 use crate::member::{Member, propose_entry, run_blocking};
 use crate::messages::InternalAuthenticateRequest;
-use crate::state::Proposal;
-use crate::state::auth::{Tokens, hash_password, tags};
+use crate::state::auth::{hash_password, tags};
+use crate::state::{ClusterVersion, Proposal};
 use std::thread;
 use tracing::warn;
 
@@ -87,7 +87,9 @@ async fn simple_token(member: &Member, name: &str) -> Result<String, Error> {
     let request = InternalAuthenticateRequest { name, simple_token, password: String::new() };
     let applied = propose_entry(member, None, Proposal::control(tags::LOG_IN, &request)).await?;
     applied.reply?;
-    Ok(Tokens::text(random.as_bytes(), applied.index))
+    let version = member.cluster().version;
+    let names_own_entry = version.is_some_and(ClusterVersion::has_tokens_of_3_4);
+    Ok(format!("{random}.{}", applied.index - u64::from(!names_own_entry)))
 }
 
 /// Runs bcrypt in turn with others, on a thread of low priority. So a storm of logins delays only logins.

@@ -13,6 +13,9 @@ use tracing::warn;
 /// How often a member compares its database with the quota.
 const QUOTA_PERIOD: Duration = Duration::from_millis(500);
 
+/// The first pages of the ten buckets do not count. etcd needs no page for a small bucket.
+const BUCKETS_BYTES: u64 = 10 * 4096;
+
 /// Raises an alarm about a member, on all members.
 pub(crate) async fn raise(member: &Member, about: MemberId, kind: AlarmType) -> Result<(), Error> {
     let (action, alarm) = (AlarmAction::Activate.into(), kind.into());
@@ -22,7 +25,7 @@ pub(crate) async fn raise(member: &Member, about: MemberId, kind: AlarmType) -> 
 
 /// Refuses a request for which the database has no room, and raises NOSPACE.
 pub(crate) async fn check_quota(member: &Member, cost: u64) -> Result<(), Error> {
-    if member.store().has_room(cost, member.config.quota_bytes) {
+    if member.store().has_room(cost, member.config.quota_bytes.saturating_add(BUCKETS_BYTES)) {
         return Ok(());
     }
     if !member.cluster().alarms.has(AlarmType::NoSpace) {

@@ -22,6 +22,9 @@ use std::sync::Arc;
 /// The size of the parts of a snapshot, as in etcd.
 const SNAPSHOT_PART_BYTES: usize = 32 << 10;
 
+/// A commit moves at least so much of the file, if it can move anything.
+const MOVED_BYTES_MIN: u64 = 32 << 10;
+
 /// The version of the database.
 const STORAGE_VERSION: &str = "3.7.0";
 
@@ -93,13 +96,25 @@ impl Maintenance {
         Ok(AlarmResponse { header: member.current_header(), alarms })
     }
 
-    /// Waits until the space that a compaction frees can be used again. The file keeps its size.
+    /// Shrinks the file while other requests go on.
+    ///
+    /// Each commit moves some pages to the front of the file. This makes the commits that an idle member lacks.
     pub(super) async fn defragment(
         &self,
         _: &Caller,
         _: DefragmentRequest,
     ) -> Result<DefragmentResponse, Error> {
-        wait_for_compaction(&self.member).await?;
+        let member = &self.member;
+        wait_for_compaction(member).await?;
+        for _ in 0..member.store().file_size().0.div_ceil(MOVED_BYTES_MIN) {
+            let (size, in_use) = member.store().file_size();
+            // The database moves no pages while at most a fifth of the file, or 1 MiB, is free.
+            if size <= in_use + (in_use / 4).max(1 << 20) {
+                break;
+            }
+            let store = member.store().clone();
+            member.budgets.long_reads.run(move || store.freeze().snapshot().map(drop)).await??;
+        }
         Ok(DefragmentResponse {})
     }
 

@@ -162,7 +162,7 @@ impl State {
             Meaning::Nothing => return Ok(None),
             Meaning::Operation(id, operation) => (id, operation),
             Meaning::Control(id, control) => {
-                let reply = self.control(*control, data, index, now).map_err(Refusal::into_reply);
+                let reply = self.control(*control, data, now).map_err(Refusal::into_reply);
                 let reply = reply.map(|()| Reply::Done { revision: self.store.revision() });
                 return Ok(is_awaited(id).then_some((id, reply)));
             }
@@ -211,13 +211,7 @@ impl State {
         access.map_or(Ok(()), |access| access.check_operation(&self.store, operation))
     }
 
-    fn control(
-        &self,
-        control: Control,
-        entry: &[u8],
-        index: u64,
-        now: Duration,
-    ) -> Result<(), Refusal> {
+    fn control(&self, control: Control, entry: &[u8], now: Duration) -> Result<(), Refusal> {
         match control {
             Control::Alarm(request) => {
                 self.change_cluster(|cluster| cluster.alarms.apply(&self.store, request))
@@ -227,7 +221,7 @@ impl State {
                     Refusal::NoPasswordUser => Refusal::AuthFailed,
                     other => other,
                 })?;
-                self.tokens().insert(&random, index, &user, now);
+                self.tokens().insert(&random, &user, now);
                 Ok(())
             }
             Control::Auth(change) => self.change_auth(change, entry),

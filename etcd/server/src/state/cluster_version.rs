@@ -34,6 +34,11 @@ impl ClusterVersion {
         self.needs_v2_requests()
     }
 
+    /// Returns whether a simple token ends with the index of its entry. Since etcd 3.5 it has the index before.
+    pub(crate) fn has_tokens_of_3_4(self) -> bool {
+        self.needs_v2_requests()
+    }
+
     /// Returns whether a transaction takes effect although one of its ranges has an invalid revision.
     ///
     /// Up to etcd 3.6, only the member with the client executes the ranges.

@@ -1,1 +1,160 @@
-//! Users, roles and tokens.
+//! Users, roles and tokens in a cluster, alone and beside etcd.
+
+use crate::interop::MixedPair;
+use crate::support::cluster::{Cluster, Options};
+use crate::support::process::wait;
+use crate::support::until;
+use prost::Message;
+use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, RangeResponse};
+use raftwire_testkit::client::Client;
+use std::fs;
+
+const PASSWORD: &str = "correct horse";
+
+/// Returns the response, or the text of the error.
+fn call<A: Message + Default + 'static>(
+    client: &Client,
+    method: &str,
+    request: impl Message + 'static,
+) -> Result<A, String> {
+    let path = format!("/etcdserverpb.{method}").leak();
+    wait(client.call(path, request)).map_err(|status| status.message().to_owned())
+}
+
+#[track_caller]
+fn change(client: &Client, method: &str, request: impl Message + Clone + 'static) {
+    // An election can lose the answer. A repeated request then finds its change done.
+    until(method, || match call::<()>(client, &format!("Auth/{method}"), request.clone()) {
+        Err(error) if error.contains("timed out") || error.contains("leader") => None,
+        Err(error) if !error.contains("already exists") => panic!("{method}: {error}"),
+        _ => Some(()),
+    });
+}
+
+/// Adds a user with a role of the same name, which may use the keys from `a` to before `b`.
+fn add_user(client: &Client, name: &str) {
+    let (name, password) = (name.to_owned(), PASSWORD.to_owned());
+    let options = Some(UserAddOptions::default());
+    change(
+        client,
+        "UserAdd",
+        AuthUserAddRequest { name: name.clone(), password, options, ..Default::default() },
+    );
+    change(client, "RoleAdd", AuthRoleAddRequest { name: name.clone() });
+    change(
+        client,
+        "UserGrantRole",
+        AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() },
+    );
+    let perm_type = PermissionType::ReadWrite.into();
+    let perm = Some(KeyPermission { perm_type, key: "a".into(), range_end: "b".into() });
+    change(client, "RoleGrantPermission", AuthRoleGrantPermissionRequest { name, perm });
+}
+
+fn log_in(client: &Client, name: &str, password: &str) -> Result<String, String> {
+    let request = AuthenticateRequest { name: name.into(), password: password.into() };
+    call(client, "Auth/Authenticate", request).map(|response: AuthenticateResponse| response.token)
+}
+
+fn token(client: &Client, name: &str) -> String {
+    until("a login", || log_in(client, name, PASSWORD).ok())
+}
+
+fn with(client: &Client, token: &str) -> Client {
+    let mut client = client.clone();
+    client.metadata.insert("token", token.parse().unwrap());
+    client
+}
+
+/// Puts a key. Repeats the request while the cluster has no leader.
+fn put(client: &Client, key: &'static str, lease: i64) -> Result<(), String> {
+    until("an answer to a put", || {
+        let put =
+            call(client, "KV/Put", PutRequest { key: key.into(), lease, ..Default::default() });
+        let is_open = |error: &String| error.contains("timed out") || error.contains("leader");
+        (!put.as_ref().is_err_and(is_open)).then_some(put)
+    })
+}
+
+fn count(client: &Client, key: &'static str) -> Option<i64> {
+    let request = RangeRequest { key: key.into(), ..Default::default() };
+    call(client, "KV/Range", request).ok().map(|found: RangeResponse| found.count)
+}
+
+fn refusal(text: &str) -> Result<(), String> {
+    Err(format!("etcdserver: {text}"))
+}
+
+#[test]
+fn users_reach_each_member_by_the_log_and_by_a_snapshot() {
+    let options = Options::new().flag("bcrypt-cost", 4).flag("log-level", "debug");
+    let cluster =
+        Cluster::start(options.flag("snapshot-count", 5).flag("snapshot-catchup-entries", 1));
+    let client = |number| until("a client", || cluster.process(number)?.client());
+    cluster.kill(3);
+    cluster.leader();
+    ["root", "ann"].into_iter().for_each(|name| add_user(&client(1), name));
+    change(&client(1), "AuthEnable", AuthEnableRequest {});
+
+    // The other member may not have applied the login yet.
+    let ann = token(&client(1), "ann");
+    assert_eq!(put(&with(&client(2), &ann), "a", 0), Ok(()));
+    assert_eq!(put(&with(&client(2), &ann), "b", 0), refusal("permission denied"));
+
+    cluster.start_member(3);
+    assert_eq!(put(&client(3), "a", 0), refusal("user name is empty"));
+    assert!(log_in(&client(3), "ann", "wrong").is_err());
+    let root = with(&client(3), &token(&client(3), "root"));
+    assert_eq!(until("a read", || count(&root, "b")), 0);
+
+    // The leader revokes an expired lease as root.
+    let lease = LeaseGrantRequest { ttl: 1, id: 0 };
+    until("a key with a lease", || {
+        let granted: LeaseGrantResponse = call(&root, "Lease/LeaseGrant", lease).ok()?;
+        put(&root, "z", granted.id).ok()
+    });
+    until("the lease expires", || count(&root, "z").filter(|count| *count == 0));
+
+    let password = "x".repeat(73);
+    let too_long =
+        AuthUserChangePasswordRequest { name: "ann".into(), password, ..Default::default() };
+    let error = call::<()>(&root, "Auth/UserChangePassword", too_long.clone()).unwrap_err();
+    assert!(error.contains("72 bytes"), "{error}");
+    change(
+        &root,
+        "UserChangePassword",
+        AuthUserChangePasswordRequest { password: "x".repeat(72), ..too_long },
+    );
+    assert_eq!(put(&with(&client(3), &ann), "a", 0), refusal("invalid auth token"));
+    until("the new password", || log_in(&client(2), "ann", &"x".repeat(72)).ok());
+
+    for number in 1..=3 {
+        let log = fs::read_to_string(cluster.log(number)).unwrap();
+        assert!(!log.contains(PASSWORD) && !log.contains(&ann), "{log}");
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn etcd_and_the_member_share_users_and_tokens() {
+    for release in ["3.4", "3.5", "3.6", "3.7"] {
+        let pair = MixedPair::start(release, &["--bcrypt-cost=4"]);
+        let [ours, theirs] = &pair.clients;
+        // Before the cluster has its version, a member cannot know that etcd 3.4 needs plain passwords.
+        pair.wait_for_version(release);
+        add_user(ours, "root");
+        add_user(theirs, "ann");
+        change(ours, "AuthEnable", AuthEnableRequest {});
+        for [first, second] in [[ours, theirs], [theirs, ours]] {
+            assert!(log_in(first, "root", "").is_err(), "{release}");
+            let ann = with(second, &token(first, "ann"));
+            // etcd checks the token of a read after it has caught up.
+            assert!(count(&ann, "a").is_some(), "{release}");
+            assert_eq!(put(&ann, "a", 0), Ok(()), "{release}");
+            assert_eq!(put(&ann, "b", 0), refusal("permission denied"), "{release}");
+            let root = with(first, &token(first, "root"));
+            assert_eq!([count(&root, "a"), count(&root, "b")], [Some(1), Some(0)], "{release}");
+        }
+    }
+}

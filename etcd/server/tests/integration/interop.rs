@@ -12,6 +12,7 @@ use crate::support::load::{Load, Running};
 use crate::support::local::LocalCluster;
 use crate::support::process::{Process, wait};
 use crate::support::until;
+use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::raftpb::{Dialect, Snapshot, SnapshotMetadata};
 use raftwire_consensus::{MemberChange, NodeConfig};
@@ -353,15 +354,23 @@ impl Drop for EtcdServer {
     }
 }
 
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn both_sides_read_the_attributes_that_the_other_publishes() {
-    for release in ["3.4", "3.5", "3.6", "3.7"] {
+/// A cluster of our member and one of etcd.
+pub(crate) struct MixedPair {
+    /// A client of our member, and one of etcd.
+    pub(crate) clients: [Client; 2],
+    ours: Process,
+    _etcd: EtcdServer,
+    _dir: TempDir,
+}
+
+impl MixedPair {
+    /// Starts both members with more flags, and waits until ours serves clients.
+    pub(crate) fn start(release: &str, more: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         // No other program uses this address, so its ports are free.
         let host = format!("127.{}.{}.1", fastrand::u8(1..), fastrand::u8(..));
         let flags = |name: &str| {
-            [
+            let mut flags = vec![
                 format!("--name={name}"),
                 format!("--data-dir={}/{name}", dir.path().display()),
                 format!("--initial-cluster=1=http://{host}:12380,2=http://{host}:22380"),
@@ -369,15 +378,40 @@ fn both_sides_read_the_attributes_that_the_other_publishes() {
                 format!("--initial-advertise-peer-urls=http://{host}:{name}2380"),
                 format!("--listen-client-urls=http://{host}:{name}2379"),
                 format!("--advertise-client-urls=http://{host}:{name}2379"),
-            ]
+            ];
+            flags.extend(more.iter().map(ToString::to_string));
+            flags
         };
         let ours = Process::start(&flags("1"), &dir.path().join("1.log")).unwrap();
         let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
         let mut etcd = Command::new(Path::new(&folder).join(format!("member-{release}")));
         etcd.arg("etcd").args(flags("2")).stderr(std::process::Stdio::null());
         let _etcd = EtcdServer(etcd.spawn().unwrap());
-        let ours = until(&format!("the member is ready beside etcd {release}"), || ours.client());
-        for client in [ours, wait(async { Client::new(&format!("{host}:22379")) })] {
+        let client = until(&format!("the member is ready beside etcd {release}"), || ours.client());
+        let clients = [client, wait(async { Client::new(&format!("{host}:22379")) })];
+        Self { clients, ours, _etcd, _dir: dir }
+    }
+
+    /// Waits until both members answer, and the cluster has the version of this release.
+    pub(crate) fn wait_for_version(&self, release: &str) {
+        for client in &self.clients {
+            until("a read", || {
+                wait(client.call::<_, ()>("/etcdserverpb.KV/Range", Bytes::from("a"))).ok()
+            });
+        }
+        let version = format!(r#""etcdcluster":"{release}"#);
+        until("the cluster has its version", || {
+            self.ours.http_get("/version").contains(&version).then_some(())
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn both_sides_read_the_attributes_that_the_other_publishes() {
+    for release in ["3.4", "3.5", "3.6", "3.7"] {
+        let pair = MixedPair::start(release, &[]);
+        for client in &pair.clients {
             until(&format!("{} knows both members with etcd {release}", client.url), || {
                 let listed =
                     client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());

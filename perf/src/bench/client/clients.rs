@@ -1,7 +1,6 @@
 //! The clients of a cluster. They check every response.
 
 use std::cell::{Cell, RefCell};
-use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -14,7 +13,7 @@ use raftwire_mvcc::messages::{KeyValue, PutRequest, RangeRequest, RangeResponse}
 use super::options::{Load, Operation};
 use super::streams::{Lease, Watchers};
 use crate::bench::pace::{Pace, latencies};
-use crate::grpc::{Channel, Method, PREFIX_BYTES, frame};
+use crate::grpc::{Channel, Method, PREFIX_BYTES, Target, frame};
 
 /// Before clients read, they put all keys at once. etcd refuses more than 5000 requests.
 const KEYS_MAX: usize = 2048;
@@ -70,11 +69,7 @@ enum Client {
 
 impl Clients {
     /// Connects clients to all members in turn, beginning with the first member.
-    pub(super) async fn connect(
-        load: &Load,
-        members: &[SocketAddr],
-        seed: u64,
-    ) -> Result<Self, Fault> {
+    pub(super) async fn connect(load: &Load, members: &[Target], seed: u64) -> Result<Self, Fault> {
         let count = load.clients as usize;
         let connections = match load.operation {
             Operation::Watch => WATCH_CONNECTIONS,
@@ -82,7 +77,7 @@ impl Clients {
             _ => count.div_ceil(CLIENTS_PER_CONNECTION).next_multiple_of(members.len()),
         };
         let connections = connections.min(count);
-        let connect = members.iter().cycle().take(connections).copied().map(Channel::connect);
+        let connect = members.iter().cycle().take(connections).cloned().map(Channel::connect);
         let channels = try_join_all(connect).await?;
         let spread = || channels.iter().cycle().take(count);
         let clients = match load.operation {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use futures_util::future::try_join_all;
+use raftwire::tls::Tls;
 use raftwire_etcd::messages::{
     CompactionRequest, CompactionResponse, HashKvRequest, HashKvResponse, StatusRequest,
     StatusResponse,
@@ -19,12 +20,13 @@ use tokio::time::{sleep, timeout};
 
 use super::clients::{Clients, Fault, Run};
 use super::options::Load;
+use super::security;
 use crate::bench::error::BenchError;
 use crate::bench::process::{Consumed, Contender, anonymous_memory_bytes};
 use crate::bench::scratch::Scratch;
 use crate::bench::shape::USUAL_MEMBERS;
 use crate::bench::turn::Turn;
-use crate::grpc::Channel;
+use crate::grpc::{Channel, Target};
 use crate::member::{Addresses, founder_flags};
 
 const START_TIME_MAX: Duration = Duration::from_secs(40);
@@ -44,6 +46,10 @@ const MEMORY_PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct Cluster {
     pub(super) name: String,
     members: Vec<Member>,
+    /// TLS for the clients of a secure cluster.
+    tls: Option<Tls>,
+    /// The token of root, once the authentication is on.
+    root: Option<String>,
     // Dropped after the processes have ended.
     scratch: Scratch,
 }
@@ -63,19 +69,34 @@ impl Drop for Member {
 
 impl Cluster {
     /// Starts the members with their data inside `folder`.
-    pub(super) fn start(contender: &Contender, folder: &Path) -> Result<Self, BenchError> {
+    pub(super) fn start(
+        contender: &Contender,
+        folder: &Path,
+        is_secure: bool,
+    ) -> Result<Self, BenchError> {
         let name = contender.about.contender.clone();
         let scratch = Scratch::inside(folder)?;
-        let mut cluster = Self { name, members: Vec::new(), scratch };
-        let started = cluster.start_members(contender);
+        let mut cluster = Self { name, members: Vec::new(), tls: None, root: None, scratch };
+        let started = cluster.start_members(contender, is_secure);
         started.map_err(|reason| cluster.failed(Fault::Failed(reason), ""))?;
         Ok(cluster)
     }
 
-    fn start_members(&mut self, contender: &Contender) -> Result<(), String> {
+    fn start_members(&mut self, contender: &Contender, is_secure: bool) -> Result<(), String> {
         let members = Addresses::find(USUAL_MEMBERS.into()).map_err(|error| error.to_string())?;
         let folder = self.scratch.path();
-        let flags = founder_flags(&members, "http", |id| folder.join(format!("member-{id}")));
+        let scheme = if is_secure { "https" } else { "http" };
+        let mut flags = founder_flags(&members, scheme, |id| folder.join(format!("member-{id}")));
+        if is_secure {
+            let (tls, more) = security::tls(folder)?;
+            self.tls = Some(tls);
+            for flags in &mut flags {
+                flags
+                    .iter_mut()
+                    .for_each(|flag| *flag = flag.replace("urls=http://", "urls=https://"));
+                flags.extend(more.clone());
+            }
+        }
         for ((id, at), flags) in (1..).zip(&members).zip(flags) {
             let mut command = contender.command(Some(&self.scratch.log_of(id)))?;
             // raftwire's member stops when its input is closed.
@@ -109,9 +130,17 @@ impl Cluster {
         length: Duration,
         seed: u64,
     ) -> Result<(Turn, f64), Fault> {
-        let members = self.leader_first().await?;
-        let addresses: Vec<_> = self.members.iter().map(|member| member.clients).collect();
-        let mut clients = Clients::connect(load, &addresses, seed).await?;
+        let mut members = self.leader_first().await?;
+        let mut token = None;
+        if load.is_secure {
+            if self.root.is_none() {
+                security::enable(&members[0]).await?;
+            }
+            self.root = Some(security::log_in(&members[0], security::ROOT).await?);
+            token = Some(security::log_in(&members[0], security::CLIENT).await?);
+            members = self.leader_first().await?;
+        }
+        let mut clients = Clients::connect(load, &self.targets(token.as_ref()), seed).await?;
         clients.run(length / WARM_UP_PART).await?;
 
         let processes: Vec<u32> = self.members.iter().map(|member| member.process.id()).collect();
@@ -140,6 +169,15 @@ impl Cluster {
         Ok(summarize(&run, seconds, &used, peak_bytes))
     }
 
+    fn targets(&self, token: Option<&String>) -> Vec<Target> {
+        let target = |member: &Member| Target {
+            address: member.clients,
+            tls: self.tls.clone(),
+            token: token.cloned(),
+        };
+        self.members.iter().map(target).collect()
+    }
+
     /// Waits until all members serve clients. Moves the leader to the front.
     async fn leader_first(&mut self) -> Result<Vec<Channel>, String> {
         let began = Instant::now();
@@ -152,7 +190,7 @@ impl Cluster {
     }
 
     async fn try_leader_first(&mut self) -> Result<Vec<Channel>, String> {
-        let channels = self.members.iter().map(|member| Channel::connect(member.clients));
+        let channels = self.targets(self.root.as_ref()).into_iter().map(Channel::connect);
         let mut channels = try_join_all(channels).await?;
         revision(&channels).await?;
         let status = channels

@@ -3,6 +3,7 @@
 mod clients;
 mod cluster;
 mod options;
+mod security;
 mod streams;
 
 use std::path::Path;
@@ -85,7 +86,8 @@ fn compete(
 ) -> Result<Vec<Row>, BenchError> {
     let members = contenders.len() as u64 * u64::from(USUAL_MEMBERS);
     scratch::expect_room(folder, members, load.value_bytes as usize)?;
-    let clusters = contenders.iter().map(|contender| Cluster::start(contender, folder));
+    let clusters =
+        contenders.iter().map(|contender| Cluster::start(contender, folder, load.is_secure));
     let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
     let mut seed = plan.seed;
     let turns = take_turns(clusters.len(), plan.repetitions, |at| {

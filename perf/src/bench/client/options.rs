@@ -38,6 +38,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     rate: Option<u64>,
 
+    /// Use TLS for clients and members, and authentication with simple tokens
+    #[arg(long)]
+    secure: bool,
+
     #[command(flatten)]
     pub(super) folders: Folders,
 }
@@ -90,12 +94,14 @@ pub(super) struct Load {
     pub(super) clients: u32,
     pub(super) value_bytes: u32,
     pub(super) rate: Option<u64>,
+    pub(super) is_secure: bool,
 }
 
 impl Load {
     pub(super) fn name(&self) -> String {
         let Self { clients, value_bytes, rate, .. } = *self;
         load_name(USUAL_MEMBERS.into(), value_bytes.into(), clients.into(), "client", rate)
+            + if self.is_secure { ", TLS and users" } else { "" }
     }
 }
 
@@ -111,7 +117,13 @@ impl Options {
 
     pub(super) fn loads(&self, is_full: bool) -> Vec<Load> {
         let (rate, usual) = (self.rate, self.value_bytes.unwrap_or(USUAL_VALUE_BYTES));
-        let load = |operation, clients, value_bytes| Load { operation, clients, value_bytes, rate };
+        let load = |operation, clients, value_bytes| Load {
+            operation,
+            clients,
+            value_bytes,
+            rate,
+            is_secure: self.secure,
+        };
         let operations = match &self.operation[..] {
             [] => Operation::value_variants(),
             given => given,

@@ -11,12 +11,12 @@ use std::time::Duration;
 const TTL: Duration = Duration::from_secs(300);
 /// So many tokens take about 30 MiB. Beyond that, those go that were not used for the longest time.
 const TOKENS_MAX: usize = 200_000;
-/// etcd's random part has 16 letters. A member that signs its tokens writes none, and anyone could guess the rest.
+/// etcd's random part has 16 letters. A member that signs its tokens writes none.
 const RANDOM_BYTES: std::ops::RangeInclusive<usize> = 16..=32;
 
 pub(crate) struct Tokens {
     pub(crate) ttl: Duration,
-    /// The user of each token, and the time of its last use.
+    /// The random part of each token, with its user and the time of its last use.
     all: HashMap<Box<[u8]>, (Arc<str>, Duration)>,
     /// The names of the users. All tokens of a user share one copy.
     names: HashMap<Box<[u8]>, Arc<str>>,
@@ -31,27 +31,18 @@ impl Default for Tokens {
 }
 
 impl Tokens {
-    /// Returns the token of the login at this index of the log.
-    pub(crate) fn text(random: &[u8], index: u64) -> String {
-        format!("{}.{index}", String::from_utf8_lossy(random))
-    }
-
     /// Returns the user of a token, and extends its life.
+    ///
+    /// The index after the dot does not count, because the releases of etcd put different ones there.
     pub(crate) fn user(&mut self, token: &[u8], now: Duration) -> Option<Arc<str>> {
-        let (user, used) = self.all.get_mut(token)?;
+        let (user, used) = self.all.get_mut(token.split(|byte| *byte == b'.').next()?)?;
         (now.saturating_sub(*used) <= self.ttl).then(|| {
             *used = now.max(*used);
             user.clone()
         })
     }
 
-    pub(in crate::state) fn insert(
-        &mut self,
-        random: &[u8],
-        index: u64,
-        user: &[u8],
-        now: Duration,
-    ) {
+    pub(in crate::state) fn insert(&mut self, random: &[u8], user: &[u8], now: Duration) {
         // An entry of this member cannot name a user whose name is not UTF-8.
         let Ok(name) = str::from_utf8(user) else { return };
         if !RANDOM_BYTES.contains(&random.len()) {
@@ -61,7 +52,7 @@ impl Tokens {
             self.sweep(now);
         }
         let user = self.names.entry(user.into()).or_insert_with(|| name.into()).clone();
-        self.all.insert(Self::text(random, index).into_bytes().into(), (user, now));
+        self.all.insert(random.into(), (user, now));
     }
 
     pub(in crate::state) fn log_out(&mut self, name: &[u8]) {
@@ -95,8 +86,8 @@ mod tests {
     #[test]
     fn a_token_lives_while_it_is_used() {
         let mut tokens = Tokens::default();
-        tokens.insert(RANDOM, 7, b"ann", Duration::ZERO);
-        tokens.insert(b"", 8, b"ann", Duration::ZERO);
+        tokens.insert(RANDOM, b"ann", Duration::ZERO);
+        tokens.insert(b"", b"ann", Duration::ZERO);
         assert_eq!(tokens.user(b".8", Duration::ZERO), None);
         let users =
             [200, 400, 701].map(|at| tokens.user(b"abcdefghijklmnop.7", Duration::from_secs(at)));
@@ -108,12 +99,12 @@ mod tests {
         let mut tokens = Tokens::default();
         for index in 0..=TOKENS_MAX as u64 {
             let now = Duration::from_micros(index);
-            tokens.insert(RANDOM, index, b"ann", now);
+            tokens.insert(format!("{index:016}").as_bytes(), b"ann", now);
             if index % 10_000 == 0 {
-                assert!(tokens.user(b"abcdefghijklmnop.0", now).is_some());
+                assert!(tokens.user(b"0000000000000000.0", now).is_some());
             }
         }
         assert!(tokens.all.len() < TOKENS_MAX);
-        assert_eq!(tokens.user(b"abcdefghijklmnop.1", Duration::ZERO), None);
+        assert_eq!(tokens.user(b"0000000000000001.0", Duration::ZERO), None);
     }
 }

@@ -9,7 +9,8 @@ use raftwire_testkit::client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
-use std::net::SocketAddr;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{LazyLock, Mutex, OnceLock};
@@ -102,6 +103,16 @@ impl Process {
     /// Returns where the member serves clients, once it does.
     pub(crate) fn client_address(&self) -> Option<String> {
         self.logged("serving client traffic")
+    }
+
+    /// Returns the whole response to a GET on the port for clients.
+    pub(crate) fn http_get(&self, path: &str) -> String {
+        let address = until("the member serves clients", || self.client_address());
+        let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+        write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            .unwrap();
+        socket.read_to_string(&mut response).unwrap();
+        response
     }
 
     /// Returns how much memory the process uses, without the files that it has mapped.

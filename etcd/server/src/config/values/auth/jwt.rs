@@ -2,7 +2,7 @@
 
 use crate::config::parsers::duration;
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair,
 };
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, crypto};
@@ -82,20 +82,28 @@ fn signing_key(file: &[u8], algorithm: Algorithm) -> KeyResult<EncodingKey> {
     Ok(match algorithm.family() {
         AlgorithmFamily::Hmac => EncodingKey::from_secret(file)?,
         AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(file)?,
-        AlgorithmFamily::Ed => EncodingKey::from_ed_pem(file)?,
+        AlgorithmFamily::Ed => {
+            // jsonwebtoken cannot use a key that comes with its public half.
+            let key = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&private_key(file)?)?;
+            EncodingKey::from_ed_der(key.to_pkcs8v1()?.as_ref())
+        }
         AlgorithmFamily::Ec => {
-            // `openssl ecparam` writes parameters and a key in SEC 1. jsonwebtoken reads only PKCS #8.
-            let blocks = pem::parse_many(file)?;
-            let key = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
+            // `openssl ecparam` writes a key in SEC 1, and jsonwebtoken reads only PKCS #8.
             let curve = match algorithm {
                 Algorithm::ES256 => &ECDSA_P256_SHA256_FIXED_SIGNING,
                 _ => &ECDSA_P384_SHA384_FIXED_SIGNING,
             };
-            let key = key.ok_or("no PRIVATE KEY in PEM")?.contents();
-            let key = EcdsaKeyPair::from_private_key_der(curve, key)?.to_pkcs8v1()?;
+            let key =
+                EcdsaKeyPair::from_private_key_der(curve, &private_key(file)?)?.to_pkcs8v1()?;
             EncodingKey::from_ec_der(key.as_ref())
         }
     })
+}
+
+/// Returns the private key in a PEM file. Parameters may come before it.
+fn private_key(file: &[u8]) -> KeyResult<Vec<u8>> {
+    let key = pem::parse_many(file)?.into_iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
+    Ok(key.ok_or("it has no PRIVATE KEY in PEM")?.into_contents())
 }
 
 /// Reads a public key, or the key of a certificate.
