@@ -2,17 +2,16 @@
 //!
 //! Opening repairs the log and removes old files. So a directory that etcd must get back is refused here.
 
+use super::stored_log::Log;
 use crate::config::Config;
-use crate::state::entry;
 use crate::state::unsupported::{Unsupported, check_v2_store, value};
 use crate::state::{ClusterVersion, check_database, io_error};
-use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
+use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_storage::snap;
-use raftwire_storage::wal::{self, Metadata, RecordKind, SnapshotRecord, WalReader};
-use std::collections::BTreeSet;
+use raftwire_storage::wal::{self, Metadata, SnapshotRecord};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -40,23 +39,6 @@ pub(super) struct Contents {
     pub(super) version: Option<ClusterVersion>,
     /// Whether the log has a change of members that etcd cannot apply.
     pub(super) has_joint_change: bool,
-}
-
-/// What the check needs of the log.
-#[derive(Default)]
-struct Log {
-    owner: Metadata,
-    /// The indexes of the first and the last entry. There is no gap between them.
-    first: u64,
-    last: u64,
-    /// The index of the last joint change of members.
-    joint_change: u64,
-    /// The snapshots that are committed, oldest first.
-    snapshots: Vec<SnapshotRecord>,
-    /// The entries that the member cannot apply, with their indexes.
-    refused: Vec<(u64, Unsupported)>,
-    /// The changes of members, with their indexes.
-    changes: Vec<(u64, ConfChange)>,
 }
 
 /// A database that was checked.
@@ -95,7 +77,7 @@ impl DataDir {
             return self.check_new(index).map(|()| None);
         }
 
-        let log = self.read_log(database.as_ref())?;
+        let log = Log::read(self.disk, &self.wal, index)?;
         let snapshot = log.snapshots.iter().rev().find_map(|record| self.read_snapshot(record));
         let snapshot = snapshot.unwrap_or_default();
         let from = snapshot.metadata.index;
@@ -131,7 +113,9 @@ impl DataDir {
                 last + 1
             )));
         }
-        if from < if log.last < newest { newest } else { log.first.saturating_sub(1) } {
+        // A snapshot file must stand for the entries that the log lacks.
+        let lacks_up_to = if log.last < newest { newest } else { log.first.saturating_sub(1) };
+        if from < lacks_up_to {
             return Err(NodeError::NoSnapshot);
         }
         match log.refused.iter().find(|(index, _)| *index > from) {
@@ -177,94 +161,8 @@ impl DataDir {
         )))
     }
 
-    /// Reads the log. A malformed record is skipped, because opening the log reports it.
-    fn read_log(&self, database: Option<&Checked>) -> Result<Log, NodeError> {
-        let mut reader = WalReader::open(&self.disk, &self.wal)?;
-        let (mut log, mut commit) = (Log::default(), 0);
-        while let Some(record) = reader.next_record()? {
-            match record.kind {
-                RecordKind::SNAPSHOT => {
-                    log.snapshots.extend(SnapshotRecord::decode(&record.data).ok())
-                }
-                RecordKind::METADATA => {
-                    log.owner = Metadata::decode(&record.data).unwrap_or_default();
-                }
-                RecordKind::HARD_STATE => {
-                    commit = HardState::decode(&record.data).map_or(commit, |state| state.commit);
-                }
-                RecordKind::ENTRY => {
-                    if let Ok(entry) = Entry::decode(&record.data) {
-                        log.add(&entry, database);
-                    }
-                }
-                _ => {}
-            }
-        }
-        log.snapshots.retain(|snapshot| snapshot.index <= commit);
-        log.snapshots.sort_by_key(|snapshot| (snapshot.term, snapshot.index));
-        Ok(log)
-    }
-
     fn read_snapshot(&self, record: &SnapshotRecord) -> Option<Snapshot> {
         snap::read(&self.disk, &snap::path(&self.snap, record.term, record.index)).ok()
-    }
-}
-
-impl Log {
-    /// Adds an entry, which replaces those from its index on.
-    ///
-    /// An entry counts even if it may not be committed. The commit index on disk can be old.
-    fn add(&mut self, entry: &Entry, database: Option<&Checked>) {
-        let index = entry.index;
-        if self.first == 0 || index < self.first || index > self.last.saturating_add(1) {
-            self.first = index;
-        }
-        self.last = index;
-        if entry.entry_type == EntryType::CONF_CHANGE_V2 {
-            self.joint_change = index;
-        }
-        self.refused.truncate(self.refused.partition_point(|(other, _)| *other < index));
-        self.changes.truncate(self.changes.partition_point(|(other, _)| *other < index));
-        let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) else { return };
-        if entry.entry_type == EntryType::CONF_CHANGE {
-            let change = ConfChange::decode(data).map(|it| ConfChange { context: None, ..it });
-            self.changes.extend(change.ok().map(|change| (index, change)));
-        }
-        if entry.entry_type != EntryType::NORMAL {
-            return;
-        }
-        let checked = match database {
-            Some(database) if index <= database.index => entry::check_applied(data),
-            _ => entry::check(data),
-        };
-        self.refused.extend(checked.err().map(|why| (index, why)));
-    }
-
-    /// Returns whether the owner is the only voter, unless the voters are unknown.
-    fn is_alone(&self, snapshot: &Snapshot) -> Option<bool> {
-        let from = snapshot.metadata.index;
-        // Without a snapshot, the log must begin with the founders.
-        if from == 0 && self.changes.first().is_none_or(|(index, _)| *index != 1) {
-            return None;
-        }
-        let mut voters: BTreeSet<_> = snapshot.metadata.conf_state.voters.iter().copied().collect();
-        for (_, change) in self.changes.iter().filter(|(index, _)| *index > from) {
-            match change.change_type {
-                ConfChangeType::ADD_NODE => drop(voters.insert(change.node_id)),
-                ConfChangeType::REMOVE_NODE => drop(voters.remove(&change.node_id)),
-                _ => {}
-            }
-        }
-        Some(voters.iter().eq([&MemberId(self.owner.member)]))
-    }
-
-    /// Returns whether the log or its newest snapshot names a member.
-    fn knows(&self, id: MemberId, snapshot: &Snapshot) -> bool {
-        let recorded = self.snapshots.iter().filter_map(|record| record.conf_state.as_ref());
-        let mut states = recorded.chain([&snapshot.metadata.conf_state]);
-        id.0 == self.owner.member
-            || states.any(|state| state.voters.contains(&id) || state.learners.contains(&id))
-            || self.changes.iter().any(|(_, change)| change.node_id == id)
     }
 }
 

@@ -3,6 +3,7 @@
 //! ```text
 //! log        one JSON object a line, as etcd logs
 //! advice     what an operator can do after an error
+//! stored_log what the log says about the members and their entries
 //! data_dir   refuses a directory that the member cannot honour
 //! format_0   refuses a directory that `raftwire cluster` must migrate
 //! defrag     shrinks the database before the start
@@ -27,6 +28,7 @@ mod log;
 mod parts;
 mod ports;
 mod start;
+mod stored_log;
 mod systemd;
 mod threads;
 

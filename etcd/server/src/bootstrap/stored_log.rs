@@ -1,0 +1,113 @@
+//! Reads what the check of a data directory must know about its log. Changes no byte.
+
+use crate::state::entry;
+use crate::state::unsupported::Unsupported;
+use raftwire::MemberId;
+use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::wal::{Metadata, RecordKind, SnapshotRecord, WalError, WalReader};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// What the check needs of the log.
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) owner: Metadata,
+    /// The indexes of the first and the last entry. There is no gap between them.
+    pub(super) first: u64,
+    pub(super) last: u64,
+    /// The index of the last joint change of members.
+    pub(super) joint_change: u64,
+    /// The snapshots that are committed, oldest first.
+    pub(super) snapshots: Vec<SnapshotRecord>,
+    /// The entries that the member cannot apply, with their indexes.
+    pub(super) refused: Vec<(u64, Unsupported)>,
+    /// The changes of members, with their indexes.
+    changes: Vec<(u64, ConfChange)>,
+}
+
+impl Log {
+    /// Reads the log. A malformed record is skipped, because opening the log reports it.
+    ///
+    /// The database has the entries up to the index `applied`.
+    pub(super) fn read(disk: OsDisk, dir: &Path, applied: u64) -> Result<Self, WalError> {
+        let mut reader = WalReader::open(&disk, dir)?;
+        let (mut log, mut commit) = (Self::default(), 0);
+        while let Some(record) = reader.next_record()? {
+            match record.kind {
+                RecordKind::SNAPSHOT => {
+                    log.snapshots.extend(SnapshotRecord::decode(&record.data).ok())
+                }
+                RecordKind::METADATA => {
+                    log.owner = Metadata::decode(&record.data).unwrap_or_default();
+                }
+                RecordKind::HARD_STATE => {
+                    commit = HardState::decode(&record.data).map_or(commit, |state| state.commit);
+                }
+                RecordKind::ENTRY => {
+                    if let Ok(entry) = Entry::decode(&record.data) {
+                        log.add(&entry, applied);
+                    }
+                }
+                _ => {}
+            }
+        }
+        log.snapshots.retain(|snapshot| snapshot.index <= commit);
+        log.snapshots.sort_by_key(|snapshot| (snapshot.term, snapshot.index));
+        Ok(log)
+    }
+
+    /// Adds an entry, which replaces those from its index on.
+    ///
+    /// An entry counts even if it may not be committed. The commit index on disk can be old.
+    fn add(&mut self, entry: &Entry, applied: u64) {
+        let index = entry.index;
+        if self.first == 0 || index < self.first || index > self.last.saturating_add(1) {
+            self.first = index;
+        }
+        self.last = index;
+        if entry.entry_type == EntryType::CONF_CHANGE_V2 {
+            self.joint_change = index;
+        }
+        self.refused.truncate(self.refused.partition_point(|(other, _)| *other < index));
+        self.changes.truncate(self.changes.partition_point(|(other, _)| *other < index));
+        let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) else { return };
+        if entry.entry_type == EntryType::CONF_CHANGE {
+            let change = ConfChange::decode(data).map(|it| ConfChange { context: None, ..it });
+            self.changes.extend(change.ok().map(|change| (index, change)));
+        }
+        if entry.entry_type != EntryType::NORMAL {
+            return;
+        }
+        let checked =
+            if index <= applied { entry::check_applied(data) } else { entry::check(data) };
+        self.refused.extend(checked.err().map(|why| (index, why)));
+    }
+
+    /// Returns whether the owner is the only voter, unless the voters are unknown.
+    pub(super) fn is_alone(&self, snapshot: &Snapshot) -> Option<bool> {
+        let from = snapshot.metadata.index;
+        // Without a snapshot, the log must begin with the founders.
+        if from == 0 && self.changes.first().is_none_or(|(index, _)| *index != 1) {
+            return None;
+        }
+        let mut voters: BTreeSet<_> = snapshot.metadata.conf_state.voters.iter().copied().collect();
+        for (_, change) in self.changes.iter().filter(|(index, _)| *index > from) {
+            match change.change_type {
+                ConfChangeType::ADD_NODE => drop(voters.insert(change.node_id)),
+                ConfChangeType::REMOVE_NODE => drop(voters.remove(&change.node_id)),
+                _ => {}
+            }
+        }
+        Some(voters.iter().eq([&MemberId(self.owner.member)]))
+    }
+
+    /// Returns whether the log or its newest snapshot names a member.
+    pub(super) fn knows(&self, id: MemberId, snapshot: &Snapshot) -> bool {
+        let recorded = self.snapshots.iter().filter_map(|record| record.conf_state.as_ref());
+        let mut states = recorded.chain([&snapshot.metadata.conf_state]);
+        id.0 == self.owner.member
+            || states.any(|state| state.voters.contains(&id) || state.learners.contains(&id))
+            || self.changes.iter().any(|(_, change)| change.node_id == id)
+    }
+}

@@ -1,0 +1,49 @@
+//! `raftwire-etcd check` tells what a start would do, and changes nothing.
+
+use super::Host;
+use std::fs::{self, File};
+
+/// Returns whether the check has passed, and its lines.
+fn run(host: &Host, flags: &[&str]) -> (bool, String) {
+    let output = host.command(&[&["check"], flags].concat()).output().unwrap();
+    assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[track_caller]
+fn assert_says(host: &Host, flags: &[&str], passes: bool, text: &str) {
+    let before = host.hashes();
+    let (has_passed, lines) = run(host, flags);
+    assert!(has_passed == passes && lines.contains(text) && !lines.contains("in use"), "{lines}");
+    assert_eq!(host.hashes(), before);
+}
+
+#[test]
+fn checks_the_settings_of_a_new_member() {
+    let host = Host::new();
+    assert_says(&host, &["--auto-tls", "--wal-dir=wal"], true, "would found a new cluster");
+    assert_says(&host, &["--cert-file=lost.crt", "--key-file=lost.key"], false, "lost.crt");
+    assert_says(&host, &["--initial-cluster=other=http://127.0.0.1:9"], false, "has no member");
+    assert_says(&host, &["--discovery-token=t"], false, "must be set");
+}
+
+#[test]
+fn checks_a_directory_beside_its_member_and_after_it() {
+    let host = Host::new();
+    let member = host.start(&[]);
+    host.put("key", "value");
+    let (_, lines) = run(&host, &[]);
+    assert!(lines.contains("in use: another process"), "{lines}");
+    member.stop();
+
+    // The check neither takes the lock of the database, nor waits for it.
+    let path = host.path("data/member/snap/db");
+    let lock = raftwire_bolt::open_file(&path).unwrap();
+    assert_says(&host, &[], true, "etcd 3.7 can take the directory back");
+    drop(lock);
+    assert_says(&host, &["--wal-dir=wal"], false, "but the log is in");
+    File::options().write(true).open(&path).unwrap().set_len(9000).unwrap();
+    assert_says(&host, &[], false, "restore a backup");
+    fs::remove_dir_all(host.path("data")).unwrap();
+    assert_says(&host, &[], true, "has no member yet");
+}

@@ -1,1 +1,0 @@
-//! The runbooks of docs/operating.md.
