@@ -6,10 +6,11 @@ use super::founders::{self, Founders};
 use super::{format_0, log, ports};
 use crate::config::{ClusterState, Config, Settings};
 use crate::state::ClusterVersion;
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
 use raftwire::{ClusterId, MemberId};
 use raftwire_storage::disk::OsDisk;
 use rustix::fs::{Access, access};
-use rustix::process::{FlockType, fcntl_getlk};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -137,8 +138,12 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 
 /// Returns whether a process has locked a file of the log. etcd and the member use the same kind of lock.
 fn is_locked(path: &Path) -> bool {
-    let holder = |file| fcntl_getlk(file, &FlockType::WriteLock.into()).ok()?;
-    path.is_file() && File::open(path).ok().and_then(holder).is_some()
+    #[allow(clippy::cast_possible_truncation, reason = "a constant that fits")]
+    let l_type = libc::F_WRLCK as libc::c_short;
+    let mut lock = libc::flock { l_type, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+    // rustix has this call too, but panics because the owner of such a lock has the id -1.
+    let ask = |file: File| fcntl(file, FcntlArg::F_GETLK(&mut lock)).is_ok();
+    path.is_file() && File::open(path).is_ok_and(ask) && i32::from(lock.l_type) != libc::F_UNLCK
 }
 
 /// Fails unless this user may write the files of the member, or create them.

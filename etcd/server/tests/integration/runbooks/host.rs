@@ -66,7 +66,8 @@ impl Host {
         let [begin] = super::blocks("Before you begin");
         // No loop of the page may outlive a test that has failed.
         let sleep = r#"sleep() { ((SECONDS < 120)) || exit 1; command sleep 0.2; }"#;
-        shell.arg("-ec").arg([SYSTEMCTL, sleep, begin, script].join("\n"));
+        // With a socket as its input, bash would read the file .bashrc.
+        shell.args(["--norc", "-ec"]).arg([SYSTEMCTL, sleep, begin, script].join("\n"));
         shell
     }
 

@@ -146,12 +146,14 @@ fn a_full_file_system() {
     // The small disk exists in a namespace, until the input of this process is closed.
     let (disk, mut mount) = (hosts[0].path("disk"), Command::new("unshare"));
     fs::create_dir(&disk).unwrap();
-    mount.args(["-rm", "sh", "-c", "mount -t tmpfs -o size=126m disk \"$0\" && echo && cat"]);
+    mount.args(["-rm", "sh", "-c", "mount -t tmpfs -o size=130m disk \"$0\" && echo && cat"]);
     let mut mount = mount.arg(&disk).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     mount.stdout.take().unwrap().read_exact(&mut [0]).expect("a tmpfs can be mounted");
-    hosts[0].set("ETCD_DATA_DIR", format!("/proc/{}/root{}/data", mount.id(), disk.display()));
+    let disk = format!("/proc/{}/root{}", mount.id(), disk.display());
+    hosts[0].set("ETCD_DATA_DIR", format!("{disk}/data"));
     start(&mut hosts, OURS);
     let [host] = &mut hosts;
+    host.try_run(&format!("cat /dev/zero >{disk}/other")).unwrap_err();
     until("the member ends", || {
         let _ = host.try_run(&format!("{PUT_LARGE} --command-timeout=1s"));
         host.has_ended().then_some(())
