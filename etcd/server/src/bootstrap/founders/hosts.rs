@@ -71,8 +71,7 @@ async fn covers(all: &[PeerUrl], urls: &[PeerUrl]) -> Result<bool, Unresolved> {
 
 /// Returns whether two addresses have the same host and the same port of TCP, whatever their schemes are.
 pub(super) async fn is_same_socket(a: &PeerUrl, b: &PeerUrl) -> Result<bool, Unresolved> {
-    let is_tcp = |url: &PeerUrl| url.to_string().starts_with("http");
-    if !is_tcp(a) || !is_tcp(b) || a.port() != b.port() {
+    if a.is_unix() || b.is_unix() || a.port() != b.port() {
         return Ok(false);
     }
     let (a, b) = (resolve(a).await?, resolve(b).await?);
