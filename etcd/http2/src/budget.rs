@@ -38,6 +38,14 @@ pub struct Budget {
     further: Arc<Semaphore>,
     unreserved: Arc<AtomicUsize>,
     unsent: Arc<AtomicUsize>,
+    /// How many connections have more calls than they may begin in a turn.
+    pub(crate) busy_connections: Arc<AtomicUsize>,
+}
+
+/// Memory of a [`Budget`]. Dropping it frees the memory.
+#[derive(Debug)]
+pub struct Reserved {
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Default for Budget {
@@ -52,8 +60,17 @@ impl Budget {
     pub fn new(part_bytes: usize) -> Self {
         let part_bytes = part_bytes.clamp(PART_BYTES_MIN, PART_BYTES_MAX);
         let half = || Arc::new(Semaphore::new(part_bytes / 2));
-        let (unreserved, unsent) = Default::default();
-        Self { part_bytes, first: half(), further: half(), unreserved, unsent }
+        let (unreserved, unsent, busy_connections) = Default::default();
+        Self { part_bytes, first: half(), further: half(), unreserved, unsent, busy_connections }
+    }
+
+    /// Waits for the memory of a long request that the caller collects itself.
+    ///
+    /// Such requests take at most half of the part for long messages. So they cannot block the calls of gRPC.
+    pub async fn reserve(&self, bytes: usize) -> Reserved {
+        Reserved {
+            _permit: self.further.clone().acquire_many_owned(self.permits(bytes)).await.ok(),
+        }
     }
 
     /// Returns how many bytes of requests the connections have taken.

@@ -27,11 +27,12 @@ mod request;
 mod stream;
 
 pub use body::{BodyError, RequestBody};
-pub use budget::Budget;
+pub use budget::{Budget, Reserved};
 pub use connection::{serve, serve_within};
 pub use frame::Reason;
 pub use hpack::Field;
-pub use limits::{Limits, Subscription};
+pub use limits::{Download, Limits, Subscription};
+pub use request::parse_timeout;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -66,10 +67,15 @@ pub trait Handler: Send {
     /// `fields` has the metadata of the call.
     fn method(&self, path: &[u8], fields: &[Field]) -> Option<Self::Method>;
 
+    /// Returns whether a call begins before the other calls that wait on its connection.
+    fn is_first(&self, _method: &Self::Method) -> bool {
+        false
+    }
+
     /// Calls a method.
     fn call(&self, method: Self::Method, body: Bytes) -> BoxFuture<'static, Reply<Self::Body>>;
 
-    /// Answers any other request.
+    /// Answers any other request. Its field `host` has the `:authority`.
     ///
     /// If its content type is that of gRPC, each frame of its body has whole messages. Only the last frame may end
     /// with the beginning of a message, which the client has cut off or which is too long.

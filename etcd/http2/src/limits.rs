@@ -44,3 +44,9 @@ impl Default for Limits {
 /// Add it to the extensions of a response that holds nothing that other clients need.
 #[derive(Clone, Copy, Debug)]
 pub struct Subscription;
+
+/// Marks a response to any other request that the client must keep reading, like the response to a call.
+///
+/// Add it to the extensions of a response that holds something that other clients need.
+#[derive(Clone, Copy, Debug)]
+pub struct Download;

@@ -3,6 +3,7 @@
 use crate::RequestBody;
 use crate::hpack::Field;
 use bytes::Bytes;
+use http::header::HOST;
 use http::{HeaderName, HeaderValue, Method, Request, Uri, Version};
 use std::time::Duration;
 
@@ -64,17 +65,20 @@ impl<'a> Target<'a> {
         *request.method_mut() = Method::from_bytes(self.method).ok()?;
         *request.uri_mut() = Uri::from_maybe_shared(self.path.clone()).ok()?;
         for Field { name, value } in fields {
-            if !name.starts_with(b":") {
-                let value = HeaderValue::from_maybe_shared(value.clone()).ok()?;
-                request.headers_mut().append(HeaderName::from_lowercase(name).ok()?, value);
-            }
+            let name = match &name[..] {
+                b":authority" => HOST,
+                [b':', ..] => continue,
+                name => HeaderName::from_lowercase(name).ok()?,
+            };
+            request.headers_mut().append(name, HeaderValue::from_maybe_shared(value.clone()).ok()?);
         }
         Some(request)
     }
 }
 
 /// Parses the value of `grpc-timeout`: up to 8 digits, and a unit.
-pub(crate) fn parse_timeout(value: &[u8]) -> Option<Duration> {
+#[must_use]
+pub fn parse_timeout(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last().filter(|(_, digits)| matches!(digits.len(), 1..=8))?;
     let add =
         |number: u64, digit: &u8| Some(10 * number + u64::from(char::from(*digit).to_digit(10)?));

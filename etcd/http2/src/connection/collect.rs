@@ -30,7 +30,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let has_more = !self.may_collect() || self.collect(cx);
         self.resize_windows();
         self.reserve(cx);
-        has_more || (!self.waiting_calls.is_empty() && self.may_answer_calls())
+        has_more
+            || (!self.waiting_calls.is_empty() && self.may_answer_calls() && self.quota.may_begin())
     }
 
     pub(super) fn may_collect(&self) -> bool {
@@ -77,10 +78,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     fn begin_calls(&mut self) {
-        while let Some(id) = self.waiting_calls.pop_front() {
+        while self.quota.may_begin()
+            && let Some(id) = self.waiting_calls.pop_front()
+        {
             // The client may have canceled the call.
             let Some(stream) = self.streams.get_mut(&id) else { continue };
             let Some((method, body)) = stream.call.take() else { continue };
+            self.quota.count_call();
             let work_bytes = work_bytes(&body);
             let reply = self.handler.call(method, body);
             let (call, abort) = abortable(Call { stream: id, reply });

@@ -104,8 +104,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     }
                     inflow.count(&mut self.account.unreserved);
                 }
+                let is_first = self.handler.is_first(&method);
                 stream.call = Some((method, rest));
                 match stream.unpacked_bytes {
+                    0 if is_first => self.waiting_calls.push_front(id),
                     0 => self.waiting_calls.push_back(id),
                     _ => self.open_window(id),
                 }

@@ -5,6 +5,7 @@
 //! messages  passes the bodies of requests to the handler
 //! flow      decides how much the client may send
 //! collect   takes answers from the handler, in turns
+//! quota     limits the calls of a turn
 //! send      writes them
 //! clock     ends what takes too long
 //! ```
@@ -13,6 +14,7 @@ mod clock;
 mod collect;
 mod flow;
 mod messages;
+mod quota;
 mod receive;
 mod send;
 
@@ -27,6 +29,7 @@ use clock::Clock;
 use flow::{STREAM_WINDOW, Turn};
 use futures_util::future::Abortable;
 use futures_util::stream::FuturesUnordered;
+use quota::Quota;
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
@@ -35,6 +38,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::coop::unconstrained;
+use tokio::task::yield_now;
 
 /// The size of the buffer for received bytes. The larger one is for clients that fill the smaller one.
 const READ_BYTES_MAX: usize = 64 << 10;
@@ -185,6 +189,7 @@ struct Connection<S, H: Handler> {
 
     /// Streams with a call that has not begun.
     waiting_calls: VecDeque<u32>,
+    quota: Quota,
     calls: FuturesUnordered<Abortable<Call<H::Body>>>,
     parts: FuturesUnordered<Abortable<NextPart<H::Body>>>,
     /// How many bytes the canceled requests in `calls` and `parts` hold at most.
@@ -254,6 +259,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             taken,
             taken_sender,
             waiting_calls: VecDeque::new(),
+            quota: Quota::new(&limits.budget),
             calls: FuturesUnordered::new(),
             parts: FuturesUnordered::new(),
             canceled_bytes: 0,
@@ -272,7 +278,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        self.quota.begin_turn(cx);
         let ended = self.exchange(cx);
+        self.quota.end_turn(cx);
         // The clock comes last, so that it sees all that the client has sent.
         if ended.is_pending() && self.poll_clock(cx)? {
             cx.waker().wake_by_ref();
@@ -286,7 +294,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.receive()?;
             let has_more = self.answer(cx);
             let is_written = self.poll_write(cx)?.is_ready();
-            if self.work_bytes_left == 0 {
+            if self.work_bytes_left == 0 || !self.quota.may_read() {
                 break;
             }
             if self.has_room() {
@@ -300,7 +308,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 return Poll::Pending;
             }
         }
-        cx.waker().wake_by_ref();
+        // This wakes the task after the runtime has looked at the sockets.
+        let _ = pin!(yield_now()).poll(cx);
         Poll::Pending
     }
 

@@ -43,6 +43,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Processes the frames that have arrived.
     pub(super) fn receive(&mut self) -> Result<(), Error> {
         while self.work_bytes_left > 0
+            && self.quota.may_read()
             && let Some(head) = Head::parse(&self.input)
         {
             let result = if head.len > frame::PAYLOAD_BYTES_MAX {
@@ -195,6 +196,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             return Err(Violation::Connection(Reason::StreamClosed, what));
         }
         self.last_stream = id;
+        self.quota.count_request();
         let is_full = self.streams.len() >= self.streams_max || self.account.is_overdrawn();
         if is_full || self.last_accepted.is_some() {
             return Err(Violation::Stream(id, Reason::RefusedStream));

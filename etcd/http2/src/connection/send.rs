@@ -5,7 +5,7 @@ use super::{Connection, ENDED_EARLY_MAX, Pace};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{NO_TABLE, write_field};
 use crate::stream::{Answer, Incoming, Next, NextPart, Part, Stream};
-use crate::{Handler, Reply, Subscription};
+use crate::{Download, Handler, Reply, Subscription};
 use bytes::{BufMut, BytesMut};
 use futures_util::future::abortable;
 use http::{HeaderMap, StatusCode};
@@ -60,6 +60,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         match part {
             Part::Head { head, is_last } => {
                 stream.is_subscription |= head.extensions.get::<Subscription>().is_some();
+                stream.is_subscription &= head.extensions.get::<Download>().is_none();
                 // The handler has no more use for the head of the request.
                 stream.inflow.head_bytes = 0;
                 stream.inflow.count(&mut self.account.unreserved);

@@ -3,7 +3,7 @@
 use crate::frame::{self, Head};
 use crate::hpack::write_field;
 use crate::{BodyError, Error, Field, Handler, Limits, PREFACE, Reason, Reply, RequestBody};
-use crate::{Subscription, serve_within};
+use crate::{Download, Subscription, serve_within};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::{BoxFuture, pending, ready};
 use futures_util::stream;
@@ -12,8 +12,8 @@ use http_body::Frame;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::task::JoinHandle;
@@ -29,9 +29,10 @@ static ZEROS: [u8; MIB] = [0; MIB];
 /// |---|---|
 /// | `/put` | nothing, after 100 ms |
 /// | `/wait` | none |
+/// | `/first` | none. It begins before the other calls |
 /// | `/small`, `/large` | 16 KiB, 1 MiB |
 /// | `/list`, `/observe` | parts of 1 MiB without end. The second is a subscription |
-/// | `/watch` | a stream of the same parts |
+/// | `/watch`, `/download` | a stream of the same parts. The second is a download |
 /// | `/echo` | a stream of the requests |
 #[derive(Clone, Default)]
 pub(super) struct Server {
@@ -39,6 +40,8 @@ pub(super) struct Server {
     /// Each unfinished request holds a clone.
     running: Arc<()>,
     parts: Arc<AtomicUsize>,
+    /// The paths of the calls, in the order in which they began.
+    pub(super) begun: Arc<Mutex<Vec<Bytes>>>,
 }
 
 impl Server {
@@ -76,10 +79,15 @@ impl Handler for Server {
     }
 
     fn method(&self, path: &[u8], _: &[Field]) -> Option<Bytes> {
-        (path != b"/watch" && path != b"/echo").then(|| Bytes::copy_from_slice(path))
+        (!matches!(path, b"/watch" | b"/download" | b"/echo")).then(|| Bytes::copy_from_slice(path))
+    }
+
+    fn is_first(&self, path: &Bytes) -> bool {
+        path == "/first"
     }
 
     fn call(&self, path: Bytes, _: Bytes) -> BoxFuture<'static, Reply<Self::Body>> {
+        self.begun.lock().unwrap().push(path.clone());
         let server = self.clone();
         Box::pin(async move {
             match &path[..] {
@@ -101,6 +109,11 @@ impl Handler for Server {
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Self::Body>> {
         Box::pin(ready(match request.uri().path() {
             "/watch" => self.endless(),
+            "/download" => {
+                let mut response = self.endless();
+                response.extensions_mut().insert(Download);
+                response
+            }
             _ => Response::new(request.into_body().boxed_unsync()),
         }))
     }

@@ -255,7 +255,7 @@ async fn a_client_that_does_not_read_gets_few_answers() {
     wait_until(|| answers() == UNREAD_RESPONSES_MAX).await;
     // Further answers would follow at once.
     for _ in 0..100 {
-        tokio::task::yield_now().await;
+        yield_now().await;
     }
     assert_eq!(answers(), UNREAD_RESPONSES_MAX);
 }

@@ -1,6 +1,10 @@
 //! What the server sends, and in which order.
 
 use super::client::{Client, MIB, Server, message};
+use crate::Reason;
+use crate::connection::quota::CALLS_PER_TURN_MAX;
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// Returns a client with large windows, whose socket is the bottleneck.
 async fn slow_client(server: &Server) -> Client {
@@ -42,4 +46,37 @@ async fn a_smaller_table_is_confirmed_in_the_next_fields() {
         let firsts: Vec<_> = client.blocks.drain(..).map(|block| block[0]).collect();
         assert_eq!(firsts, [first, 0]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_delays_neither_a_first_call_nor_another_client() {
+    let server = Server::default();
+    let (mut busy, mut other) = (Client::new(&server), Client::new(&server));
+    for _ in 0..6 * CALLS_PER_TURN_MAX {
+        busy.call("/wait", message(0));
+    }
+    busy.call("/first", message(0));
+    other.call("/small", message(0));
+    busy.flush().await;
+    other.flush().await;
+    busy.settle().await;
+    let begun = server.begun.lock().unwrap();
+    assert_eq!(begun.len(), 6 * CALLS_PER_TURN_MAX + 2);
+    for path in ["/first", "/small"] {
+        let position = begun.iter().position(|it| it == path).unwrap();
+        assert!(position <= 2 * CALLS_PER_TURN_MAX, "{path}: {position}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_download_must_be_read_and_another_stream_may_wait() {
+    let server = Server::default();
+    let mut client = Client::new(&server);
+    let (download, watch) =
+        (client.call("/download", message(0)), client.call("/watch", message(0)));
+    client.settle().await;
+    sleep(server.limits.stall_timeout + Duration::from_secs(10)).await;
+    client.settle().await;
+    assert!(client.was_reset(download, Reason::EnhanceYourCalm));
+    assert!(!client.resets.contains_key(&watch));
 }
