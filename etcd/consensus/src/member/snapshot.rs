@@ -207,6 +207,9 @@ impl<S: StateMachine> Member<S> {
     ///
     /// Call it once for each `MsgSnap`. Until then, raft sends nothing else to the peer.
     pub fn report_snapshot(&mut self, peer: MemberId, is_received: bool) {
+        if is_received {
+            info!(to = %peer, "sent database snapshot");
+        }
         let sent = &mut self.sent_snapshots;
         sent.receivers.retain(|to| *to != peer);
         if let Some(current) = &mut sent.current {

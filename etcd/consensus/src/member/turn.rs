@@ -10,7 +10,11 @@ use super::{Member, NodeError, SendTo};
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType, RaftMessage};
 use raftwire_raft::Role;
-use tracing::info;
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// A longer fsync of the log gets a warning, as in etcd. So there is at most one a second.
+const FSYNC_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl<S: StateMachine> Member<S> {
     /// Begins a turn: starts new reads, and sends the messages that need not wait for the disk.
@@ -48,7 +52,10 @@ impl<S: StateMachine> Member<S> {
                 self.recorder.fsync_begin();
                 let timer = self.metrics.fsync_seconds.start_timer();
                 self.wal.sync()?;
-                timer.observe_duration();
+                let took = Duration::from_secs_f64(timer.stop_and_record());
+                if took > FSYNC_TIME_MAX {
+                    warn!(?took, "expected-duration" = ?FSYNC_TIME_MAX, "slow fdatasync");
+                }
                 self.recorder.fsync_end();
             }
             self.raft.finish_write(write);

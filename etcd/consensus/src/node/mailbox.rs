@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message};
 use raftwire_storage::snap::ReceivedState;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -23,6 +24,15 @@ pub(super) struct Proposal<O> {
     pub(super) answer: Answer<Result<O, ProposeError>>,
     /// When the client made the request, or 0 if times are not recorded.
     pub(super) proposed_ns: u64,
+}
+
+/// Where a proposal waits for the loop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Line {
+    /// It waits until the log has room.
+    Normal,
+    /// It goes into the log in the next turn.
+    First,
 }
 
 /// A client's request for the member itself.
@@ -58,11 +68,15 @@ pub(super) enum Input<S: StateMachine> {
 
 /// Everything that waits for the loop.
 pub(super) struct Queues<S: StateMachine> {
+    /// The proposals for the next turn.
     pub(super) proposals: Vec<Proposal<S::Outcome>>,
+    /// The proposals that wait until the log has room.
+    held: VecDeque<Proposal<S::Outcome>>,
     pub(super) requests: Vec<ClientRequest>,
     pub(super) inputs: Vec<Input<S>>,
     /// The memory that proposals are encoded into.
     encoded: BytesMut,
+    /// The size of `held`.
     proposed_bytes: usize,
     /// Stream readers that wait until the loop has taken the inputs.
     readers: Vec<Waker>,
@@ -76,8 +90,10 @@ const ENCODED_BYTES_MIN: usize = 1 << 10;
 
 /// How many bytes of proposals may wait for the loop.
 ///
-/// The loop writes all of them to disk at once, which should take less than an election timeout.
+/// The loop may write all of them to disk at once, which should take less than an election timeout.
 const PROPOSED_BYTES_MAX: usize = 64 << 20;
+/// How many proposals of a turn may pass the others. Further ones wait with them.
+const FIRST_PROPOSALS_MAX: usize = 64;
 /// How many bytes of received messages may wait for the loop. Above this limit no stream is read.
 const RECEIVED_BYTES_MAX: usize = 16 << 20;
 
@@ -85,6 +101,7 @@ impl<S: StateMachine> Default for Queues<S> {
     fn default() -> Self {
         Self {
             proposals: Vec::new(),
+            held: VecDeque::new(),
             requests: Vec::new(),
             inputs: Vec::new(),
             encoded: BytesMut::new(),
@@ -154,6 +171,7 @@ impl<S: StateMachine> Mailbox<S> {
     /// Encodes a request with a new id, and queues it for the loop.
     pub(super) fn propose(
         &self,
+        line: Line,
         encode: impl FnOnce(u64, &mut BytesMut),
     ) -> oneshot::Receiver<Result<S::Outcome, ProposeError>> {
         let proposed_ns = self.recorder.moment().unwrap_or_default();
@@ -161,8 +179,9 @@ impl<S: StateMachine> Mailbox<S> {
         let request = self.next_id();
         let mut queues = self.queues();
         if !self.has_ended() {
-            let Queues { proposals, encoded, proposed_bytes, .. } = &mut *queues;
-            if *proposed_bytes > PROPOSED_BYTES_MAX {
+            let Queues { proposals, held, encoded, proposed_bytes, .. } = &mut *queues;
+            let is_first = line == Line::First && proposals.len() < FIRST_PROPOSALS_MAX;
+            if !is_first && *proposed_bytes > PROPOSED_BYTES_MAX {
                 let _ = answer.send(Err(ProposeError::TooManyRequests));
                 return receiver;
             }
@@ -170,9 +189,14 @@ impl<S: StateMachine> Mailbox<S> {
                 *encoded = BytesMut::with_capacity(ENCODED_BYTES);
             }
             encode(request, encoded);
-            let data = encoded.split().freeze();
-            *proposed_bytes += data.len();
-            proposals.push(Proposal { request, data, answer, proposed_ns });
+            let proposal =
+                Proposal { request, data: encoded.split().freeze(), answer, proposed_ns };
+            if is_first {
+                proposals.push(proposal);
+            } else {
+                *proposed_bytes += proposal.data.len();
+                held.push_back(proposal);
+            }
             drop(queues);
             self.wake();
         }
@@ -236,20 +260,33 @@ impl<S: StateMachine> Mailbox<S> {
         self.notify.notified().await;
     }
 
-    /// Returns whether the queues are empty.
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns whether [`swap`](Self::swap) would find nothing.
+    pub(super) fn is_empty(&self, room: usize) -> bool {
         let queues = self.queues();
-        queues.proposals.is_empty() && queues.requests.is_empty() && queues.inputs.is_empty()
+        (room == 0 || queues.held.is_empty())
+            && queues.proposals.is_empty()
+            && queues.requests.is_empty()
+            && queues.inputs.is_empty()
     }
 
-    /// Swaps the queues with the empty ones of the loop.
-    pub(super) fn swap(&self, taken: &mut Queues<S>) {
+    /// Swaps the queues with the empty ones of the loop. The log has `room` for normal proposals.
+    pub(super) fn swap(&self, taken: &mut Queues<S>, mut room: usize) {
         self.is_woken.store(false, Ordering::Release);
         let mut queues = self.queues();
         std::mem::swap(&mut queues.proposals, &mut taken.proposals);
         std::mem::swap(&mut queues.requests, &mut taken.requests);
         std::mem::swap(&mut queues.inputs, &mut taken.inputs);
-        queues.proposed_bytes = 0;
+        let is_overloaded = queues.held.len() > room;
+        while room > 0
+            && let Some(proposal) = queues.held.pop_front()
+        {
+            queues.proposed_bytes -= proposal.data.len();
+            // An overloaded log has no time for a client that has given up.
+            if !(is_overloaded && proposal.answer.is_closed()) {
+                taken.proposals.push(proposal);
+                room -= 1;
+            }
+        }
         self.received_bytes.store(0, Ordering::Relaxed);
         queues.readers.drain(..).for_each(Waker::wake);
     }
@@ -329,7 +366,7 @@ mod tests {
         }
         assert!(mailbox.poll_ready(&cx).is_pending());
         assert!(!woken.0.load(Ordering::Relaxed));
-        mailbox.swap(&mut Queues::default());
+        mailbox.swap(&mut Queues::default(), 0);
         assert!(woken.0.load(Ordering::Relaxed));
         assert!(mailbox.poll_ready(&cx).is_ready());
     }
@@ -338,12 +375,30 @@ mod tests {
     fn refuses_proposals_while_too_many_bytes_wait() {
         let mailbox = mailbox();
         let value = vec![0; PROPOSED_BYTES_MAX / 4 + 1];
-        let propose = || mailbox.propose(|_, out| out.extend_from_slice(&value));
+        let propose = || mailbox.propose(Line::Normal, |_, out| out.extend_from_slice(&value));
         let mut waiting: Vec<_> = (0..4).map(|_| propose()).collect();
         assert!(waiting.iter_mut().all(|answer| answer.try_recv().is_err()));
         let refused = propose().try_recv();
         assert_eq!(refused, Ok(Err(ProposeError::TooManyRequests)));
-        mailbox.swap(&mut Queues::default());
+        assert!(mailbox.propose(Line::First, |_, _| ()).try_recv().is_err());
+        mailbox.swap(&mut Queues::default(), 1);
         assert!(propose().try_recv().is_err());
+    }
+
+    #[test]
+    fn normal_proposals_wait_for_room_and_a_first_one_passes_them() {
+        let mailbox = mailbox();
+        let propose = |line, byte| mailbox.propose(line, |_, out| out.extend_from_slice(&[byte]));
+        let take = |room| {
+            let mut taken = Queues::default();
+            mailbox.swap(&mut taken, room);
+            taken.proposals.iter().map(|proposal| proposal.data[0]).collect::<Vec<_>>()
+        };
+        let mut waiting: Vec<_> = (0..6).map(|byte| propose(Line::Normal, byte)).collect();
+        drop(waiting.remove(1));
+        assert_eq!(take(2), [0, 2]);
+        assert!(mailbox.is_empty(0) && !mailbox.is_empty(1));
+        waiting.push(propose(Line::First, 9));
+        assert_eq!([take(0), take(9)], [vec![9], vec![3, 4, 5]]);
     }
 }

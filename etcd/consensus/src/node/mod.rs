@@ -27,7 +27,7 @@ use crate::metrics::Metrics;
 use crate::state_machine::StateMachine;
 use crate::trace::{Recorder, Trace};
 use bytes::BytesMut;
-use mailbox::{ClientRequest, Mailbox};
+use mailbox::{ClientRequest, Line, Mailbox};
 use peer_handler::PeerHandler;
 use prometheus::Registry;
 use raftwire::MemberId;
@@ -149,11 +149,33 @@ impl<S: StateMachine> Node<S> {
         bytes: usize,
         encode: impl FnOnce(u64, &mut BytesMut),
     ) -> Result<S::Outcome, ProposeError> {
+        self.propose_in(Line::Normal, bytes, encode).await
+    }
+
+    /// Proposes a short request as [`propose`](Self::propose) does, before those that wait for an overloaded log.
+    ///
+    /// # Errors
+    ///
+    /// See [`ProposeError`].
+    pub async fn propose_first(
+        &self,
+        bytes: usize,
+        encode: impl FnOnce(u64, &mut BytesMut),
+    ) -> Result<S::Outcome, ProposeError> {
+        self.propose_in(Line::First, bytes, encode).await
+    }
+
+    async fn propose_in(
+        &self,
+        line: Line,
+        bytes: usize,
+        encode: impl FnOnce(u64, &mut BytesMut),
+    ) -> Result<S::Outcome, ProposeError> {
         let limit = self.config().request_bytes_max;
         if bytes > limit {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
-        self.mailbox().propose(encode).await.unwrap_or(Err(ProposeError::Stopped))
+        self.mailbox().propose(line, encode).await.unwrap_or(Err(ProposeError::Stopped))
     }
 
     /// Waits until the state machine has all writes that any member acknowledged before the call.

@@ -130,7 +130,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
                 yield_once().await;
-            } else if self.mailbox.is_empty() {
+            } else if self.mailbox.is_empty(self.waiters.room()) {
                 self.send_commit_notices();
                 return Ok(());
             }
@@ -140,7 +140,7 @@ impl<S: StateMachine> NodeLoop<S> {
     /// Gives the member everything that arrived since the last turn.
     fn take_queues(&mut self) -> Result<(), NodeError> {
         let mut queues = std::mem::take(&mut self.queues);
-        self.mailbox.swap(&mut queues);
+        self.mailbox.swap(&mut queues, self.waiters.room());
         for input in queues.inputs.drain(..) {
             self.take_input(input)?;
         }

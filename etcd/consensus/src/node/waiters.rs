@@ -11,9 +11,18 @@ use tokio::sync::{mpsc, oneshot};
 /// Sends the answer to a client.
 pub(super) type Answer<T> = oneshot::Sender<T>;
 
+/// How many proposals may be on their way through the log. Further ones wait in the mailbox.
+///
+/// A read and a change of the members wait for all entries before them, so the log must stay short under overload.
+const OPEN_PROPOSALS_MAX: usize = 2048;
+
 pub(super) struct Waiters<O> {
     timeout_ticks: u64,
     now_ticks: u64,
+    /// Whether a proposal was answered since the last tick.
+    has_answered: bool,
+    /// How many waiting proposals do not count against [`OPEN_PROPOSALS_MAX`], because they may be lost.
+    overdue: usize,
     pub(super) proposals: WaiterMap<Result<O, ProposeError>>,
     pub(super) changes: WaiterMap<Result<(), ProposeError>>,
     pub(super) reads: WaiterMap<Result<(), ReadError>>,
@@ -62,11 +71,29 @@ impl<O: Send + 'static> Waiters<O> {
         });
         let (proposals, changes) = (WaiterMap::default(), WaiterMap::default());
         let reads = WaiterMap::default();
-        Self { timeout_ticks, now_ticks: 0, proposals, changes, reads, batches }
+        let (has_answered, overdue) = (false, 0);
+        Self {
+            timeout_ticks,
+            now_ticks: 0,
+            has_answered,
+            overdue,
+            proposals,
+            changes,
+            reads,
+            batches,
+        }
+    }
+
+    /// Returns how many further proposals may go into the log.
+    pub(super) fn room(&mut self) -> usize {
+        let waiting = self.proposals.waiting.len();
+        self.overdue = self.overdue.min(waiting);
+        OPEN_PROPOSALS_MAX.saturating_sub(waiting - self.overdue)
     }
 
     /// Sends the answers since the last call.
     pub(super) fn send_answers(&mut self) {
+        self.has_answered |= !self.proposals.answered.is_empty();
         let batch = AnswerBatch {
             proposals: std::mem::take(&mut self.proposals.answered),
             changes: std::mem::take(&mut self.changes.answered),
@@ -87,6 +114,10 @@ impl<O: Send + 'static> Waiters<O> {
     /// Adds a tick, and answers the clients that have waited too long. Returns how many proposals did.
     pub(super) fn tick(&mut self) -> u64 {
         self.now_ticks += 1;
+        // An old leader may have lost these proposals. New ones must not wait for their timeout.
+        if !std::mem::take(&mut self.has_answered) {
+            self.overdue = self.proposals.waiting.len();
+        }
         let Some(oldest) = self.now_ticks.checked_sub(self.timeout_ticks) else { return 0 };
         let waiting = self.proposals.len();
         self.proposals.answer_before(oldest, || Err(ProposeError::Timeout));
@@ -137,5 +168,25 @@ fn send<T>(answered: Answered<T>) {
     for (answer, value) in answered {
         // The client may have stopped waiting.
         let _ = answer.send(value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_proposals_take_the_room_of_others_only_for_two_ticks() {
+        let mut waiters = Waiters::<()>::new(70, None);
+        for request in 0..OPEN_PROPOSALS_MAX as u64 {
+            waiters.proposals.add(request, 0, oneshot::channel().0);
+        }
+        assert_eq!(waiters.room(), 0);
+        waiters.proposals.answer(0, Ok(()));
+        waiters.send_answers();
+        waiters.tick();
+        assert_eq!(waiters.room(), 1);
+        waiters.tick();
+        assert_eq!(waiters.room(), OPEN_PROPOSALS_MAX);
     }
 }

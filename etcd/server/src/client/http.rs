@@ -1,35 +1,173 @@
 //! What etcd answers to plain HTTP requests on the client port.
 
+use super::accept::Remote;
+use super::access::Access;
+use super::gateway::{self, Chunks, Gateway, Session, drain};
 use super::health;
 use super::http1::respond;
-use crate::service::{Dispatcher, MethodId};
+use crate::config::files_max;
+use crate::member::Member;
+use crate::service::Dispatcher;
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
+use serde_json::json;
+use std::sync::{Arc, OnceLock};
 use tonic::body::Body;
 
-/// Answers a request that is not for gRPC.
-pub(super) async fn answer(dispatcher: &Dispatcher, request: Request<()>) -> Response<Body> {
-    let uri = request.uri();
-    if request.method() != Method::GET {
-        let advice = MethodId::of_route(uri.path()).map(MethodId::row).map(|method| {
-            let (service, name) = (method.service, method.name);
-            format!("This member has no JSON gateway. Call /{service}/{name} with gRPC.\n")
-        });
-        let text = format!("Method Not Allowed\n{}", advice.unwrap_or_default());
-        return respond(StatusCode::METHOD_NOT_ALLOWED, "text/plain", text);
+const TEXT: &str = "text/plain; charset=utf-8";
+
+/// What a port is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Serves {
+    /// gRPC and HTTP.
+    All,
+    /// gRPC, because HTTP has its own port. The version, metrics and probes stay for older set-ups.
+    Grpc,
+    /// All of HTTP. gRPC stays for older set-ups, as long as the JSON gateway gives the same access.
+    Http,
+    /// Metrics and probes.
+    Metrics,
+}
+
+/// What all connections of a member share.
+#[derive(Debug)]
+pub(super) struct Site {
+    pub(super) dispatcher: Arc<Dispatcher>,
+    pub(super) access: Access,
+    /// `None` with `--enable-grpc-gateway=false`.
+    pub(super) gateway: Option<Arc<Gateway>>,
+    /// Whether the common name of a certificate is the name of a user.
+    pub(super) certificates_name_users: bool,
+}
+
+/// Answers the requests on one connection that are not for gRPC.
+pub(super) struct Http {
+    site: Arc<Site>,
+    serves: Serves,
+    pub(super) remote: Remote,
+    session: OnceLock<Arc<Session>>,
+}
+
+impl Http {
+    pub(super) const fn new(site: Arc<Site>, serves: Serves, remote: Remote) -> Self {
+        Self { site, serves, remote, session: OnceLock::new() }
     }
-    match uri.path() {
-        "/version" => {
-            respond(StatusCode::OK, "application/json", dispatcher.member.versions_json())
+
+    pub(super) fn serves_grpc(&self) -> bool {
+        match self.serves {
+            Serves::All | Serves::Grpc => true,
+            Serves::Http => self.site.gateway.is_some(),
+            Serves::Metrics => false,
         }
-        "/health" => health::health(dispatcher, uri).await,
-        "/metrics" => match dispatcher.scrape() {
-            Ok(text) => respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text),
-            Err(error) => {
-                respond(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string())
-            }
-        },
-        _ => health::probe(dispatcher, uri).await.unwrap_or_else(|| {
-            respond(StatusCode::NOT_FOUND, "text/plain", "404 page not found\n".into())
-        }),
     }
+
+    pub(super) async fn answer(self: Arc<Self>, request: Request<Chunks>) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        if self.serves == Serves::Metrics {
+            drain(body).await;
+            return self.page(&head).await;
+        }
+        if let Some(refusal) = self.refusal(&head) {
+            drain(body).await;
+            return refusal;
+        }
+        let cors_fields = self.site.access.cors_fields(&head);
+        let mut response = match self.gateway_for(&head) {
+            _ if head.method == Method::OPTIONS => {
+                drain(body).await;
+                Response::new(Body::empty())
+            }
+            Some(gateway) => {
+                let new = || Arc::new(Session::new(gateway.clone(), self.remote.address));
+                let session = self.session.get_or_init(new).clone();
+                Box::pin(gateway::answer(session, Request::from_parts(head, body))).await
+            }
+            None => {
+                drain(body).await;
+                self.page(&head).await
+            }
+        };
+        response.headers_mut().extend(cors_fields);
+        response
+    }
+
+    /// Serves the WebSocket, if the last request has turned the connection into one.
+    pub(super) async fn finish(&self) {
+        if let Some(call) = self.session.get().and_then(|session| session.replace_upgraded(None)) {
+            call.await;
+        }
+    }
+
+    fn gateway_for(&self, request: &Parts) -> Option<&Arc<Gateway>> {
+        gateway::route(request.uri.path())?;
+        self.site.gateway.as_ref().filter(|_| self.serves != Serves::Grpc)
+    }
+
+    fn refusal(&self, request: &Parts) -> Option<Response<Body>> {
+        if !self.remote.is_tls {
+            return self.site.access.check_host(request);
+        }
+        // The client would expect to be the user of its certificate. Clients of etcd know this text.
+        let text = "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
+        let names_user = self.site.certificates_name_users
+            && self.remote.common_name.as_ref().is_some_and(|name| !name.is_empty())
+            && self.gateway_for(request).is_some()
+            && self.site.dispatcher.member.cluster().auth.is_enabled;
+        names_user.then(|| respond(StatusCode::BAD_REQUEST, TEXT, text.to_owned()))
+    }
+
+    /// Answers a request that is not for the gateway.
+    async fn page(&self, request: &Parts) -> Response<Body> {
+        let (dispatcher, uri) = (&self.site.dispatcher, &request.uri);
+        let not_found =
+            |advice| respond(StatusCode::NOT_FOUND, TEXT, format!("404 page not found\n{advice}"));
+        match uri.path() {
+            path if gateway::route(path).is_some() => not_found(match self.site.gateway {
+                Some(_) => "This port has no JSON gateway. See --listen-client-http-urls.\n",
+                None => "The JSON gateway is off. See --enable-grpc-gateway.\n",
+            }),
+            _ if request.method != Method::GET => {
+                let text = "Method Not Allowed\n".to_owned();
+                let mut response = respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
+                response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
+                response
+            }
+            "/version" if self.serves != Serves::Metrics => {
+                respond(StatusCode::OK, "application/json", dispatcher.member.versions_json())
+            }
+            "/debug/vars" if matches!(self.serves, Serves::All | Serves::Http) => {
+                respond(StatusCode::OK, "application/json; charset=utf-8", vars(&dispatcher.member))
+            }
+            "/health" => health::health(dispatcher, uri).await,
+            "/metrics" => match dispatcher.scrape() {
+                Ok(text) => {
+                    respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
+                }
+                Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
+            },
+            _ => health::probe(dispatcher, uri).await.unwrap_or_else(|| not_found("")),
+        }
+    }
+}
+
+impl Drop for Http {
+    fn drop(&mut self) {
+        // A call that never began would keep its session alive.
+        drop(self.session.get().map(|session| session.replace_upgraded(None)));
+    }
+}
+
+/// Returns `/debug/vars`. etcd also shows its command line there, which may have a password.
+fn vars(member: &Member) -> String {
+    let status = member.status();
+    let raft = json!({
+        "id": member.id.to_string(),
+        "term": status.term,
+        "commit": status.commit,
+        "applied": status.applied,
+        "lead": status.leader.map_or_else(|| "0".to_owned(), |id| id.to_string()),
+        "raftState": format!("State{:?}", status.role),
+    });
+    format!("{:#}\n", json!({ "file_descriptor_limit": files_max(), "raft.status": raft }))
 }

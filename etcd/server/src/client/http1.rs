@@ -1,5 +1,6 @@
 //! Answers requests with HTTP/1.1.
 
+use super::stall::StallLimit;
 use bytes::{Bytes, BytesMut};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -8,9 +9,12 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use raftwire::transport::BoxSocket;
+use raftwire_http2::Download;
 use std::convert::Infallible;
 use std::error::Error;
 use std::io::Cursor;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, join, split};
 use tonic::body::Body;
@@ -22,23 +26,30 @@ pub(super) const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// Answers requests with HTTP/1.1. `received` has the first bytes of the client.
+///
+/// After an upgrade it returns, and [`hyper::upgrade::on`] has the socket.
 pub(crate) async fn serve_http1<F: Future<Output = Response<Body>>>(
     socket: BoxSocket,
     received: BytesMut,
     answer: impl Fn(Request<Incoming>) -> F,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let (reader, writer) = split(socket);
+    let ((reader, writer), is_download) = (split(socket), Arc::new(AtomicBool::new(false)));
+    let writer = StallLimit::new(writer, is_download.clone());
     let socket = join(Cursor::new(received).chain(reader), writer);
     let service = service_fn(|request| {
-        let answer = answer(request);
-        async { Ok::<_, Infallible>(answer.await) }
+        let (answer, is_download) = (answer(request), is_download.clone());
+        async move {
+            let response = answer.await;
+            is_download.store(response.extensions().get::<Download>().is_some(), Ordering::Relaxed);
+            Ok::<_, Infallible>(response)
+        }
     });
     let mut builder = Builder::new();
     builder
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIME_MAX)
         .max_buf_size(HEAD_BYTES_MAX);
-    Ok(builder.serve_connection(TokioIo::new(socket), service).await?)
+    Ok(builder.serve_connection(TokioIo::new(socket), service).with_upgrades().await?)
 }
 
 /// Returns a response with a text.

@@ -1,14 +1,15 @@
 //! Passes the requests on a connection of HTTP/2 to their methods.
 
+use super::gateway::chunks;
+use super::grpc;
 use super::gzip::Encoding;
-use super::{grpc, http};
+use super::http::Http;
 use crate::auth::{Caller, Connection};
 use crate::error::Error;
 use crate::service::{Dispatcher, Kind, Metadata, MethodId, PREFIX_BYTES};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http_body_util::BodyExt;
 use hyper::{Request, Response};
 use raftwire_http2::{Field, Handler, Reply, RequestBody, Subscription};
 use std::future::ready;
@@ -17,11 +18,15 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::body::Body;
 
+/// How the content type of gRPC begins.
+const GRPC: &[u8] = b"application/grpc";
+
 /// Answers the requests on one connection.
 pub(super) struct Http2 {
     pub(super) dispatcher: Arc<Dispatcher>,
     pub(super) connection: Connection,
     pub(super) calls: TaskTracker,
+    pub(super) http: Arc<Http>,
 }
 
 /// A call with one request, whose header fields have arrived.
@@ -48,7 +53,10 @@ impl Handler for Http2 {
 
     /// A method with several responses is a call too. So the connection counts its request until the last one.
     fn method(&self, path: &[u8], fields: &[Field]) -> Option<CallHead> {
-        let method = MethodId::of_path(str::from_utf8(path).ok()?)?;
+        let method =
+            MethodId::of_path(str::from_utf8(path).ok()?).filter(|_| self.http.serves_grpc())?;
+        // A web page can make a browser send any other content type, with the browser's certificate.
+        fields.iter().find(|it| it.name == "content-type" && it.value.starts_with(GRPC))?;
         let open = match method.row().kind {
             Kind::Unary => Some(self.calls.token()),
             Kind::Download | Kind::Subscription => None,
@@ -59,9 +67,14 @@ impl Handler for Http2 {
         Some(CallHead { method, caller: self.connection.caller(token), metadata, encoding, open })
     }
 
+    fn is_first(&self, head: &CallHead) -> bool {
+        head.method.row().is_first()
+    }
+
     #[expect(clippy::result_large_err, reason = "the connection takes this type")]
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply<Body>> {
         let CallHead { method, caller, mut metadata, encoding, open } = head;
+        metadata.address = self.http.remote.address;
         (metadata.received_bytes, metadata.unpacked_bytes) =
             (body.len(), self.unpacked_bytes(&body));
         let bytes_max = self.bytes_max();
@@ -79,16 +92,11 @@ impl Handler for Http2 {
 
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Body>> {
         let kind = request.headers().get("content-type");
-        if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(GRPC));
+        if is_grpc && self.http.serves_grpc() {
             return self.open_stream(request);
         }
-        let dispatcher = self.dispatcher.clone();
-        Box::pin(async move {
-            // A response before the end of the request would reset the stream.
-            let (head, mut body) = request.into_parts();
-            while let Some(Ok(_)) = body.frame().await {}
-            http::answer(&dispatcher, Request::from_parts(head, ())).await
-        })
+        Box::pin(self.http.clone().answer(request.map(chunks)))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Serves the connections of clients until the member stops.
 
 use super::accept::{Acceptor, Port, Remote};
-use super::http;
+use super::access::Access;
+use super::gateway::{Gateway, chunks};
+use super::http::{Http, Serves, Site};
 use super::http1::{HEAD_TIME_MAX, serve_http1};
 use super::http2::Http2;
 use crate::auth::Connection;
@@ -27,28 +29,13 @@ const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// How long open calls may take to end. A call for a lock may wait forever.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// What a port is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Serves {
-    /// gRPC and HTTP.
-    All,
-    /// gRPC alone, because HTTP has its own port.
-    Grpc,
-    /// The JSON gateway, metrics and probes.
-    Http,
-    /// Metrics and probes.
-    Metrics,
-}
-
 /// The clients of one member, at all its addresses.
 #[derive(Debug)]
 pub(crate) struct Clients {
-    dispatcher: Arc<Dispatcher>,
+    site: Arc<Site>,
     acceptor: Acceptor,
     /// The limits for connections, with the memory that they share.
     limits: Limits,
-    /// Whether the common name of a certificate is the name of a user.
-    certificates_name_users: bool,
     /// Tells listeners and connections to accept nothing new.
     stopping: CancellationToken,
     /// Counts the open calls.
@@ -71,20 +58,25 @@ impl Clients {
         if config.streams_max > 0 {
             limits.streams_max = config.streams_max;
         }
+        let (dispatcher, calls) = (Arc::new(dispatcher), TaskTracker::new());
+        let gateway = config.has_gateway.then(|| {
+            let memory = limits.budget.clone();
+            Arc::new(Gateway::new(dispatcher.clone(), calls.clone(), memory, config.streams_max))
+        });
+        let access = Access::new(config);
         Self {
-            dispatcher: Arc::new(dispatcher),
+            site: Arc::new(Site { dispatcher, access, gateway, certificates_name_users }),
             acceptor: Acceptor::default(),
             limits,
-            certificates_name_users,
             stopping: CancellationToken::new(),
-            calls: TaskTracker::new(),
+            calls,
         }
     }
 
     /// Answers the clients that connect to `port`, until [`drain`](Self::drain) is called.
-    pub(crate) async fn serve(self: Arc<Self>, port: Port, _: Serves) {
+    pub(crate) async fn serve(self: Arc<Self>, port: Port, serves: Serves) {
         let this = self.clone();
-        let serve = move |socket, remote| this.clone().serve_connection(socket, remote);
+        let serve = move |socket, remote| this.clone().serve_connection(socket, serves, remote);
         self.stopping.run_until_cancelled(self.acceptor.clone().accept(port, serve)).await;
     }
 
@@ -98,18 +90,21 @@ impl Clients {
     async fn serve_connection(
         self: Arc<Self>,
         mut socket: BoxSocket,
-        Remote { common_name, .. }: Remote,
+        serves: Serves,
+        remote: Remote,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let received = read_preface(&mut socket).await?;
+        let http = Arc::new(Http::new(self.site.clone(), serves, remote));
         if !received.starts_with(PREFACE) {
-            let answer =
-                |request: Request<Incoming>| http::answer(&self.dispatcher, request.map(drop));
-            return serve_http1(socket, received, answer).await;
+            let answer = |request: Request<Incoming>| http.clone().answer(request.map(chunks));
+            serve_http1(socket, received, answer).await?;
+            http.finish().await;
+            return Ok(());
         }
-        let user = common_name.filter(|_| self.certificates_name_users);
-        let connection = Connection::new(&self.dispatcher.member, user);
-        let handler =
-            Http2 { dispatcher: self.dispatcher.clone(), connection, calls: self.calls.clone() };
+        let user = http.remote.common_name.clone().filter(|_| self.site.certificates_name_users);
+        let dispatcher = self.site.dispatcher.clone();
+        let connection = Connection::new(&dispatcher.member, user);
+        let handler = Http2 { dispatcher, connection, calls: self.calls.clone(), http };
         Ok(serve_within(socket, received, handler, self.stopping.cancelled(), &self.limits).await?)
     }
 }

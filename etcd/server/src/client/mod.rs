@@ -2,16 +2,21 @@
 //!
 //! ```text
 //! accept     accepts connections, with TLS
+//! stall      ends a download that the client does not read
 //! http1      HTTP/1.1
-//! health     the paths of the probes
-//! http       all paths that are not for gRPC
 //! gzip       unpacks messages
 //! grpc       the messages and the status of gRPC in HTTP
+//! gateway    the methods with JSON
+//! access     the allowed hosts and web pages
+//! health     the paths of the probes
+//! http       all paths that are not for gRPC
 //! http2      passes the requests of a connection on
 //! listener   Clients: tells HTTP/1.1 from HTTP/2, and stops
 //! ```
 
 mod accept;
+mod access;
+mod gateway;
 mod grpc;
 mod gzip;
 mod health;
@@ -19,8 +24,9 @@ mod http;
 mod http1;
 mod http2;
 mod listener;
+mod stall;
 
 pub(crate) use accept::{Acceptor, Port};
 pub(crate) use grpc::status;
-pub(crate) use http1::{respond, serve_http1};
-pub(crate) use listener::{Clients, Serves};
+pub(crate) use http::Serves;
+pub(crate) use listener::Clients;

@@ -80,8 +80,7 @@ const IGNORED: &[Group] = &[
         &[], "is no proxy"),
     group("enable-v2? v2-deprecation", OFF, "has no v2 API, and refuses data that has its keys"),
     group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
-    group("enable-grpc-gateway?", OFF, "has no JSON gateway"),
-    group("client-cert-file client-key-file", &[], "has no JSON gateway, which would use this file"),
+    group("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
     group("grpc-keepalive-min-time", &[], "answers every ping of a client"),
     group("raft-read-timeout raft-write-timeout initial-election-tick-advance? \
         experimental-wait-cluster-ready-timeout", &[], "has fixed times for this"),

@@ -1,6 +1,7 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
 use crate::messages::ClusterMember;
+use crate::metrics::SlowLog;
 use crate::state::unsupported::check_v2_store;
 use crate::state::{Reply, State, entry, io_error, is_slow, v2_dump};
 use bytes::Bytes;
@@ -38,6 +39,8 @@ pub struct Applier {
     started: Instant,
     /// How long commits of the store take.
     pub(crate) commit_seconds: Histogram,
+    /// Warns about entries that take long. It is silent until the member serves clients.
+    pub(crate) slow_log: SlowLog,
 }
 
 /// The result of a request.
@@ -104,6 +107,7 @@ impl Applier {
             cleaning: Mutex::default(),
             started,
             commit_seconds,
+            slow_log: SlowLog::new(Duration::MAX),
         })
     }
 
@@ -184,7 +188,9 @@ impl StateMachine for Applier {
         answers: &mut Answers<'_, Applied>,
     ) -> io::Result<()> {
         let (mut applied, mut now) = (lock(&self.applied), self.now());
+        let (begin, mut count, mut last) = (now, 0, None);
         for committed in entries {
+            (count, last) = (count + 1, committed.request);
             // Such a request is slow, so this is not the member's thread.
             if committed.request.is_some() && self.must_wait() {
                 self.commit_store()?;
@@ -196,6 +202,7 @@ impl StateMachine for Applier {
             }
             *applied = committed.index;
         }
+        self.slow_log.applied(self.now() - begin, count, last);
         Ok(())
     }
 

@@ -43,6 +43,8 @@ pub(crate) struct Budgets {
     pub(crate) hashes: Turns,
     /// For passwords and signatures. Half of the processors stay free for other requests.
     pub(crate) passwords: Turns,
+    /// For the conversion of long messages from and to JSON.
+    pub(crate) conversions: Turns,
 }
 
 impl Budgets {
@@ -63,6 +65,7 @@ impl Budgets {
             cold_reads: Turns::new(16),
             hashes: Turns::new(1),
             passwords: Turns::new((host.processors / 2).max(1)),
+            conversions: Turns::new(1),
         }
     }
 

@@ -92,10 +92,14 @@ impl Server {
         user: Option<&User>,
         proposal: Proposal,
     ) -> Result<Applied, ProposeError> {
-        let bytes = proposal.encoded_len();
+        let (bytes, is_first) = (proposal.encoded_len(), matches!(proposal, Proposal::Control(_)));
         // `encode` takes the request, so that its memory is free during the wait.
         let encode = move |id, out: &mut BytesMut| proposal.encode_entry(id, user, out);
-        let applied = self.node.propose(bytes, encode).await?;
+        // An operator must be able to change alarms and users while the log is overloaded.
+        let applied = match is_first {
+            true => self.node.propose_first(bytes, encode).await?,
+            false => self.node.propose(bytes, encode).await?,
+        };
         self.node.answered(applied.index);
         Ok(applied)
     }

@@ -1,6 +1,7 @@
 //! The metrics of a member for Prometheus, with etcd's names. Each is registered once.
 //!
 //! ```text
+//! slow       warns about slow requests
 //! calls      counts the requests of clients
 //! readings   the values that are read at each scrape
 //! process    what the operating system counts
@@ -9,10 +10,13 @@
 mod calls;
 mod process;
 mod readings;
+mod slow;
 
-pub(crate) use calls::Answering;
+pub(crate) use calls::{Answering, MethodName};
 pub(crate) use readings::Readings;
+pub(crate) use slow::SlowLog;
 
+use crate::config::values::observing::ObservingConfig;
 use calls::MethodMetrics;
 use prometheus::{Registry, TextEncoder};
 use readings::Gauges;
@@ -28,17 +32,17 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers the metrics beside those of other crates. `methods` has the service, the name and the
-    /// kind of each method.
+    /// Registers the metrics beside those of other crates.
     ///
     /// # Errors
     ///
     /// The registry has one of the names already.
     pub(crate) fn new(
         registry: Registry,
-        methods: impl Iterator<Item = [&'static str; 3]>,
+        methods: impl Iterator<Item = MethodName>,
+        config: &ObservingConfig,
     ) -> prometheus::Result<Self> {
-        let methods = calls::register(&registry, methods)?;
+        let methods = calls::register(&registry, methods, config)?;
         Ok(Self { methods, gauges: Mutex::new(Gauges::register(&registry)?), registry })
     }
 
@@ -58,10 +62,13 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Values;
     use crate::error::Error;
 
     fn metrics() -> Metrics {
-        Metrics::new(Registry::new(), [["KV", "Put", "unary"]].into_iter()).unwrap()
+        let put = MethodName { labels: ["KV", "Put", "unary"], may_last: false };
+        Metrics::new(Registry::new(), [put].into_iter(), &Values::default().service.observing)
+            .unwrap()
     }
 
     fn lines(metrics: &Metrics, readings: &Readings, name: &str) -> Vec<String> {

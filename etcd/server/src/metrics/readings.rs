@@ -23,6 +23,7 @@ pub(crate) struct Readings {
     pub(crate) compact_revision: u64,
     pub(crate) puts: u64,
     pub(crate) deletes: u64,
+    pub(crate) slow_applies: u64,
     pub(crate) quota_bytes: u64,
     pub(crate) file_bytes: u64,
     pub(crate) used_bytes: u64,
@@ -49,9 +50,11 @@ const GAUGES: &[Row<u64>] = &[
     ("process_max_fds", "How many may be open", |_| files_max()),
 ];
 
+#[rustfmt::skip]
 const COUNTERS: &[Row<f64>] = &[
     ("etcd_mvcc_put_total", "Puts since the start", |it| it.puts as f64),
     ("etcd_mvcc_delete_total", "Deleted keys since the start", |it| it.deletes as f64),
+    ("etcd_server_slow_apply_total", "How often applying entries took too long", |it| it.slow_applies as f64),
     ("process_cpu_seconds_total", "CPU time of all threads", |_| cpu_seconds()),
 ];
 

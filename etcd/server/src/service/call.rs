@@ -12,6 +12,7 @@ use crate::member::{Member, Permit, leadership};
 use crate::metrics::{Answering, Metrics};
 use crate::peer::LeaderClient;
 use futures_util::{FutureExt, StreamExt, stream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 
@@ -28,6 +29,20 @@ pub(crate) struct Metadata {
     pub(crate) received_bytes: usize,
     /// The further bytes that a compressed request takes after it is unpacked.
     pub(crate) unpacked_bytes: usize,
+    /// The address of the client, for the log.
+    pub(crate) address: Option<SocketAddr>,
+}
+
+impl Method {
+    /// Returns whether a call may wait for any time, as one for a lock does.
+    pub(crate) fn may_last(&self) -> bool {
+        self.priority == Priority::Low
+    }
+
+    /// Returns whether a call goes before the others when the member is overloaded.
+    pub(crate) fn is_first(&self) -> bool {
+        self.priority == Priority::First
+    }
 }
 
 /// Passes requests to the services of a member.
@@ -55,9 +70,14 @@ impl Dispatcher {
     ) -> impl Future<Output = Result<Encoded, Error>> + use<R> {
         let (mut answering, method) = (self.metrics.begin(method.position()), method.row());
         answering.received(metadata.received_bytes);
-        let running = self
-            .admit(method, metadata)
-            .and_then(|permit| Ok(((method.run)(self.services.clone(), caller, read()?), permit)));
+        answering.call.address = metadata.address;
+        let running = self.admit(method, metadata).and_then(|permit| {
+            let input = read()?;
+            if let Input::One(request) = &input {
+                answering.keep(request);
+            }
+            Ok(((method.run)(self.services.clone(), caller, input), permit))
+        });
         let needs_leader = metadata.requires_leader.then(|| self.member.clone());
         async move {
             let (answer, permit) = match running {

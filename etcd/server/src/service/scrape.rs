@@ -2,7 +2,7 @@
 
 use super::table::{Kind, MethodId};
 use crate::member::Member;
-use crate::metrics::{Metrics, Readings};
+use crate::metrics::{MethodName, Metrics, Readings};
 use crate::state::ETCD_VERSION;
 use prometheus::Registry;
 use raftwire_consensus::Role;
@@ -13,15 +13,17 @@ pub(super) fn register(member: &Member) -> prometheus::Result<Metrics> {
     let (registry, node) = (Registry::new(), &member.server.node);
     node.register_metrics(&registry)?;
     registry.register(Box::new(node.machine().commit_seconds.clone()))?;
-    let labels = MethodId::all().map(MethodId::row).map(|method| {
+    node.machine().slow_log.set_time_max(member.config.observing.warning_apply_duration);
+    let methods = MethodId::all().map(MethodId::row).map(|method| {
         let kind = match method.kind {
             Kind::Unary => "unary",
             Kind::Download | Kind::Subscription => "server_stream",
             Kind::Bidirectional => "bidi_stream",
         };
-        [method.service, method.name, kind]
+        let may_last = method.may_last() || method.kind != Kind::Unary;
+        MethodName { labels: [method.service, method.name, kind], may_last }
     });
-    Metrics::new(registry, labels)
+    Metrics::new(registry, methods, &member.config.observing)
 }
 
 pub(super) fn readings(member: &Member) -> Readings {
@@ -42,6 +44,7 @@ pub(super) fn readings(member: &Member) -> Readings {
         compact_revision: store.compact_revision().max(0).unsigned_abs(),
         puts: put,
         deletes: deleted,
+        slow_applies: member.server.node.machine().slow_log.count(),
         quota_bytes: member.config.quota_bytes,
         file_bytes,
         used_bytes,

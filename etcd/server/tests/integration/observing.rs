@@ -1,1 +1,68 @@
-//! Metrics, warnings, and what is served first under overload.
+//! Metrics, and warnings about slow requests.
+
+#![cfg(unix)]
+
+use crate::gateway::web::{Web, start};
+use crate::support::cluster::{Cluster, Options};
+use crate::support::until;
+use serde_json::Value;
+
+/// The series that the dashboard and the alerts in etcd's `contrib/mixin` query.
+const MIXIN: &[&str] = &[
+    "etcd_disk_backend_commit_duration_seconds_bucket{le=",
+    "etcd_disk_wal_fsync_duration_seconds_bucket{le=",
+    "etcd_mvcc_db_total_size_in_bytes ",
+    "etcd_mvcc_db_total_size_in_use_in_bytes ",
+    "etcd_network_client_grpc_received_bytes_total ",
+    "etcd_network_client_grpc_sent_bytes_total ",
+    "etcd_network_peer_received_bytes_total{From=",
+    "etcd_network_peer_round_trip_time_seconds_bucket{",
+    "etcd_network_peer_sent_bytes_total{To=",
+    "etcd_network_peer_sent_failures_total{To=",
+    "etcd_server_has_leader ",
+    "etcd_server_leader_changes_seen_total ",
+    "etcd_server_proposals_applied_total ",
+    "etcd_server_proposals_committed_total ",
+    "etcd_server_proposals_failed_total ",
+    "etcd_server_proposals_pending ",
+    "etcd_server_quota_backend_bytes ",
+    r#"grpc_server_handled_total{grpc_code="OK",grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#,
+    r#"grpc_server_handling_seconds_bucket{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary",le="10"} 1"#,
+    r#"grpc_server_started_total{grpc_method="LeaseKeepAlive",grpc_service="etcdserverpb.Lease",grpc_type="bidi_stream"}"#,
+    "process_resident_memory_bytes ",
+];
+
+#[test]
+fn a_member_has_all_metrics_of_etcds_dashboard_and_alerts() {
+    let cluster = Cluster::start(Options::new().flag("metrics", "extensive"));
+    let address = until("the member serves clients", || cluster.process(1)?.client_address());
+    let web = Web { address, is_http2: false };
+    until("a put", || (web.post("kv/put", r#"{"key":"YQ=="}"#).0 == 200).then_some(()));
+    for series in MIXIN {
+        until(series, || web.ask("GET /metrics", &[], "").body().contains(series).then_some(()));
+    }
+}
+
+#[test]
+fn slow_requests_are_logged_without_their_values() {
+    let options = Options::new().flag("warning-unary-request-duration", "1ns");
+    let (cluster, [web, _]) = start(options.flag("experimental-warning-apply-duration", "1ns"));
+    // The key is `a\n"`, and the value is `secret`.
+    web.post("kv/put", r#"{"key":"YQoi","value":"c2VjcmV0"}"#);
+    web.post("kv/range", r#"{"key":"YQoi"}"#);
+    let log = std::fs::read_to_string(cluster.log(1)).unwrap();
+    assert!(!log.contains("secret") && !log.contains("c2VjcmV0"));
+    let lines: Vec<Value> = log.lines().filter_map(|line| line.parse().ok()).collect();
+    for (message, field, request) in [
+        ("request stats", "request content", r#"put:<key:"a\n\"">"#),
+        ("apply request took too long", "request", r#"put:<key:"a\n\"">"#),
+        ("apply request took too long", "request", r#"range:<key:"a\n\"">"#),
+    ] {
+        assert!(lines.iter().any(|line| line["msg"] == message && line[field] == request), "{log}");
+    }
+
+    assert!(!web.ask("GET /metrics", &[], "").body().contains("grpc_server_handling_seconds"));
+    let vars: Value = web.ask("GET /debug/vars", &[], "").body().parse().unwrap();
+    assert_eq!(vars["raft.status"]["raftState"], "StateLeader");
+    assert_eq!(vars["raft.status"]["lead"], vars["raft.status"]["id"]);
+}

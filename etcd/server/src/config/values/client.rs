@@ -6,7 +6,8 @@ use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct ClientConfig {
-    /// How many requests may be open on a client's connection. 0 is the default of 10000
+    /// How many requests may be open on a client's connection, and in the JSON gateway. 0 is 10000 for a
+    /// connection, and no limit for the gateway
     #[arg(long = "max-concurrent-streams", value_name = "COUNT", default_value_t = 0)]
     pub(crate) streams_max: u32,
     /// How long a client may be silent before it gets a ping. 0 turns pings off
@@ -17,4 +18,13 @@ pub(crate) struct ClientConfig {
     #[arg(long = "grpc-keepalive-timeout", value_name = "DURATION")]
     #[arg(default_value = "20s", value_parser = duration)]
     pub(crate) keepalive_timeout: Duration,
+    /// Serve the methods as JSON under /v3/
+    #[arg(long = "enable-grpc-gateway", default_value_t = true)]
+    pub(crate) has_gateway: bool,
+    /// Web pages that may read the responses of plain HTTP. Nothing or * allows all
+    #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',', default_value = "*")]
+    pub(crate) cors: Vec<String>,
+    /// Host names that plain HTTP without TLS may ask for. Nothing or * allows all
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "*")]
+    pub(crate) host_whitelist: Vec<String>,
 }

@@ -6,6 +6,7 @@ mod clients;
 mod followers;
 mod frames;
 mod gzip;
+mod overload;
 
 use crate::support::cluster::{Cluster, Options};
 use crate::support::until;

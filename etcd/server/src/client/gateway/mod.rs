@@ -1,0 +1,53 @@
+//! The JSON gateway: each method of the table under `/v3/`.
+//!
+//! ```text
+//! failure     errors as JSON, with their status of HTTP
+//! from_json   one request from JSON to protobuf
+//! to_json     responses from protobuf to JSON, in parts
+//! session     what the calls of one connection share, and the memory that they may take
+//! requests    finds the requests in a body
+//! responses   calls a method, and returns its responses
+//! post        a call as a POST
+//! websocket   a call as a WebSocket
+//! ```
+
+mod failure;
+mod from_json;
+mod post;
+mod requests;
+mod responses;
+mod session;
+mod to_json;
+mod websocket;
+
+pub(super) use requests::{Chunks, chunks, drain};
+pub(super) use session::{Gateway, Session};
+
+use crate::service::MethodId;
+use failure::Failure;
+use hyper::{Method, Request, Response};
+use std::sync::Arc;
+use tonic::Code;
+use tonic::body::Body;
+
+/// Returns the part of a path after `/v3/` or `/v3beta/`.
+pub(super) fn route(path: &str) -> Option<&str> {
+    path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"))
+}
+
+/// Answers a request whose path has a [`route`].
+pub(super) async fn answer(session: Arc<Session>, request: Request<Chunks>) -> Response<Body> {
+    let path = format!("/v3/{}", route(request.uri().path()).unwrap_or_default());
+    let failure = match MethodId::of_route(&path) {
+        Some(method) if websocket::is_asked_for(&request) => {
+            return websocket::accept(&session, method, request);
+        }
+        Some(method) if request.method() == Method::POST => {
+            return post::answer(session, method, request).await;
+        }
+        Some(_) => Failure::new(Code::Unimplemented, "Method Not Allowed"),
+        None => Failure::new(Code::NotFound, "Not Found"),
+    };
+    drain(request.into_body()).await;
+    failure.into_response()
+}

@@ -1,0 +1,202 @@
+//! A call as a WebSocket (RFC 6455). Each message is a request, or a response.
+
+use super::failure::Failure;
+use super::requests::Chunks;
+use super::responses::Responses;
+use super::session::Session;
+use crate::client::http1::respond;
+use crate::error::Error;
+use crate::service::{Kind, MethodId};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::stream::{self, SplitSink, SplitStream};
+use futures_util::{FutureExt, SinkExt, StreamExt};
+use hyper::header::{
+    AUTHORIZATION, CONNECTION, COOKIE, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT,
+    SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use hyper::upgrade::Upgraded;
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use raftwire_http2::Download;
+use sha1::{Digest, Sha1};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error as SocketError, Message};
+use tonic::body::Body;
+
+/// What the handshake appends to the key of the client.
+const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+
+/// The longest message of a client. No budget counts it while it arrives.
+const MESSAGE_BYTES_MAX: usize = 256 << 10;
+
+/// The longest frame to send. The buffer of the socket keeps the size of its longest frame.
+const FRAME_BYTES_MAX: usize = 32 << 10;
+
+/// How long the client may take to answer the last frame.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+
+type Socket = WebSocketStream<TokioIo<Upgraded>>;
+
+pub(super) fn is_asked_for(request: &Request<Chunks>) -> bool {
+    let has = |name, word: &str| {
+        items(request.headers(), name, ',').any(|item| item.eq_ignore_ascii_case(word))
+    };
+    has(CONNECTION, "upgrade") && has(UPGRADE, "websocket")
+}
+
+/// Answers the handshake, and leaves the call with the session.
+pub(super) fn accept(
+    session: &Arc<Session>,
+    method: MethodId,
+    mut request: Request<Chunks>,
+) -> Response<Body> {
+    let headers = request.headers();
+    let is_valid = request.method() == Method::GET
+        && items(headers, SEC_WEBSOCKET_VERSION, ',').any(|version| version == "13");
+    let proof = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_valid).and_then(|key| {
+        let hash = Sha1::digest([key.as_bytes(), KEY_SUFFIX].concat());
+        HeaderValue::try_from(STANDARD.encode(hash)).ok()
+    });
+    let Some(proof) = proof else {
+        let text = "A WebSocket needs GET, Sec-WebSocket-Key, and Sec-WebSocket-Version: 13\n";
+        return respond(StatusCode::BAD_REQUEST, "text/plain; charset=utf-8", text.to_owned());
+    };
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    response.headers_mut().extend([
+        (CONNECTION, HeaderValue::from_static("Upgrade")),
+        (UPGRADE, HeaderValue::from_static("websocket")),
+        (SEC_WEBSOCKET_ACCEPT, proof),
+    ]);
+    if matches!(method.row().kind, Kind::Unary | Kind::Download) {
+        response.extensions_mut().insert(Download);
+    }
+
+    // A browser cannot set `Authorization`. It sends a cookie, or the protocols `Bearer` and the token.
+    let protocols: Vec<_> = items(headers, SEC_WEBSOCKET_PROTOCOL, ',').collect();
+    let mut token = items(headers, COOKIE, ';').find_map(|cookie| cookie.strip_prefix("token="));
+    match protocols[..] {
+        ["Bearer", ref rest @ ..] => {
+            response
+                .headers_mut()
+                .insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
+            token = token.or_else(|| rest.first().copied());
+        }
+        // etcd takes any other protocol for a token.
+        [only] => token = token.or(Some(only)),
+        _ => {}
+    }
+    if let Some(token) = token.and_then(|token| HeaderValue::from_str(token).ok()) {
+        request.headers_mut().insert(AUTHORIZATION, token);
+    }
+    session.replace_upgraded(Some(serve(session.clone(), method, request).boxed()));
+    response
+}
+
+/// Returns the items of all header fields with a name.
+fn items(headers: &HeaderMap, name: HeaderName, separator: char) -> impl Iterator<Item = &str> {
+    let lists = headers.get_all(name).into_iter().filter_map(|list| list.to_str().ok());
+    lists.flat_map(move |list| list.split(separator)).map(str::trim)
+}
+
+/// Runs the call until it ends, or the client closes the socket.
+async fn serve(session: Arc<Session>, method: MethodId, mut request: Request<Chunks>) {
+    let Ok(socket) = hyper::upgrade::on(&mut request).await else { return };
+    let config = WebSocketConfig::default()
+        .read_buffer_size(4 << 10)
+        .write_buffer_size(0)
+        .max_message_size(Some(MESSAGE_BYTES_MAX))
+        .max_frame_size(Some(MESSAGE_BYTES_MAX));
+    let socket = WebSocketStream::from_raw_socket(TokioIo::new(socket), Role::Server, Some(config));
+    let (mut sender, mut messages) = socket.await.split();
+
+    let (body, mut chunks) = mpsc::channel(1);
+    let request = request.map(|_| stream::poll_fn(move |cx| chunks.poll_recv(cx)).boxed().fuse());
+    let code = tokio::select! {
+        code = receive_requests(&mut messages, body) => code,
+        _ = send_responses(&mut sender, Responses::call(session, method, request)) => CloseCode::Normal,
+    };
+    let reason = if code == CloseCode::Size { "a message has more than 256 KiB" } else { "" };
+    let closing = async {
+        if sender
+            .send(Message::Close(Some(CloseFrame { code, reason: reason.into() })))
+            .await
+            .is_ok()
+        {
+            while let Some(Ok(_)) = messages.next().await {}
+        }
+    };
+    let _ = timeout(CLOSE_TIME_MAX, closing).await;
+}
+
+/// Passes the messages of the client on to `body`. Returns how they have ended.
+async fn receive_requests(
+    messages: &mut SplitStream<Socket>,
+    body: mpsc::Sender<Result<Bytes, Error>>,
+) -> CloseCode {
+    while let Some(message) = messages.next().await {
+        match message {
+            // Sending fails if the method takes no further request.
+            Ok(message @ (Message::Text(_) | Message::Binary(_))) => {
+                drop(body.send(Ok(message.into_data())).await);
+            }
+            Ok(_) => {}
+            Err(SocketError::Capacity(_)) => return CloseCode::Size,
+            Err(_) => return CloseCode::Protocol,
+        }
+    }
+    CloseCode::Normal
+}
+
+/// Sends each line of the responses as a message.
+async fn send_responses(
+    sender: &mut SplitSink<Socket, Message>,
+    call: impl Future<Output = Result<Responses, Failure>>,
+) -> Result<(), SocketError> {
+    let mut parts = pin!(match call.await {
+        Ok(responses) => stream::try_unfold(responses, Responses::next).left_stream(),
+        Err(failure) => stream::iter([Err(failure)]).right_stream(),
+    });
+    let mut kind = Data::Text;
+    while let Some(part) = parts.next().await {
+        let (text, is_complete) = match part {
+            Ok(json) => (json.text, json.is_complete),
+            Err(failure) if kind == Data::Text => (Bytes::from(failure.json()), true),
+            // No error may follow half a response.
+            Err(_) => break,
+        };
+        for frame in frames(&text, is_complete, &mut kind) {
+            sender.feed(Message::Frame(frame)).await?;
+        }
+        sender.flush().await?;
+    }
+    Ok(())
+}
+
+/// Cuts a text into frames. `kind` tells whether the next frame begins a message.
+fn frames(text: &Bytes, is_complete: bool, kind: &mut Data) -> Vec<Frame> {
+    let lines =
+        text.chunks(FRAME_BYTES_MAX).flat_map(|it| it.split_inclusive(|byte| *byte == b'\n'));
+    let (mut pieces, mut frames) = (lines.peekable(), Vec::new());
+    while let Some(piece) = pieces.next() {
+        let line = piece.strip_suffix(b"\n");
+        let is_last = line.is_some() || (is_complete && pieces.peek().is_none());
+        frames.push(Frame::message(
+            text.slice_ref(line.unwrap_or(piece)),
+            OpCode::Data(*kind),
+            is_last,
+        ));
+        *kind = if is_last { Data::Text } else { Data::Continue };
+    }
+    frames
+}

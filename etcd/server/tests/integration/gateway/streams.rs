@@ -1,0 +1,130 @@
+//! Streams, as a POST and as a WebSocket.
+
+use super::web::{Fields, Web, soon, start};
+use crate::support::cluster::Options;
+use crate::support::until;
+use futures_util::{SinkExt, StreamExt};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::Role;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tonic::body::Body;
+
+const WATCH: &str = r#"{"create_request":{"key":"dw=="}}"#;
+
+type Socket = WebSocketStream<TokioIo<Upgraded>>;
+
+/// Opens a WebSocket with the example of RFC 6455.
+pub(super) fn connect(web: &Web, route: &str, more: Fields<'_>) -> Socket {
+    let fields = [
+        ("connection", "keep-alive, Upgrade"),
+        ("upgrade", "websocket"),
+        ("sec-websocket-version", "13"),
+        ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+    ];
+    soon(async {
+        let (line, fields) = (format!("GET /v3/{route}"), [&fields, more].concat());
+        let response = web.send(&line, &fields, Body::empty()).await;
+        assert_eq!(response.headers()["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
+        let socket = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
+        WebSocketStream::from_raw_socket(socket, Role::Client, None).await
+    })
+}
+
+pub(super) fn exchange(socket: &mut Socket, request: &str) -> Value {
+    soon(socket.send(Message::text(request))).unwrap();
+    receive(socket)
+}
+
+fn receive(socket: &mut Socket) -> Value {
+    soon(socket.next()).unwrap().unwrap().to_text().unwrap().parse().unwrap()
+}
+
+pub(super) fn check_websocket(web: &Web) {
+    let mut socket = connect(web, "watch", &[]);
+    assert_eq!(exchange(&mut socket, WATCH)["result"]["created"], true);
+    for value in ["YQ==".to_owned(), "QUJD".repeat(30_000)] {
+        web.post("kv/put", &json!({ "key": "dw==", "value": value }).to_string());
+        assert!(receive(&mut socket)["result"]["events"][0]["kv"]["value"] == value);
+    }
+    soon(socket.send(Message::Ping("alive".into()))).unwrap();
+    assert_eq!(soon(socket.next()).unwrap().unwrap(), Message::Pong("alive".into()));
+    assert_eq!(exchange(&mut socket, r#"{"cancel_request":{}}"#)["result"]["canceled"], true);
+}
+
+#[test]
+fn a_websocket_carries_a_call() {
+    let (_cluster, [web, _]) = start(Options::new());
+    check_websocket(&web);
+    let closing = |mut socket: Socket| match soon(socket.next()) {
+        Some(Ok(Message::Close(Some(frame)))) => frame.code,
+        other => panic!("{other:?}"),
+    };
+    let mut socket = connect(&web, "kv/range", &[]);
+    assert_eq!(exchange(&mut socket, r#"{"key":"dw=="}"#)["count"], "1");
+    assert_eq!(closing(socket), CloseCode::Normal);
+
+    let mut socket = connect(&web, "watch", &[]);
+    assert_eq!(exchange(&mut socket, r#"{"create_request":1}"#)["error"]["code"], 3);
+    assert_eq!(closing(socket), CloseCode::Normal);
+
+    // The head of a frame announces 1 MiB.
+    let mut socket = connect(&web, "watch", &[]);
+    let head = [0x81, 0xff, 0, 0, 0, 0, 0, 0x10, 0, 0, 1, 2, 3, 4];
+    soon(tokio::io::AsyncWriteExt::write_all(socket.get_mut(), &head)).unwrap();
+    assert_eq!(closing(socket), CloseCode::Size);
+
+    let incomplete = [("connection", "upgrade"), ("upgrade", "websocket")];
+    assert_eq!(web.ask("GET /v3/watch", &incomplete, "").status(), 400);
+}
+
+#[test]
+fn a_stream_takes_requests_while_it_answers() {
+    let (_cluster, webs) = start(Options::new());
+    for web in &webs {
+        let (requests, mut lines) = web.open("watch", WATCH);
+        assert_eq!(lines.next().unwrap()["result"]["created"], true);
+        for piece in ["\r\n{\"create_re", "quest\":{\"key\":\"eA==\",\"watch_id\":7}", "}'"] {
+            requests.send(piece.to_owned()).unwrap();
+        }
+        assert_eq!(lines.next().unwrap()["result"]["watch_id"], "7");
+        drop(requests);
+        web.post("kv/put", r#"{"key":"eA=="}"#);
+        web.post("kv/deleterange", r#"{"key":"eA=="}"#);
+        let events = lines.flat_map(|line| line["result"]["events"].as_array().unwrap().clone());
+        let kinds: Vec<_> = events.take(2).map(|event| event["type"].clone()).collect();
+        assert_eq!(kinds, [Value::Null, json!("DELETE")]);
+
+        let (_requests, lines) = web.open("lease/keepalive", r#"{"ID":1}{"ID":2} {"ID":[]}"#);
+        let lines: Vec<_> = lines.collect();
+        assert_eq!([&lines[0]["result"]["ID"], &lines[1]["result"]["ID"]], ["1", "2"]);
+        assert_eq!((lines.len(), &lines[2]["error"]["code"]), (3, &json!(3)));
+    }
+}
+
+#[test]
+fn all_clients_share_the_limit_of_streams_and_a_closed_stream_frees_its_place() {
+    let (_cluster, [web, web2]) = start(Options::new().flag("max-concurrent-streams", 3));
+    let status = |limit| web.ask("POST /v3/lease/leases", &[("grpc-timeout", limit)], "").status();
+    let open = |kind| -> Box<dyn std::any::Any> {
+        match kind {
+            0 => Box::new(web.open("watch", WATCH).1),
+            1 => Box::new(web2.open("watch", WATCH).1),
+            _ => {
+                let mut socket = connect(&web, "watch", &[]);
+                exchange(&mut socket, WATCH);
+                Box::new(socket)
+            }
+        }
+    };
+    let mut streams: Vec<_> = (0..3).map(open).collect();
+    for kind in 0..3 {
+        assert_eq!(status("20m"), 504);
+        drop(streams.remove(0));
+        until("a place is free", || (status("1S") == 200).then_some(()));
+        streams.push(open(kind));
+    }
+}
