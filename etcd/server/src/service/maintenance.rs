@@ -170,7 +170,6 @@ impl Maintenance {
         let open = move || Applier::read_snapshot(&member.server.node.machine().snapshot());
         let opened = run_blocking(open).await?;
         let (mut file, length) = opened.map_err(failed)?;
-        let header = self.member.current_header();
         let (mut left, mut hash, mut is_done) = (length, Sha256::new(), false);
         let next = move || -> Result<Option<SnapshotResponse>, Error> {
             // The snapshot is one of the long responses of its connection.
@@ -187,7 +186,8 @@ impl Maintenance {
             let blob =
                 if is_done { Bytes::copy_from_slice(&hash.finalize_reset()) } else { blob.into() };
             let version = STORAGE_VERSION.to_owned();
-            Ok(Some(SnapshotResponse { header, remaining_bytes: left, blob, version }))
+            // As in etcd, no part has a header.
+            Ok(Some(SnapshotResponse { header: None, remaining_bytes: left, blob, version }))
         };
         Ok(stream::try_unfold(next, |mut next| async {
             let (part, next) = run_blocking(move || (next(), next)).await?;
