@@ -13,7 +13,7 @@ use std::task::Context;
 use tokio::task::yield_now;
 
 /// How many calls all busy connections begin together, before each has its next turn. They take a few milliseconds.
-const CALLS_PER_ROUND: usize = 1024;
+const CALLS_PER_ROUND: usize = 512;
 
 /// The limits for one turn. With fewer calls, the system calls of the turn would cost more than its calls.
 pub(super) const CALLS_PER_TURN_MAX: usize = 512;
