@@ -19,7 +19,6 @@ use futures_util::future::join_all;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Request, Response, StatusCode};
-use raftwire::tls::Tls;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig};
@@ -105,7 +104,9 @@ pub(super) async fn find(config: &Config, ports: &Ports) -> Result<NodeConfig, C
             (this.id, ClusterId(cluster), vec![this])
         }
         (None, ClusterState::New) => found(config, ports).await?,
-        (None, ClusterState::Existing) => join(config, ports.peer_tls()).await?,
+        (None, ClusterState::Existing) => {
+            join(config, &PeerClient::new(ports.peer_tls().cloned())).await?
+        }
     };
     Ok(NodeConfig { members, ..config.node(id, cluster) })
 }
@@ -123,7 +124,9 @@ async fn found(config: &Config, ports: &Ports) -> Result<Cluster, ClusterError> 
     info!("the data directory has no log, so this member founds a cluster");
     let _introduction = introduce(ports, cluster, &members)?;
     let mut is_logged = false;
-    while !is_first_start(id, cluster, &members, ports.peer_tls()).await? {
+    // One client for all rounds logs a fault of TLS only once.
+    let client = PeerClient::new(ports.peer_tls().cloned());
+    while !is_first_start(id, cluster, &members, &client).await? {
         if !std::mem::replace(&mut is_logged, true) {
             info!("waiting until most members of --initial-cluster answer");
         }
@@ -140,10 +143,10 @@ async fn is_first_start(
     id: MemberId,
     cluster: ClusterId,
     founders: &[Founder],
-    tls: Option<&Tls>,
+    client: &PeerClient,
 ) -> Result<bool, ClusterError> {
     let others = founders.iter().filter(|founder| founder.id != id);
-    let answers = others.map(|other| list(&other.urls, tls, FOUNDER_ANSWER_TIME_MAX));
+    let answers = others.map(|other| list(&other.urls, client, FOUNDER_ANSWER_TIME_MAX));
     let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
     check_not_started(id, answers.iter().flat_map(|(_, members)| members))?;
     // A member that lists another one as started has applied the entries of all founders.
@@ -190,11 +193,11 @@ fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Res
     })
 }
 
-async fn join(config: &Config, tls: Option<&Tls>) -> Result<Cluster, ClusterError> {
+async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterError> {
     let (advertised, Founders { own, others }) =
         (&config.initial_advertise_peer_urls, Founders::find(config).await?);
     let others = others.iter().flatten().chain(&own).filter(|url| !advertised.contains(url));
-    let listed = list(others, tls, ANSWER_TIME_MAX).await;
+    let listed = list(others, client, ANSWER_TIME_MAX).await;
     let (cluster, members) = listed.ok_or(ClusterError::NoAnswer)?;
     // etcd looks for the addresses that --initial-cluster has for the name of this member.
     let all: Vec<_> = members.iter().map(ListedMember::urls).collect();
@@ -203,7 +206,8 @@ async fn join(config: &Config, tls: Option<&Tls>) -> Result<Cluster, ClusterErro
     let id = MemberId(members[this].id);
     // The member that has answered may be behind, so all others are asked too.
     let others = members.iter().filter(|member| member.id != id.0);
-    let answers = others.map(async |other| list(&other.urls(), tls, FOUNDER_ANSWER_TIME_MAX).await);
+    let answers =
+        others.map(async |other| list(&other.urls(), client, FOUNDER_ANSWER_TIME_MAX).await);
     let answers = join_all(answers).await;
     check_not_started(id, members.iter().chain(answers.iter().flatten().flat_map(|(_, all)| all)))?;
     let founder = |member: &ListedMember| {
@@ -216,10 +220,9 @@ async fn join(config: &Config, tls: Option<&Tls>) -> Result<Cluster, ClusterErro
 /// Asks for the cluster and its members. Returns the first answer from one of the `urls`.
 async fn list(
     urls: impl IntoIterator<Item = &PeerUrl>,
-    tls: Option<&Tls>,
+    client: &PeerClient,
     time_max: Duration,
 ) -> Option<(ClusterId, Vec<ListedMember>)> {
-    let client = PeerClient::new(tls.cloned());
     for url in urls {
         let asked = async {
             let request = Request::get("/members").body(Default::default()).ok()?;

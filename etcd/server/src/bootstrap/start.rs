@@ -121,7 +121,7 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
         warn!("ignored --force-new-cluster: the data directory has no log");
     }
     defrag::at_start(&dir.snap, founding.defrag_threshold_mib);
-    let mut ports = Ports::open(config)?;
+    let ports = Ports::open(config)?;
     let handler = PeerHandler::default();
     let mut node = threads.handle.block_on(cluster::find(config, &ports))?;
     node.http_handler = Some(Arc::new(handler.clone()));
