@@ -170,6 +170,13 @@ impl Tls {
             Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
                 invalid("the other side does not use TLS")
             }
+            // The text of rustls has the bytes of all algorithms that it knows.
+            Some(rustls::Error::InvalidCertificate(
+                CertificateError::UnsupportedSignatureAlgorithmContext { .. },
+            )) => invalid(
+                "invalid peer certificate: its signature is weak or unknown, such as one with SHA-1. \
+                Issue it again with SHA-256",
+            ),
             // The next two texts begin as in etcd, because operators search their logs for them.
             Some(rustls::Error::InvalidCertificate(CertificateError::NotValidForName)) => invalid(
                 "client certificate authentication failed: the certificate has none of the allowed names",

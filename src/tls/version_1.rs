@@ -36,7 +36,7 @@ pub(super) fn as_version_3(certificate: &[u8]) -> Option<CertificateDer<'static>
 }
 
 /// Returns the certificate in the form that webpki reads.
-pub(super) fn readable<'a>(certificate: &'a [u8]) -> CertificateDer<'a> {
+pub(super) fn readable(certificate: &[u8]) -> CertificateDer<'_> {
     as_version_3(certificate).unwrap_or_else(|| certificate.into())
 }
 

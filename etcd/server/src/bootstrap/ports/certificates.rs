@@ -80,12 +80,8 @@ impl Findings {
         for url in config.initial_advertise_peer_urls.iter().filter(|url| url.is_tls()) {
             let (near, far) = duplex(1 << 20);
             let ends = async { tokio::join!(tls.connect(near, url.host()), tls.accept(far, None)) };
-            match runtime.block_on(ends) {
-                (Err(error), _) | (_, Err(error)) => {
-                    self.faults
-                        .push(format!("members would refuse the certificate of {url}: {error}"));
-                }
-                _ => {}
+            if let (Err(error), _) | (_, Err(error)) = runtime.block_on(ends) {
+                self.faults.push(format!("members would refuse the certificate of {url}: {error}"));
             }
         }
         Ok(())
