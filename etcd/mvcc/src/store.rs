@@ -357,6 +357,12 @@ impl Store {
         self.shared.read().written
     }
 
+    /// Returns how many keys exist now.
+    #[must_use]
+    pub fn key_count(&self) -> u64 {
+        self.shared.read().index.live_keys
+    }
+
     /// Returns the size of the file, and that of its pages in use, in bytes.
     #[must_use]
     pub fn file_size(&self) -> (u64, u64) {

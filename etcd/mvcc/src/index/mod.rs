@@ -22,6 +22,8 @@ use crate::revision::Revision;
 #[derive(Debug)]
 pub(crate) struct Index {
     root: Block<Block<Leaf>>,
+    /// How many keys exist now.
+    pub(crate) live_keys: u64,
 }
 
 type Leaf = Block<History>;
@@ -37,7 +39,7 @@ impl Default for Index {
         let (mut root, mut parent) = (Block::default(), Block::default());
         parent.insert(0, b"", Leaf::default(), LEAVES_MAX);
         root.insert(0, b"", parent, usize::MAX);
-        Self { root }
+        Self { root, live_keys: 0 }
     }
 }
 
@@ -98,12 +100,15 @@ impl Index {
                 let history = &mut leaf.items[position];
                 let old = history.latest();
                 let Version { revision, latest, crc } = next(old);
+                self.live_keys += u64::from(latest.version != 0);
+                self.live_keys -= u64::from(old.is_some());
                 let old = old.map(|old| Summary { lease: old.lease, crc: history.crc });
                 history.push(revision, latest, crc);
                 old
             }
             Err(position) => {
                 let Version { revision, latest, crc } = next(None);
+                self.live_keys += u64::from(latest.version != 0);
                 let history = History::new(revision, latest, crc);
                 if let Some(upper) = leaf.insert(position, key, history, LEAF_KEYS_MAX) {
                     let first = upper.key(0).to_vec();
@@ -242,6 +247,8 @@ mod tests {
             }
             let last = changes.len() as i64;
             for pass in 0..2 {
+                let live = map.values().filter(|(_, deleted)| !deleted).count();
+                prop_assert_eq!(index.live_keys, live as u64);
                 for (start, end, after) in &ranges {
                     let range = KeyRange::new(start, end);
                     let after = after.as_deref().filter(|after| range.contains(after));

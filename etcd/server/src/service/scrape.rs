@@ -42,6 +42,7 @@ pub(super) fn readings(member: &Member) -> Readings {
         applied: status.applied,
         revision: store.revision().unsigned_abs(),
         compact_revision: store.compact_revision().max(0).unsigned_abs(),
+        keys: store.key_count(),
         puts: put,
         deletes: deleted,
         slow_applies: member.server.node.machine().slow_log.count(),
