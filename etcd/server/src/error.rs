@@ -106,6 +106,7 @@ errors! {
     Unhealthy = Unavailable "etcdserver: unhealthy cluster";
     Timeout = Unavailable "etcdserver: request timed out";
     TransferTimeout = Unavailable "etcdserver: request timed out, leader transfer took too long";
+    Damaged = Unavailable "etcdserver: the data of this member is damaged; use another member";
     Stopped = Unavailable "etcdserver: server stopped";
     NotPrimary = Unavailable "etcdserver: not a primary lessor";
     LeaseExpired = Unavailable "etcdserver: lease expired and is being revoked";

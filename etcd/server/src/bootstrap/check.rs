@@ -5,10 +5,12 @@ use super::data_dir::{Contents, DataDir};
 use super::founders::{self, Founders};
 use super::{format_0, log, ports};
 use crate::config::{ClusterState, Config, Settings};
-use crate::state::ClusterVersion;
+use crate::state::{ClusterVersion, check_database, io_error};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use raftwire::{ClusterId, MemberId};
+use raftwire_bolt::Snapshot;
+use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
 use rustix::fs::{Access, access};
 use std::fmt::Display;
@@ -69,7 +71,11 @@ impl Report {
             line("in use", "another process holds the directory. Stop it before the member starts");
         }
         let checked = format_0::refuse(&config.data_dir()).and_then(|()| {
-            let contents = dir.check();
+            // The pages of a running member may change during the read.
+            let contents = dir.check().and_then(|contents| match contents {
+                Some(_) if !is_held => check_pages(&dir.snap.join("db")).map(|()| contents),
+                _ => Ok(contents),
+            });
             contents.map_err(|error| match (with_advice(&error, dir.is_alone), is_held) {
                 (_, true) => format!(
                     "{error}. The other process may have written meanwhile, so check again after \
@@ -97,6 +103,16 @@ impl Report {
             line("cluster", format_args!("ok: the member would {plan}. No other member was asked"));
         }
     }
+}
+
+/// Reads the whole database, and compares its checksums, as a start does.
+fn check_pages(path: &Path) -> Result<(), NodeError> {
+    if !path.exists() {
+        return Ok(());
+    }
+    let records = check_database(&OsDisk::inspecting(), path).map_err(NodeError::OpenState)?;
+    let checked = records.iter().try_for_each(Snapshot::check);
+    checked.map_err(|error| NodeError::OpenState(io_error(path, &error.into())))
 }
 
 fn describe(config: &Config, Contents { owner, last, version, has_joint_change }: &Contents) {

@@ -35,6 +35,8 @@ fn defragment(dir: &Path, copy: &Path, threshold: u64) -> Result<(), Error> {
         );
         return Ok(());
     };
+    // The copy gets new checksums, which would hide damage.
+    old.verify()?;
     if copy.exists() {
         fs::remove_file(copy)?;
     }

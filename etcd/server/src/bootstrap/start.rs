@@ -11,7 +11,7 @@ use crate::config::{Config, ConfigError, Settings};
 use crate::member::Member;
 use crate::peer::PeerHandler;
 use crate::state::{ETCD_VERSION, MemberAttributes};
-use crate::tasks::publish;
+use crate::tasks::{InitialCheckError, publish};
 use raftwire_consensus::{NodeError, StartOptions};
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -34,6 +34,8 @@ enum StartError {
     Cluster(#[from] ClusterError),
     #[error("{0}")]
     Config(#[from] ConfigError),
+    #[error("{0}")]
+    InitialCheck(#[from] InitialCheckError),
     #[error("--max-request-bytes is too small for the name and the addresses of this member")]
     RequestLimit,
     #[error("{0}")]
@@ -141,6 +143,7 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
 
 /// Publishes the member, and then serves clients. Returns only after an error.
 async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), StartError> {
+    parts.check_initially().await?;
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
     let attributes = MemberAttributes { name, client_urls };
     while let Err(error) = publish(&parts.member, &parts.others, attributes.clone()).await {

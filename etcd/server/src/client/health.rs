@@ -10,7 +10,7 @@ use tonic::body::Body;
 
 /// The checks of `/readyz`, with their names. `/livez` has only the first one.
 const CHECKS: [(&str, Check); 4] = [
-    ("serializable_read", Check::Read { serializable: true }),
+    ("serializable_read", Check::Alive),
     ("data_corruption", Check::DataCorruption),
     ("linearizable_read", Check::Read { serializable: false }),
     ("non_learner", Check::NonLearner),

@@ -13,7 +13,7 @@ use raftwire_mvcc::{HashKv, Store};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 use tokio::time::timeout;
 
 /// What the services, the peers and the tasks of one member share.
@@ -30,6 +30,8 @@ pub(crate) struct Member {
     pub(crate) budgets: Budgets,
     /// Is notified while the member has been without a leader for long.
     pub(crate) leaderless: Notify,
+    /// Is set when the member finds that its data is damaged.
+    pub(crate) damage: SetOnce<()>,
 }
 
 impl Member {
@@ -45,6 +47,7 @@ impl Member {
             config,
             budgets: Budgets::new(host),
             leaderless: Notify::new(),
+            damage: SetOnce::new(),
             server,
         }
     }
@@ -97,8 +100,8 @@ impl Member {
     }
 
     /// Fails if this member must not serve its data.
-    pub(crate) const fn check_sound(&self) -> Result<(), Error> {
-        Ok(())
+    pub(crate) fn check_sound(&self) -> Result<(), Error> {
+        if self.damage.initialized() { Err(Error::Damaged) } else { Ok(()) }
     }
 
     /// Returns the user for the entries that the member proposes by itself, if they need one.

@@ -31,6 +31,11 @@ pub(super) fn led(status: &Status) -> Option<u64> {
     (status.role == Role::Leader).then_some(status.term)
 }
 
+/// Returns whether the member believes that it leads. That is enough for work that goes through the log.
+pub(crate) fn leads(member: &Member) -> bool {
+    member.server.node.with_status(led).is_some()
+}
+
 /// Returns whether the member knows a leader. It does not while its disk hangs.
 pub(crate) fn has_leader(member: &Member) -> bool {
     let node = &member.server.node;
@@ -41,9 +46,14 @@ pub(crate) fn has_leader(member: &Member) -> bool {
 /// Lets another member lead, if this one does.
 pub(crate) async fn hand_over(member: &Member) {
     let (node, status) = (&member.server.node, member.status());
-    // The member that has been connected for the longest time is the most reliable one.
     let others = status.voters.iter().map(|id| MemberId(*id));
-    let successor = others.filter_map(|id| Some((node.connected_for(id)?, id))).max();
+    let others: Vec<_> = others.filter_map(|id| Some((node.connected_for(id)?, id))).collect();
+    let successor = match member.damage.get() {
+        // The member that has been connected for the longest time is the most reliable one.
+        None => others.into_iter().max(),
+        // Two damaged members must not choose each other for ever.
+        Some(_) => fastrand::choice(others),
+    };
     if let (Role::Leader, Some((_, successor))) = (status.role, successor) {
         node.transfer_leader(successor);
         let replaced = node.wait_for(|status| status.leader.is_some_and(|id| id != member.id));

@@ -2,14 +2,21 @@
 
 use super::handle::Member;
 use super::leadership::{confirm_term, led, led_term};
+use super::propose::propose;
 use crate::error::Error;
-use crate::messages::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use crate::messages::{
+    LeaseCheckpoint, LeaseCheckpointRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
+use crate::state::Operation;
 use raftwire_mvcc::Error as StoreError;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::time::Duration;
 
 /// Stands for the time to live of a lease that the leader has neither renewed nor revoked.
 pub(crate) const ASK_AGAIN: i64 = -1;
+
+/// How many checkpoints an entry of the log may have, as in etcd.
+pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 
 /// Renews leases. Returns the time to live of each.
 ///
@@ -19,6 +26,17 @@ pub(crate) const ASK_AGAIN: i64 = -1;
 /// A leader that was paused or cut off does not know that it was replaced. So it answers only if a
 /// quorum has confirmed it within the last tick. No election is that fast.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    let ttls = renew_confirmed(member, ids).await?;
+    // Otherwise the next leader would give a lease only the time that it had before the renewal.
+    let checkpointed = member.store().checkpointed_leases(ids);
+    if !checkpointed.is_empty() {
+        // The future of a proposal is large, and few renewals need it.
+        Box::pin(remove_checkpoints(member, &checkpointed)).await?;
+    }
+    Ok(ttls)
+}
+
+async fn renew_confirmed(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let (node, store) = (&member.server.node, member.store());
     let term = node.with_status(led).ok_or(Error::NotLeader)?;
     let asked = node.machine().now();
@@ -45,6 +63,27 @@ fn renew_in_memory(member: &Member, ids: &[i64], now: Duration) -> Result<Vec<i6
         renewed => Ok(renewed?),
     };
     ids.iter().map(renew).collect()
+}
+
+/// Writes to the log how long leases live after the next election.
+pub(crate) async fn checkpoint(
+    member: &Member,
+    checkpoints: Vec<LeaseCheckpoint>,
+) -> Result<(), Error> {
+    if checkpoints.is_empty() {
+        return Ok(());
+    }
+    let request = LeaseCheckpointRequest { checkpoints };
+    propose(member, member.root().as_ref(), Operation::LeaseCheckpoint(request)).await.map(drop)
+}
+
+/// Gives leases their full time after the next election.
+pub(crate) async fn remove_checkpoints(member: &Member, ids: &[i64]) -> Result<(), Error> {
+    for ids in ids.chunks(CHECKPOINTS_MAX) {
+        let full = ids.iter().map(|&id| LeaseCheckpoint { id, remaining_ttl: 0 });
+        checkpoint(member, full.collect()).await?;
+    }
+    Ok(())
 }
 
 /// Returns the state of a lease, or `None` for an unknown lease.

@@ -1,8 +1,8 @@
 //! Answers the HTTP requests of other members.
 
 use super::protocol::{
-    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBERS, PROMOTE, PROTOBUF, RENEW_MANY, RUNNING_HASH,
-    Renewals, TIME_TO_LIVE, VERSION,
+    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTE, PROTOBUF, RENEW_MANY,
+    REVISION, RUNNING_HASH, Renewals, TIME_TO_LIVE, VERSION,
 };
 use crate::auth::{Connection, Permission};
 use crate::error::Error;
@@ -98,7 +98,7 @@ async fn answer_hash(member: &Member, body: &[u8]) -> HttpResponse {
                 "compact_revision": hash.compact_revision,
                 "hash_revision": hash.hash_revision,
             });
-            json_response(hash.to_string())
+            json_response(hash.to_string()).with(MEMBER_ID, &format!("{:x}", member.id.0))
         }
         // A member of etcd recognises these errors by their text.
         Err(Error::Compacted) => HttpResponse::error(400, &StoreError::Compacted.to_string()),
@@ -118,12 +118,14 @@ async fn answer_running_hash(member: &Member, revision: &str) -> HttpResponse {
     {
         return HttpResponse::error(503, &error.to_string());
     }
-    match member.store().running_hash(revision) {
+    let current = member.store().revision();
+    let response = match member.store().running_hash(revision) {
         Some(hash) => HttpResponse::new(200, hash.to_string()),
-        // This member has applied the same entries as the leader, so it has lost a write.
-        None if revision > member.store().revision() => HttpResponse::new(200, "missing"),
+        // This member has applied the same entries as the one that asks, and has fewer revisions.
+        None if revision > current => HttpResponse::new(200, "missing"),
         None => HttpResponse::error(404, "the revision is unknown"),
-    }
+    };
+    response.with(MEMBER_ID, &format!("{:x}", member.id.0)).with(REVISION, &current.to_string())
 }
 
 async fn answer_keep_alive(member: &Member, body: &Bytes) -> HttpResponse {

@@ -4,7 +4,8 @@
 //! protocol        the paths, headers and messages
 //! answers         answers other members
 //! client          sends requests, and keeps connections
-//! others          asks the other members for their versions and hashes
+//! others          asks the other members for their versions
+//! hashes          asks them for hashes of their data
 //! leader          forwards the requests that only the leader can answer
 //! renewal_queue   collects renewals of leases into batches
 //! renewals        forwards those batches
@@ -12,6 +13,7 @@
 
 mod answers;
 mod client;
+mod hashes;
 mod leader;
 mod others;
 mod protocol;
@@ -20,6 +22,7 @@ mod renewals;
 
 pub use answers::PeerHandler;
 pub(crate) use client::PeerClient;
+pub(crate) use hashes::{PeerHash, Running};
 pub(crate) use leader::LeaderClient;
 pub(crate) use others::Others;
 pub(crate) use renewals::Renewer;

@@ -20,6 +20,9 @@ pub(super) const KEEP_ALIVE: &str = "/leases";
 pub(super) const RENEW_MANY: &str = "/raftwire/leases";
 
 pub(super) const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
+/// The member that answers, in hexadecimal, and its revision. Members of etcd send neither.
+pub(super) const MEMBER_ID: &str = "X-Raftwire-Member-ID";
+pub(super) const REVISION: &str = "X-Raftwire-Revision";
 pub(super) const PROTOBUF: &str = "application/protobuf";
 
 /// The body of a request to [`RENEW_MANY`], and of its response.

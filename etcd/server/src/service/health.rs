@@ -11,8 +11,12 @@ use raftwire_mvcc::messages::RangeRequest;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Check {
     Leader,
+    /// A serializable read gets an answer. A damaged member passes, because a restart would not mend it.
+    Alive,
     DataCorruption,
-    Read { serializable: bool },
+    Read {
+        serializable: bool,
+    },
     NonLearner,
 }
 
@@ -31,10 +35,12 @@ impl Health {
         if !request.service.is_empty() {
             return Err(Error::UnknownService);
         }
-        Ok(HealthCheckResponse { status: ServingStatus::Serving.into() })
+        let is_sound = self.kv.member.check_sound().is_ok();
+        let status = if is_sound { ServingStatus::Serving } else { ServingStatus::NotServing };
+        Ok(HealthCheckResponse { status: status.into() })
     }
 
-    /// Returns a stream that stays open, because the health never changes.
+    /// Returns a stream that stays open. The health changes only when the member finds damage.
     pub(super) async fn watch(
         &self,
         caller: &Caller,
@@ -42,28 +48,42 @@ impl Health {
     ) -> Result<impl Stream<Item = Result<HealthCheckResponse, Error>> + use<>, Error> {
         let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };
         let health = self.check(caller, request).await.unwrap_or(unknown);
-        Ok(stream::iter([Ok(health)]).chain(stream::pending()))
+        let (member, may_change) =
+            (self.kv.member.clone(), health.status() == ServingStatus::Serving);
+        let change = stream::once(async move {
+            member.damage.wait().await;
+            Ok(HealthCheckResponse { status: ServingStatus::NotServing.into() })
+        });
+        Ok(stream::iter([Ok(health)])
+            .chain(change.take(may_change.into()))
+            .chain(stream::pending()))
     }
 
-    /// Runs a check. As in etcd, the member reads with its own rights.
+    /// Runs a check.
     pub(super) async fn probe(&self, check: Check) -> Result<(), Error> {
         let member = &self.kv.member;
         match check {
             Check::Leader => member.status().leader.map(drop).ok_or(Error::NoLeader),
-            Check::Read { serializable } => {
-                let request =
-                    RangeRequest { key: "health".into(), serializable, ..Default::default() };
-                match self.kv.range_of_few(&Caller::member(member), request).await {
-                    // The users have changed during the read.
-                    Ok(_) | Err(Error::OldAuthRevision) => Ok(()),
-                    Err(error) => Err(error),
-                }
-            }
+            Check::Alive => match self.read(true).await {
+                Err(Error::Damaged) => Ok(()),
+                read => read,
+            },
+            Check::Read { serializable } => self.read(serializable).await,
             Check::NonLearner => member.check_not_learner(),
             Check::DataCorruption if member.cluster().alarms.has(AlarmType::Corrupt) => {
                 Err(Error::Corrupt)
             }
-            Check::DataCorruption => Ok(()),
+            Check::DataCorruption => member.check_sound(),
+        }
+    }
+
+    /// As in etcd, the member reads with its own rights.
+    async fn read(&self, serializable: bool) -> Result<(), Error> {
+        let request = RangeRequest { key: "health".into(), serializable, ..Default::default() };
+        match self.kv.range_of_few(&Caller::member(&self.kv.member), request).await {
+            // The users have changed during the read.
+            Ok(_) | Err(Error::OldAuthRevision) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 }

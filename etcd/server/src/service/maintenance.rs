@@ -44,6 +44,7 @@ impl Maintenance {
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let mut errors =
             Vec::from_iter(status.leader.is_none().then(|| Error::NoLeader.to_string()));
+        errors.extend(self.member.check_sound().err().map(|error| error.to_string()));
         errors.extend(self.member.cluster().alarms.list().map(
             |AlarmMember { member_id, alarm }| {
                 format!("memberID:{member_id} alarm:{}", alarm_name(alarm))

@@ -1,15 +1,24 @@
 //! What a member does by itself.
 //!
 //! ```text
-//! publish   writes the attributes of this member and the version of the cluster
-//! checks    compares the versions and the data of the members
-//! expiry    revokes expired leases
+//! publish       writes the attributes of this member and the version of the cluster
+//! expiry        revokes expired leases
+//! checkpoints   writes to the log how long leases still live
+//! compaction    removes old history
+//! tally         decides whose data is wrong
+//! checks        etcd's checks of hashes, which raise an alarm
+//! damage        finds damage in this member, and contains it
 //! ```
 
+mod checkpoints;
 mod checks;
+mod compaction;
+mod damage;
 mod expiry;
 mod publish;
+mod tally;
 
+pub(crate) use checks::{InitialCheckError, check_initially};
 pub(crate) use publish::publish;
 
 use crate::member::{Member, alarms, leadership};
@@ -22,10 +31,15 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 /// Runs all tasks of a member. It never returns.
 pub(crate) async fn run(member: &Member, others: &Others) {
     tokio::join!(
+        publish::run(member, others),
         expiry::run(member),
-        checks::run(member, others),
+        checkpoints::run(member),
+        compaction::run(member),
+        checks::run_periodic(member, others),
+        checks::run_for_compactions(member, others),
+        damage::run(member, others),
         monitor_leader(member),
-        alarms::watch_quota(member)
+        alarms::watch_quota(member),
     );
 }
 

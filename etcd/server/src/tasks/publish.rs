@@ -11,6 +11,12 @@ use crate::state::{
 };
 use bytes::BytesMut;
 use prost::Message;
+use raftwire_consensus::Role;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How often a leader looks whether the cluster can have a higher version.
+const PERIOD: Duration = Duration::from_secs(3);
 
 /// Tells all members the name and the addresses of this one.
 pub(crate) async fn publish(
@@ -31,10 +37,19 @@ pub(crate) async fn publish(
     propose(member, Operation::MemberAttributes(request), oldest).await
 }
 
+/// Keeps the version of the cluster up to date while this member leads.
+pub(super) async fn run(member: &Member, others: &Others) {
+    loop {
+        member.server.node.wait_for(|status| status.role == Role::Leader).await;
+        update_cluster_version(member, others).await;
+        sleep(PERIOD).await;
+    }
+}
+
 /// Raises the version of the cluster to the lowest version of all members.
 ///
 /// A member of etcd panics if the cluster gets a higher version than its own.
-pub(super) async fn update_cluster_version(member: &Member, others: &Others) {
+async fn update_cluster_version(member: &Member, others: &Others) {
     let current = || member.cluster().version;
     // A new leader may not have applied the last version yet.
     if current() >= ClusterVersion::parse(ETCD_VERSION) || member.read().await.is_err() {

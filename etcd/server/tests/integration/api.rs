@@ -181,24 +181,21 @@ async fn a_compaction_keeps_the_hash_of_its_revision() {
 }
 
 #[tokio::test]
-async fn reports_a_member_with_other_data() {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));
-    let _guard = tracing::subscriber::set_default(subscriber.finish());
-    let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
-    clients[0].put(put("a", "1")).await.unwrap();
-    let follows = |server: &&Server| server.node.status().role != Role::Leader;
-    let follower = servers.iter().find(follows).unwrap();
-    // The pair is not in the log, so only this member has it.
-    follower.node.machine().store().put(&put("b", "1")).unwrap();
-    clients[0].put(put("a", "2")).await.unwrap();
-    let text = format!("the data of member {} differs", follower.node.status().id);
-    let logged = |text| std::fs::read_to_string(log.path()).unwrap().matches(text).count();
-    servers::until(|| (logged(&*text) == 1).then_some(())).await;
-    // The other follower never reaches the revision of this pair.
-    let leader = servers.iter().find(|server| !follows(server)).unwrap();
-    leader.node.machine().store().put(&put("c", "1")).unwrap();
-    servers::until(|| (logged("differs") == 2).then_some(())).await;
+async fn a_member_with_other_revisions_stops_answering() {
+    for odd_one_has_more in [true, false] {
+        let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
+        clients[0].put(put("a", "1")).await.unwrap();
+        // The pair is not in the log, so only some members have it. No later write shows the difference.
+        for (position, server) in servers.iter().enumerate() {
+            let store = server.read().await.unwrap().store();
+            if (position == 0) == odd_one_has_more {
+                store.put(&put("b", "1")).unwrap();
+            }
+        }
+        servers::until(|| servers[0].node.machine().store().damage()).await;
+        assert_eq!(clients[0].range("a", true).await.unwrap_err().code(), Code::Unavailable);
+        assert_eq!(clients[1].range("a", true).await.unwrap().count, 1);
+    }
 }
 
 /// Returns a cluster, the position of its leader, and the disk of the leader.

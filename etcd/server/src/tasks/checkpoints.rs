@@ -1,0 +1,99 @@
+//! A leader writes to the log how long the leases still live. Otherwise each election starts their time anew.
+
+use crate::config::values::upkeep::gates::Gate;
+use crate::member::{Member, leadership, leases};
+use crate::messages::LeaseCheckpoint;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The time between two checkpoints, as in etcd. A lease with a shorter time to live gets none.
+const PERIOD: Duration = Duration::from_secs(300);
+
+pub(super) async fn run(member: &Member) {
+    while member.config.upkeep.gates.is_on(Gate::LeaseCheckpoint) {
+        sleep(PERIOD).await;
+        for ids in member.store().leases().chunks(leases::CHECKPOINTS_MAX) {
+            write(member, ids).await;
+        }
+    }
+}
+
+async fn write(member: &Member, ids: &[i64]) {
+    // The times of an earlier term lack the renewals at the leaders in between.
+    let Some(term) = member.store().lease_term() else { return };
+    if leadership::confirm_term(member, term).await.is_err() {
+        return;
+    }
+    let checkpoints = checkpoints(member, ids);
+    // If this fails, the leases only live longer.
+    let _ = leases::checkpoint(member, checkpoints.clone()).await;
+    // A renewal removes only a checkpoint that is applied. So those since the first look have removed none.
+    let is_renewed = |it: &&LeaseCheckpoint| {
+        remaining(member, it.id).is_none_or(|(_, seconds)| seconds > it.remaining_ttl)
+    };
+    let renewed: Vec<_> = checkpoints.iter().filter(is_renewed).map(|it| it.id).collect();
+    let _ = leases::remove_checkpoints(member, &renewed).await;
+}
+
+fn checkpoints(member: &Member, ids: &[i64]) -> Vec<LeaseCheckpoint> {
+    let checkpoint = |&id: &i64| {
+        let (granted, remaining_ttl) = remaining(member, id)?;
+        let is_needed =
+            granted.unsigned_abs() > PERIOD.as_secs() && (1..granted).contains(&remaining_ttl);
+        is_needed.then_some(LeaseCheckpoint { id, remaining_ttl })
+    };
+    ids.iter().filter_map(checkpoint).collect()
+}
+
+/// Returns the seconds that a lease was granted, and those that are left, rounded up.
+fn remaining(member: &Member, id: i64) -> Option<(i64, i64)> {
+    let lease = member.store().lease(id, false, member.server.node.machine().now())?;
+    let seconds = lease.remaining?.as_nanos().div_ceil(1_000_000_000);
+    Some((lease.granted_ttl, seconds.try_into().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Host, Values};
+    use crate::member::{Server, propose};
+    use crate::messages::LeaseGrantRequest;
+    use crate::state::Operation;
+    use raftwire::{ClusterId, MemberId};
+    use raftwire_consensus::{Founder, NodeConfig};
+    use raftwire_storage::disk::OsDisk;
+    use std::net::TcpListener;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn the_next_leader_goes_on_with_the_time_unless_the_lease_was_renewed() {
+        let (dir, id) = (tempfile::tempdir().unwrap(), MemberId(1));
+        let mut config = NodeConfig::new(id, ClusterId(1), dir.path());
+        config.members = vec![Founder { id, urls: Vec::new(), is_learner: false }];
+        (config.tick, config.request_timeout) = (Duration::from_millis(10), 2 * PERIOD);
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
+        let member = Member::new(server, Values::default().service, &Host::detect());
+        let (store, ids) = (member.store(), [1, 2, 3]);
+        let begin_term = || {
+            let now = member.server.node.machine().now();
+            store.start_leases_in(member.status().term, now, Duration::ZERO);
+        };
+        for (id, ttl) in [(1, 9000), (2, 9000), (3, 300)] {
+            let grant = Operation::LeaseGrant(LeaseGrantRequest { id, ttl });
+            propose(&member, None, grant).await.unwrap();
+            store.checkpoint_lease(id, 200, false);
+        }
+        // Each lease has 200 s left, which only the leader knows.
+        begin_term();
+        ids.into_iter().for_each(|id| store.checkpoint_lease(id, 0, false));
+
+        write(&member, &ids).await;
+        assert_eq!(store.checkpointed_leases(&ids), [1, 2]);
+        assert_eq!(leases::renew(&member, &[2]).await, Ok(vec![9000]));
+        begin_term();
+        let has_more = |id| remaining(&member, id).unwrap().1 > 200;
+        assert_eq!(ids.map(has_more), [false, true, true]);
+        member.server.node.stop().await;
+    }
+}

@@ -1,0 +1,164 @@
+//! Compares the data of this member with that of the others.
+//!
+//! Running hashes cost nothing, so they are compared all the time. They cover the current keys and values.
+//! etcd's hashes also cover the history, and members of etcd have them. But each takes a read of the whole
+//! database.
+//!
+//! Only hashes of the same revision are compared. So it does not matter how far a member is behind, when it
+//! compacts, or how it got its data.
+
+use crate::member::Member;
+use crate::peer::{Others, Running};
+use crate::tasks::tally::{Tally, comparable};
+use raftwire::MemberId;
+use raftwire_mvcc::messages::RangeRequest;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tracing::error;
+
+/// The time between two comparisons of the running hashes.
+const PERIOD: Duration = Duration::from_secs(2);
+/// The time between two comparisons of the whole databases, while the cluster has members of etcd.
+const WHOLE_PERIOD: Duration = Duration::from_secs(3600);
+/// The longest time before such a comparison is repeated because it had no result.
+const WHOLE_RETRY_MAX: Duration = Duration::from_secs(300);
+/// How long a member may take to read its whole database.
+const WHOLE_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// Returns when the majority has outvoted this member twice in a row. Returns the revision that differs.
+pub(super) async fn until_outvoted(member: &Member, others: &Others) -> i64 {
+    let tie = Notify::new();
+    tokio::select! {
+        revision = compare_running(member, others, &tie) => revision,
+        revision = compare_whole(member, others, &tie) => revision,
+    }
+}
+
+/// Notifies `tie` if members differ, and the members with running hashes are too few to decide.
+async fn compare_running(member: &Member, others: &Others, tie: &Notify) -> i64 {
+    let mut findings = Findings::default();
+    loop {
+        sleep(PERIOD).await;
+        let revision = member.store().revision();
+        let Some(tally) = tally_running(member, others, revision).await else { continue };
+        if !tally.has_majority && findings.is_new(&tally) {
+            tie.notify_one();
+        }
+        if findings.add(member, revision, &tally) {
+            return revision;
+        }
+    }
+}
+
+/// What a member has, compared with this one.
+#[derive(PartialEq, Eq)]
+enum Answer {
+    Hash(u64),
+    /// The same entries have led to fewer revisions there.
+    Fewer,
+    /// The same entries have led to more revisions there.
+    More,
+}
+
+async fn tally_running(member: &Member, others: &Others, revision: i64) -> Option<Tally> {
+    let own = member.store().running_hash(revision)?;
+    let mut answers = Vec::new();
+    for (id, running) in others.running_hashes(revision).await {
+        let Running::Hash { hash, revision: current } = running else { continue };
+        let is_ahead = || current > Some(member.store().revision());
+        // After the read, this member has applied all entries that the other one had when it answered.
+        if is_ahead() && member.read().await.is_ok() && is_ahead() {
+            answers.push((id, Answer::More));
+        } else {
+            answers.push((id, hash.map_or(Answer::Fewer, Answer::Hash)));
+        }
+    }
+    Some(Tally::new(member, Answer::Hash(own), answers))
+}
+
+/// Compares the whole databases: if etcd has written this one, if members of etcd exist, and after a tie.
+async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
+    let (mut findings, mut is_due) = (Findings::default(), !member.store().is_verified());
+    let mut retry = PERIOD;
+    loop {
+        // During the pause, the others reach this revision.
+        let revision = member.store().revision();
+        sleep(PERIOD).await;
+        let answers = others.running_hashes(revision).await;
+        let has = |answer| answers.iter().any(|(_, other)| *other == answer);
+        is_due |= has(Running::Lacking);
+        // A member that does not answer may be one of etcd.
+        let must_retry = !is_due && has(Running::Unknown);
+        if is_due && let Some((tally, is_complete)) = tally_whole(member, others, revision).await {
+            if findings.add(member, revision, &tally) {
+                return revision;
+            }
+            if tally.outvotes(member.id) {
+                continue;
+            }
+            is_due = !tally.has_majority && !is_complete;
+        }
+        let pause = if is_due || must_retry { retry } else { WHOLE_PERIOD };
+        retry = if pause == retry { (2 * retry).min(WHOLE_RETRY_MAX) } else { PERIOD };
+        is_due |= timeout(pause, tie.notified()).await.is_ok();
+    }
+}
+
+/// Returns the tally, and whether it has the hashes of all members.
+async fn tally_whole(member: &Member, others: &Others, revision: i64) -> Option<(Tally, bool)> {
+    let hashes = others.hashes(revision, WHOLE_TIME_MAX).await;
+    hashes.iter().find(|(_, hash)| hash.is_ok())?;
+    let own = member.hash_kv(revision).await.ok()?;
+    let tally = Tally::of_hashes(member, own, &hashes);
+    // If no key exists, etcd also hashes the records that a compaction has not removed yet.
+    if !tally.suspects.is_empty() && !has_keys(member, revision).await? {
+        return None;
+    }
+    Some((tally, comparable(own, &hashes).count() == hashes.len()))
+}
+
+async fn has_keys(member: &Member, revision: i64) -> Option<bool> {
+    let (store, key, range_end) = (member.store().clone(), "\0".into(), "\0".into());
+    let all = RangeRequest { key, range_end, revision, count_only: true, ..Default::default() };
+    Some(member.budgets.hashes.run(move || store.range(&all)).await.ok()?.ok()?.count > 0)
+}
+
+/// What the last comparisons of one kind have found.
+#[derive(Default)]
+struct Findings {
+    was_outvoted: bool,
+    /// The members that the log has named, each with whether a majority was against it.
+    reported: BTreeSet<(MemberId, bool)>,
+}
+
+impl Findings {
+    fn is_new(&self, tally: &Tally) -> bool {
+        tally.suspects.iter().any(|id| !self.reported.contains(&(*id, tally.has_majority)))
+    }
+
+    /// Logs what is new. Returns whether this member is outvoted for the second time in a row.
+    fn add(&mut self, member: &Member, revision: i64, tally: &Tally) -> bool {
+        if tally.outvotes(member.id) {
+            return std::mem::replace(&mut self.was_outvoted, true);
+        }
+        self.was_outvoted &= !tally.has_majority;
+        for &id in &tally.suspects {
+            if !self.reported.insert((id, tally.has_majority)) {
+                continue;
+            }
+            if tally.has_majority {
+                error!(
+                    "the data of member {id} differs from the majority's at revision {revision}"
+                );
+            } else {
+                error!(
+                    "data inconsistency between this member and member {id} at revision {revision}. \
+                    No majority says which is right, so both go on serving"
+                );
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,81 @@
+//! Finds damage in this member, and then keeps it away from the clients and from the other members.
+//!
+//! ```text
+//! scrub     reads the file slowly, so that the checksum of each page is compared
+//! compare   asks the other members whether they have the same data
+//! ```
+//!
+//! Each member judges only itself. It raises no alarm, because that would stop all members.
+
+mod compare;
+mod scrub;
+
+use crate::member::{Member, leadership, run_blocking};
+use crate::peer::Others;
+use raftwire_consensus::Role;
+use std::time::Duration;
+use tokio::time::sleep;
+use tracing::{error, warn};
+
+/// How often the member looks whether a read has found damage. That read has failed already.
+const POLL: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(member: &Member, others: &Others) {
+    let (cause, is_outvoted) = tokio::select! {
+        cause = found_by_checksum(member) => (cause, false),
+        never = scrub::run(member) => match never {},
+        revision = compare::until_outvoted(member, others) => {
+            (format!("the majority of the members has other data at revision {revision}"), true)
+        }
+    };
+    error!("this member is damaged, and stops serving clients: {cause}. {}", advice(member));
+    // Nobody else sets it.
+    let _ = member.damage.set(());
+    member.store().wake_watches();
+    // The checksums of such a file are right, so the next start would not notice anything.
+    let mark = async {
+        if is_outvoted {
+            condemn(member).await;
+        }
+    };
+    tokio::join!(mark, never_lead(member));
+}
+
+async fn found_by_checksum(member: &Member) -> String {
+    loop {
+        sleep(POLL).await;
+        if let Some(damage) = member.store().damage() {
+            return damage.to_string();
+        }
+    }
+}
+
+fn advice(member: &Member) -> String {
+    if member.status().voters == [member.id.0] {
+        return "This is the only member: keep the directory, and restore a backup into a new one \
+            (`etcdutl snapshot restore`)"
+            .to_owned();
+    }
+    format!(
+        "Replace it: run `etcdctl member remove {}` and `etcdctl member add` at another member. Then \
+        start this one with an empty data directory and --initial-cluster-state=existing",
+        member.id
+    )
+}
+
+async fn condemn(member: &Member) {
+    let store = member.store().clone();
+    if let Ok(Err(error)) = run_blocking(move || store.condemn()).await {
+        warn!("cannot mark the database as damaged, so do not restart this member: {error}");
+    }
+}
+
+/// Hands the leadership over whenever this member gets it. The member still votes and keeps its log.
+async fn never_lead(member: &Member) {
+    let node = &member.server.node;
+    loop {
+        node.wait_for(|status| status.role == Role::Leader).await;
+        leadership::hand_over(member).await;
+        sleep(node.config().tick).await;
+    }
+}
