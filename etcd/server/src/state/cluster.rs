@@ -18,6 +18,8 @@ use std::ops::Not;
 const MEMBERS: &str = "members";
 const REMOVED: &str = "members_removed";
 const CLUSTER: &str = "cluster";
+const META: &str = "meta";
+const STORAGE_VERSION: &str = "storageVersion";
 const CLUSTER_VERSION: &str = "clusterVersion";
 
 /// The replicated state beside the keys.
@@ -107,6 +109,10 @@ impl Cluster {
     pub(super) fn set_version(&mut self, store: &Store, version: String) {
         self.version = ClusterVersion::parse(&version);
         store.set_value(CLUSTER, CLUSTER_VERSION.into(), Some(version.into()));
+        // etcd's tools report this version of the file. It follows that of the cluster.
+        if let Some(version) = self.version.filter(|it| it.has_storage_version()) {
+            store.set_value(META, STORAGE_VERSION.into(), Some(version.to_string().into()));
+        }
     }
 
     fn set_member(&mut self, store: &Store, member: StoredMember) {

@@ -39,6 +39,11 @@ impl ClusterVersion {
         self.needs_v2_requests()
     }
 
+    /// Returns whether the database names its own version. That began with etcd 3.6.
+    pub(super) fn has_storage_version(self) -> bool {
+        self >= Self(3, 6)
+    }
+
     /// Returns whether a transaction takes effect although one of its ranges has an invalid revision.
     ///
     /// Up to etcd 3.6, only the member with the client executes the ranges.

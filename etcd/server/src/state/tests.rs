@@ -72,6 +72,7 @@ fn the_cluster_is_the_same_in_memory_after_a_restart_and_after_a_snapshot() {
 
     let (restarted, follower) = (open(dir.path()), open(other.path()));
     assert_eq!(restarted.cluster(), cluster);
+    assert_eq!(restarted.store.value("meta", &"storageVersion".into()).unwrap().unwrap(), "3.6.0");
     set_members(&follower, 1, &[2, 3], &[]);
     drop(follower.replace(restarted.store).unwrap());
     assert_eq!(follower.cluster(), cluster);
