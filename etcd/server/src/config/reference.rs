@@ -92,6 +92,29 @@ fn the_page_has_the_flags_of_the_program() {
     assert!(page == expected, "docs/flags.md is stale. Run the command in this line: {MARK}");
 }
 
+/// Returns the texts in the source below `path` that begin with `RAFTWIRE_`.
+fn own_variables(path: &Path) -> Vec<String> {
+    if path.is_dir() {
+        let entries = std::fs::read_dir(path).unwrap();
+        return entries.flat_map(|entry| own_variables(&entry.unwrap().path())).collect();
+    }
+    let is_test = path.ends_with("reference.rs") || path.ends_with("tests.rs");
+    let source = std::fs::read_to_string(path).ok().filter(|_| !is_test).unwrap_or_default();
+    let is_name = |text: &&str| text.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let names = source.split('"').filter(|it| it.starts_with("RAFTWIRE_") && *it != "RAFTWIRE_");
+    names.filter(is_name).map(str::to_owned).collect()
+}
+
+#[test]
+fn the_table_has_each_variable_that_the_source_reads() {
+    let names = own_variables(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    for name in &names {
+        assert!(OWN.iter().any(|(own, ..)| own == name), "config/variables.rs lacks {name}");
+    }
+    // One of the places is the table itself.
+    assert!(OWN.iter().all(|(own, ..)| names.iter().filter(|it| it == own).count() > 1));
+}
+
 /// Returns each flag in the help of a release, with its default if the help has one.
 fn flags_of_etcd(release: &str) -> BTreeMap<String, String> {
     let peers = std::env::var_os("RAFTWIRE_PEERS").expect("RAFTWIRE_PEERS names the Go programs");

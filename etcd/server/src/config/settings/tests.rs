@@ -176,6 +176,23 @@ fn an_empty_token_is_another_one_than_the_default() {
 }
 
 #[test]
+fn in_the_file_each_duration_counts_nanoseconds() {
+    let command = command::honoured();
+    let has_unit = |arg: &&clap::Arg| {
+        let default = arg.get_default_values().first().and_then(|it| it.to_str());
+        default.is_some_and(|it| it != "0" && duration(it).is_ok())
+    };
+    let flags = command.get_arguments().filter(has_unit).filter_map(clap::Arg::get_long);
+    let (file, args): (String, Vec<_>) = flags
+        .filter(|flag| file::keys::in_section(flag).is_none())
+        .map(|flag| (format!("{flag}: 7000000000\n"), format!("--{flag}=7s")))
+        .unzip();
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    assert!(args.len() >= 3, "{args:?}");
+    assert_eq!(with_file(file, &[]).unwrap().values, parse(&args).unwrap().values);
+}
+
+#[test]
 fn each_key_of_a_section_has_a_flag() {
     let command = command::all();
     for (key, flag) in file::keys::SECTIONS.iter().flat_map(|section| section.keys) {
@@ -259,6 +276,34 @@ fn a_file_says_the_same_as_flags_however_it_is_saved() {
     for empty in ["", "# Nothing.\n", "---\n", "{}"] {
         assert_eq!(with_file(empty, &[]).unwrap().values, Values::default());
     }
+}
+
+/// A file with the keys that k3s and RKE2 write, and with extra arguments of a user.
+const K3S: &str = "\
+auto-compaction-retention: 8
+client-transport-security: {cert-file: c, client-cert-auth: true, key-file: k, trusted-ca-file: ca}
+experimental-initial-corrupt-check: true
+experimental-watch-progress-notify-interval: 5e+09
+listen-client-http-urls: https://127.0.0.1:2382
+listen-metrics-urls: http://127.0.0.1:2381
+log-outputs:
+- stderr
+logger: zap
+quota-backend-bytes: 8.589934592e+09
+socket-options:
+  reuse-address: true
+  reuse-port: true
+";
+
+#[test]
+fn the_file_of_k3s_has_no_key_without_effect() {
+    let flags = "--auto-compaction-retention=8 --cert-file=c --client-cert-auth --key-file=k \
+        --trusted-ca-file=ca --experimental-initial-corrupt-check --watch-progress-notify-interval=5s \
+        --listen-client-http-urls=https://127.0.0.1:2382 --listen-metrics-urls=http://127.0.0.1:2381 \
+        --quota-backend-bytes=8589934592 --socket-reuse-address --socket-reuse-port";
+    let settings = with_file(K3S, &[]).unwrap();
+    assert_eq!(settings.values, parse(&flags.split(' ').collect::<Vec<_>>()).unwrap().values);
+    assert_eq!(settings.all_warnings(), [""; 0]);
 }
 
 #[test]
