@@ -155,7 +155,14 @@ fn the_defaults_are_those_of_real_etcd() {
         !default.is_empty() && !settings.is_ok_and(|it| it.values == Values::default())
     };
     let different = flags_of_etcd("3.7").into_iter().filter(differs).map(|(flag, _)| flag);
-    // The first two follow the name, as in etcd. The third is 10000, to bound the memory of a connection.
-    let expected = ["data-dir", "initial-cluster", "max-concurrent-streams"];
+    let expected = [
+        // Without this flag, the member sets the pace of a compaction.
+        "compaction-batch-limit",
+        // These two follow the name, as in etcd.
+        "data-dir",
+        "initial-cluster",
+        // The default is 10000, to bound the memory of a connection.
+        "max-concurrent-streams",
+    ];
     assert_eq!(different.collect::<Vec<_>>(), expected);
 }

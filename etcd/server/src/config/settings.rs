@@ -36,8 +36,8 @@ impl Settings {
     ///
     /// # Errors
     ///
-    /// A flag is unknown or invalid, or help is wanted. Or the member cannot honour a setting that
-    /// concerns data, access or limits.
+    /// A flag is unknown or invalid, or help is wanted. Or the member cannot honour a setting, and must not
+    /// start without it.
     pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
         Self::read(args, std::env::vars_os())
     }
