@@ -164,8 +164,9 @@ fn is_locked(path: &Path) -> bool {
 
 /// Fails unless this user may write the files of the member, or create them.
 fn writable(dir: &DataDir) -> Result<(), String> {
-    let nearest =
-        |path: &Path| path.ancestors().find(|it| it.exists()).unwrap_or(".".as_ref()).into();
+    let nearest = |path: &Path| {
+        path.ancestors().find(|it| it.exists()).unwrap_or_else(|| ".".as_ref()).into()
+    };
     let folders: [PathBuf; 2] = [nearest(&dir.snap), nearest(&dir.wal)];
     let database = Some(dir.snap.join("db")).filter(|path| path.exists());
     let segments = files(&dir.wal).filter(|path| path.extension().is_some_and(|it| it == "wal"));

@@ -3,7 +3,7 @@
 //! The last two raise the alarm CORRUPT, which stops the whole cluster. The log has etcd's texts. Unlike
 //! etcd, no check blames a member that has the data of the majority.
 
-use super::tally::{Tally, comparable};
+use super::tally::{Tally, comparable, has_keys};
 use crate::config::values::upkeep::gates::Gate;
 use crate::error::Error;
 use crate::member::{Member, alarms, leadership};
@@ -48,7 +48,8 @@ pub(crate) async fn check_initially(
             warn_of(peer, own, other, &format!("found different {what} values from remote peer"));
         }
         let tally = Tally::of_hashes(member, own, &hashes);
-        if tally.outvotes(id) || !tally.has_majority && !tally.suspects.is_empty() {
+        let differs = tally.outvotes(id) || !tally.has_majority && !tally.suspects.is_empty();
+        if differs && has_keys(member, own.hash_revision).await != Some(false) {
             return Err(InitialCheckError::Differs(id));
         }
     }
@@ -87,7 +88,10 @@ async fn check_current(member: &Member, others: &Others) -> Result<(), Error> {
             "revision from follower must be less than or equal to leader's"
         } else if other.compact_revision > store.compact_revision().max(0) {
             "compact revision from follower must be less than or equal to leader's"
-        } else if other.compact_revision == own.compact_revision && other.hash != own.hash {
+        } else if other.compact_revision == own.compact_revision
+            && other.hash != own.hash
+            && has_keys(member, own.hash_revision).await != Some(false)
+        {
             "same compact revision then hashes must match"
         } else {
             continue;

@@ -4,6 +4,7 @@ use crate::member::Member;
 use crate::peer::PeerHash;
 use raftwire::MemberId;
 use raftwire_mvcc::HashKv;
+use raftwire_mvcc::messages::RangeRequest;
 
 /// The result of a comparison.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,6 +60,14 @@ pub(super) fn comparable(
 ) -> impl Iterator<Item = (MemberId, HashKv)> {
     let hashes = others.iter().filter_map(|(id, hash)| Some((*id, hash.ok()?)));
     hashes.filter(move |(_, other)| other.compact_revision == own.compact_revision)
+}
+
+/// Returns whether any key exists. If none does, the hashes of healthy members may differ, because etcd then also
+/// hashes the records that a compaction has not removed yet.
+pub(super) async fn has_keys(member: &Member, revision: i64) -> Option<bool> {
+    let (store, key, range_end) = (member.store().clone(), "\0".into(), "\0".into());
+    let all = RangeRequest { key, range_end, revision, count_only: true, ..Default::default() };
+    Some(member.budgets.hashes.run(move || store.range(&all)).await.ok()?.ok()?.count > 0)
 }
 
 #[cfg(test)]

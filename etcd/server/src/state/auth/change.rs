@@ -6,6 +6,8 @@ use crate::error::Error;
 use crate::messages::{KeyPermission, UserAddOptions};
 use crate::state::wire::{Malformed, decode_flat, find_bytes, last_bytes};
 use base64::Engine;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use raftwire_mvcc::Store;
@@ -222,7 +224,7 @@ fn check_new(name: &[u8], is_taken: bool, [empty, taken]: [Error; 2]) -> Result<
     match name.len() {
         0 => Err(empty),
         _ if is_taken => Err(taken),
-        ..=NAME_BYTES_MAX => Ok(()),
+        1..=NAME_BYTES_MAX => Ok(()),
         _ => Err(Error::NameTooLong { max: NAME_BYTES_MAX }),
     }
 }
@@ -238,10 +240,16 @@ fn find_role(auth: &Auth, name: &[u8]) -> Result<StoredRole, Error> {
 fn with_password(user: StoredUser, password: &Password) -> Result<StoredUser, Error> {
     let hash = match password {
         _ if !user.may_have_password() => Some(Vec::new()),
-        Password::Hashed(text) => BASE64_STANDARD.decode(text).ok(),
+        Password::Hashed(text) => decode_like_go(text),
         Password::Plain(_) => None,
     };
     Ok(StoredUser { password: hash.ok_or(Error::NoPasswordUser)?.into(), ..user })
+}
+
+/// Decodes base64. Go skips line breaks, and ignores the unused bits of the last character.
+fn decode_like_go(text: &[u8]) -> Option<Vec<u8>> {
+    let text: Vec<_> = text.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
+    GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true)).decode(text).ok()
 }
 
 /// As in etcd, a permission can replace only the first one that has its key.

@@ -84,9 +84,15 @@ impl Account {
 }
 
 impl Auth {
+    /// Reads users and roles from the database, and gives it a revision if it has none.
     pub(in crate::state) fn load(store: &Store) -> Result<Self, Error> {
         let revision = match store.value(AUTH, &REVISION.into())? {
-            None => 1,
+            None => {
+                // A member of etcd that gets this database as a snapshot would count from 0. It would then accept
+                // writes that this member refuses as too old.
+                store.set_value(AUTH, REVISION.into(), Some(1_u64.to_be_bytes().to_vec().into()));
+                1
+            }
             Some(value) => u64::from_be_bytes(value[..].try_into().map_err(|_| {
                 invalid(AUTH, REVISION.as_bytes(), "the value is not a number of 8 bytes")
             })?),

@@ -175,3 +175,21 @@ fn hashes_the_plain_password_of_an_old_member() {
     assert!(hash.starts_with(b"$2a$04$"));
     assert!(bcrypt::verify("secret", str::from_utf8(&hash).unwrap()).unwrap());
 }
+
+#[test]
+fn the_first_snapshot_has_the_revision() {
+    let dir = tempfile::tempdir().unwrap();
+    let snapshot = open(dir.path()).store.freeze().snapshot().unwrap();
+    let revision = snapshot.bucket(b"auth").unwrap().unwrap().get(b"authRevision").unwrap();
+    assert_eq!(revision.unwrap(), 1_u64.to_be_bytes()[..]);
+}
+
+#[test]
+fn a_hash_may_have_each_form_of_base64_that_go_reads() {
+    let log = Log::new();
+    for (text, hash) in [("YWJj\r\nZA==\n", "abcd"), ("YR==", "a")] {
+        log.by("root", CHANGE_PASSWORD, &[b"ann", b"", text.as_bytes()]).unwrap();
+        assert_eq!(log.state.cluster().auth.user(b"ann").unwrap().password, hash);
+    }
+    assert_eq!(log.by("root", CHANGE_PASSWORD, &[b"ann", b"", b"YQ"]), Err(Error::NoPasswordUser));
+}

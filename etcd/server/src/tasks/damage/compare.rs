@@ -9,9 +9,8 @@
 
 use crate::member::Member;
 use crate::peer::{Others, Running};
-use crate::tasks::tally::{Tally, comparable};
+use crate::tasks::tally::{Tally, comparable, has_keys};
 use raftwire::MemberId;
-use raftwire_mvcc::messages::RangeRequest;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -112,17 +111,10 @@ async fn tally_whole(member: &Member, others: &Others, revision: i64) -> Option<
     hashes.iter().find(|(_, hash)| hash.is_ok())?;
     let own = member.hash_kv(revision).await.ok()?;
     let tally = Tally::of_hashes(member, own, &hashes);
-    // If no key exists, etcd also hashes the records that a compaction has not removed yet.
     if !tally.suspects.is_empty() && !has_keys(member, revision).await? {
         return None;
     }
     Some((tally, comparable(own, &hashes).count() == hashes.len()))
-}
-
-async fn has_keys(member: &Member, revision: i64) -> Option<bool> {
-    let (store, key, range_end) = (member.store().clone(), "\0".into(), "\0".into());
-    let all = RangeRequest { key, range_end, revision, count_only: true, ..Default::default() };
-    Some(member.budgets.hashes.run(move || store.range(&all)).await.ok()?.ok()?.count > 0)
 }
 
 /// What the last comparisons of one kind have found.

@@ -58,7 +58,8 @@ fn advice(member: &Member) -> String {
     }
     format!(
         "Replace it: run `etcdctl member remove {}` and `etcdctl member add` at another member. Then \
-        start this one with an empty data directory and --initial-cluster-state=existing",
+        start this one with an empty data directory, an empty --wal-dir if it has one, and \
+        --initial-cluster-state=existing",
         member.id
     )
 }
