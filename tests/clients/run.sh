@@ -4,7 +4,7 @@
 # - h2spec, for HTTP/2 and HPACK.
 # - The tests of the Rust library etcd-client. They connect to port 2379, so all runs in a network namespace.
 #
-# Needs Go, jq, protoc, unshare and ip, and root or unprivileged user namespaces. WORK gets the logs. The folder BUILT
+# Needs Go, curl, jq, protoc, unshare and ip, and root or unprivileged user namespaces. WORK gets the logs. The folder BUILT
 # keeps what is compiled (default: that of CI, ~/.cache/raftwire-ci).
 set -euo pipefail
 program=$(realpath "$1")
@@ -51,8 +51,8 @@ fi
 ip link set lo up
 
 data=$(mktemp -d)
-# One test needs this limit, to get a response in parts.
-ETCD_MAX_REQUEST_BYTES=10240 "$program" --data-dir "$data/member" >"$work/log" 2>&1 &
+# One test needs this limit, to get a response in parts. Others wait 4 s for a token to expire.
+ETCD_MAX_REQUEST_BYTES=10240 ETCD_AUTH_TOKEN_TTL=3 "$program" --data-dir "$data/member" >"$work/log" 2>&1 &
 member=$!
 trap 'kill $member 2>/dev/null; rm -rf "$data"' EXIT
 until (exec 3<>/dev/tcp/127.0.0.1/2379) 2>/dev/null; do
@@ -62,7 +62,10 @@ done
 
 # test_cluster starts other members in containers.
 client_tests --offline -- --include-ignored --skip auth --skip test_cluster
-# These turn the authentication on, so nothing else may run beside them.
+# These turn the authentication on, so nothing else may run beside them. They expect the user root.
+post() { curl --fail --silent --show-error --noproxy '*' --output /dev/null "127.0.0.1:2379/v3/auth/user/$1" -d "$2"; }
+post add '{"name":"root","password":"rootpwd"}'
+post grant '{"user":"root","role":"root"}'
 client_tests --offline -- --include-ignored --test-threads 1 auth
 
 # The port also serves HTTP/1.1, so a client without the preface gets an answer in that version.

@@ -178,9 +178,10 @@ impl Database {
             // A damaged page must not prevent changes elsewhere.
             *sweep = Sweep::default();
         }
-        // Without changes, a commit is needed only to cut off the pages that the last one has freed.
-        let free_at_end = end.saturating_sub(space.end()) * self.store.page_bytes as u64;
-        if batch.buckets.is_empty() && free_at_end < CUT_BYTES_MIN {
+        // Without changes, a commit is needed only to cut off free pages, or to move the root away from the end.
+        let gap =
+            end.saturating_sub(space.end()).max(before.meta.root.saturating_sub(space.used() * 2));
+        if batch.buckets.is_empty() && gap * (self.store.page_bytes as u64) < CUT_BYTES_MIN {
             return Ok(());
         }
         let mut editor = Editor::new(&self.store, space, buffer);

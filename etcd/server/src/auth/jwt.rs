@@ -108,6 +108,12 @@ mod tests {
         assert_eq!(user(&load("sign-method=PS256,pub-key=DIR/public").unwrap(), &token), None);
         let expired = load("sign-method=HS256,priv-key=DIR/key,ttl=0s").unwrap();
         assert_eq!(user(&expired, &sign(&expired, "ann", 7).unwrap()), None);
+        let mistyped = format!(
+            "--auth-token=jwt,sign-method=HS256,tll=1h,priv-key={}/key",
+            dir.path().display()
+        );
+        let settings = Settings::parse(["etcd".into(), mistyped.into()].into_iter()).unwrap();
+        assert!(settings.all_warnings().concat().contains("tll"));
         for (options, reason) in [
             ("sign-method=none", "sign-method must be"),
             ("sign-method=RS256", "is missing"),

@@ -102,7 +102,7 @@ async fn compute<T: Send + 'static>(
         let thread = thread::Builder::new().name("passwords".to_owned()).spawn(|| {
             // Elsewhere this would lower the priority of the whole process.
             #[cfg(target_os = "linux")]
-            let _ = rustix::process::nice(10);
+            let _ = rustix::process::nice(4);
             work()
         });
         let thread = thread.map_err(|error| Error::Crypto { cause: error.to_string() })?;

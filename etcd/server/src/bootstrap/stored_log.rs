@@ -5,7 +5,9 @@ use crate::state::unsupported::Unsupported;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
 use raftwire_storage::disk::OsDisk;
-use raftwire_storage::wal::{Metadata, RecordKind, SnapshotRecord, WalError, WalReader};
+use raftwire_storage::wal::{
+    Corruption, CorruptionKind, Metadata, RecordKind, SnapshotRecord, WalError, WalReader,
+};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -49,7 +51,16 @@ impl Log {
                         log.add(&entry, applied);
                     }
                 }
-                _ => {}
+                RecordKind::CRC => {}
+                // The CRC of a record does not cover its kind.
+                kind => {
+                    let (path, offset) = (dir.join(record.segment.to_string()), record.offset);
+                    return Err(WalError::Corrupt(Corruption {
+                        path,
+                        offset,
+                        kind: CorruptionKind::Kind(kind),
+                    }));
+                }
             }
         }
         log.snapshots.retain(|snapshot| snapshot.index <= commit);

@@ -29,6 +29,11 @@ pub(super) fn read(
                 command.clone().try_get_matches_from(["raftwire-etcd", help]).err().unwrap_or(error)
             }
             (_, Some(position)) => invalid(format!("argument {position} {CARRIAGE_RETURN}")),
+            // clap would repeat the argument, which may be a part of a password.
+            (ErrorKind::UnknownArgument, None) if args.iter().any(|arg| has_password(arg)) => {
+                let advice = "an argument is no flag. Write each one as --NAME=VALUE, and quote a value with spaces";
+                invalid(advice.to_owned())
+            }
             (_, None) => error,
         }
     })?;
@@ -39,6 +44,12 @@ pub(super) fn read(
         Some(Given { origin: Origin::Flag(flag.clone()), flag, text })
     };
     Ok(command.get_arguments().filter_map(given).collect())
+}
+
+fn has_password(arg: &OsStr) -> bool {
+    ["--discovery-password", "--discovery-user"]
+        .iter()
+        .any(|flag| arg.as_encoded_bytes().starts_with(flag.as_bytes()))
 }
 
 /// Lets a flag take any text. The values are parsed when all sources are merged.

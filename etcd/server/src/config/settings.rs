@@ -87,6 +87,7 @@ impl Settings {
         let (mut warnings, tls) = (self.warnings.clone(), &self.values.tls);
         warnings.extend(self.values.service.upkeep.warnings());
         warnings.extend(self.values.log.warnings());
+        warnings.extend(self.values.service.auth.warnings());
         if self.values.discovery.is_some() {
             let origin = origin(&self.given, "discovery");
             warnings.push(format!("ignored {origin}: this member has no v2 discovery"));

@@ -29,6 +29,8 @@ pub(crate) enum ConfigError {
     ElectionTimeout { election: String, heartbeat: String },
     #[error("{CLIENT_THREADS} must be a number from 1 to {CLIENT_THREADS_MAX}")]
     ClientThreads,
+    #[error("--max-request-bytes is too small for the name and the addresses of this member")]
+    RequestLimit,
     #[error(
         "cannot honour {0}: this member has no v2 discovery, and the data directory has no data. Use \
         --initial-cluster, --discovery-srv or --discovery-endpoints"
@@ -69,6 +71,11 @@ impl Config {
         // Old unit files keep this flag, which has no effect once the cluster is founded.
         if config.discovery.is_some() && !config.data_dir().join("member/snap/db").exists() {
             return Err(ConfigError::V2Discovery(config.origin("discovery")));
+        }
+        if config.max_request_bytes
+            <= config.name.len() + config.advertise_client_urls.concat().len()
+        {
+            return Err(ConfigError::RequestLimit);
         }
         Ok(config)
     }

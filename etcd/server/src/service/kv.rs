@@ -183,7 +183,9 @@ pub(super) async fn wait_for_compaction(member: &Member) -> Result<(), Error> {
         }
         tokio::time::sleep(COMPACTION_POLL).await;
     }
-    Ok(())
+    // The pages are free only once the last removals are in the file.
+    let store = member.store().clone();
+    Ok(member.budgets.long_reads.run(move || store.commit()).await??)
 }
 
 /// Returns whether a condition is true for all ranges of a transaction that only reads.

@@ -39,7 +39,11 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
             (Event::Scalar(text, ..), None) if levels > 0 => {
                 // Such a key comes from a merge with `<<`, a comment in JSON, or an indentation without real spaces.
                 if !text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it)) {
-                    return Err(format!("line {line} has the key {text:?}, which is no name"));
+                    // A password may follow a colon that lacks its space.
+                    let name = text.split(':').next().unwrap_or_default();
+                    return Err(format!(
+                        "line {line} has the key {name:?}, which is no name, or lacks a space after its colon"
+                    ));
                 }
                 if text.len() > KEY_BYTES_MAX {
                     return Err(format!("line {line} has a key that is too long"));

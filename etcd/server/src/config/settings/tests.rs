@@ -394,3 +394,11 @@ fn no_change_of_a_file_panics() {
     });
     assert!(refused.count() > 10);
 }
+
+#[test]
+fn a_mistake_beside_a_password_does_not_print_it() {
+    for args in [&["--discovery-password SECRET"][..], &["--discovery-password", "a", "SECRET"]] {
+        let error = Settings::parse(["etcd"].iter().chain(args).map(OsString::from)).unwrap_err();
+        assert!(!error.to_string().contains("SECRET"), "{error}");
+    }
+}

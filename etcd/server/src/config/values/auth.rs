@@ -32,6 +32,16 @@ pub(crate) enum TokenKind {
     Jwt(Arc<Jwt>),
 }
 
+impl AuthConfig {
+    /// Returns a line for each option without effect.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let TokenKind::Jwt(jwt) = &self.tokens else { return Vec::new() };
+        jwt.unknown_options()
+            .map(|name| format!("ignored the unknown option {name:?} of --auth-token"))
+            .collect()
+    }
+}
+
 fn token_kind(text: &str) -> Result<TokenKind, String> {
     let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     match parts.next() {

@@ -7,10 +7,13 @@ use raftwire::raftpb::{
 use raftwire_bolt::{Batch, Database};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
-use raftwire_storage::wal::{Metadata, PrepareSpares, SnapshotRecord, Wal, WalOptions};
+use raftwire_storage::wal::{
+    Metadata, PrepareSpares, RecordKind, SnapshotRecord, Wal, WalOptions, WalReader,
+};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -145,4 +148,23 @@ fn keeps_users_while_the_authentication_is_off() {
     Started::new(&mut member(dir.path())).stop();
     let users = open().snapshot().bucket(b"authUsers").unwrap().unwrap();
     assert!(users.get(b"root").unwrap().is_some());
+}
+
+#[test]
+fn a_check_finds_a_record_of_an_unknown_kind() {
+    let dir = Data::default().write();
+    let file = dir.path().join("member/wal/0000000000000000-0000000000000000.wal");
+    let (mut reader, mut log) = (
+        WalReader::open(&OsDisk::new(), file.parent().unwrap()).unwrap(),
+        fs::read(&file).unwrap(),
+    );
+    let entry = std::iter::from_fn(|| reader.next_record().unwrap())
+        .find(|it| it.kind == RecordKind::ENTRY);
+    // The kind follows the length of the frame and its own tag.
+    log[usize::try_from(entry.unwrap().offset).unwrap() + 9] = 77;
+    fs::write(file, log).unwrap();
+    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let output = check.env_clear().args(["check", "--data-dir"]).arg(dir.path()).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("unknown record"), "{output:?}");
+    assert_eq!(output.status.code(), Some(1));
 }

@@ -30,7 +30,7 @@ pub(crate) struct Jwt {
 }
 
 impl Jwt {
-    /// Reads the keys that options such as `pub-key=FILE` name. As in etcd, unknown options have no effect.
+    /// Reads the keys that options such as `pub-key=FILE` name.
     pub(super) fn load<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Self, String> {
         let mut options = BTreeMap::new();
         for text in texts {
@@ -58,12 +58,18 @@ impl Jwt {
         };
         if let Some(signing) = &signing {
             let signature = crypto::sign(b"probe", signing, algorithm)
-                .map_err(|error| format!("priv-key cannot sign with {algorithm:?}: {error}"))?;
+                .map_err(|error| format!("priv-key cannot sign with {algorithm:?} ({error}). It must be a private key, for RSA of 2048 bits or more"))?;
             if !crypto::verify(&signature, b"probe", &verifying, algorithm).unwrap_or(false) {
                 return Err("pub-key does not belong to priv-key".to_owned());
             }
         }
         Ok(Self { algorithm, signing, verifying, ttl, options })
+    }
+
+    pub(super) fn unknown_options(&self) -> impl Iterator<Item = &String> {
+        self.options
+            .keys()
+            .filter(|name| !["sign-method", "priv-key", "pub-key", "ttl"].contains(&name.as_str()))
     }
 }
 
@@ -75,7 +81,7 @@ fn read_key<K>(
     let Some(file) = file else { return Ok(None) };
     let bytes = fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let key = parse(&bytes, algorithm);
-    key.map(Some).map_err(|error| format!("{file} has no key for {algorithm:?}: {error}"))
+    key.map(Some).map_err(|error| format!("{file} has no key for {algorithm:?} ({error}). Check its type and curve, and remove any passphrase"))
 }
 
 fn signing_key(file: &[u8], algorithm: Algorithm) -> KeyResult<EncodingKey> {
