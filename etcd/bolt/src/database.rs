@@ -1,16 +1,17 @@
 //! An open database.
 
 use crate::batch::{Action, Change};
-use crate::edit::{BUFFER_BYTES, Editor, Run};
+use crate::checked::CONDEMNED;
+use crate::edit::{BUFFER_BYTES, Editor};
 use crate::file::open_file;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
 use crate::page::{self, Content, HEADER_BYTES, Page, u64_at};
 use crate::scan::scan;
 use crate::shrink::Sweep;
 use crate::snapshot::Version;
-use crate::space::Space;
+use crate::space::{Run, Space};
 use crate::store::{OnMiss, Store};
-use crate::sums::{CONDEMNED, sum_of};
+use crate::sums::sum_of;
 use crate::tree::{BUCKET_BYTES, Tree, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
 use std::collections::VecDeque;

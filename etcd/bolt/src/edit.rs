@@ -8,16 +8,13 @@
 use crate::Error;
 use crate::batch::{Action, Change};
 use crate::page::{self, Content, HEADER_BYTES, Item, Page};
-use crate::space::Space;
+use crate::space::{Run, Space};
 use crate::store::Store;
 use crate::tree::{Cursor, Tree};
 use std::iter::Peekable;
 
 /// Writes the buffer when it has this size, which fits into the processor's cache.
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
-
-/// Pages in a row: the first one, and how many they are.
-pub(crate) type Run = (u64, u32);
 
 /// The changes of one commit.
 #[derive(Debug)]

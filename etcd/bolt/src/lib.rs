@@ -58,6 +58,7 @@
 #![forbid(unsafe_code)]
 
 mod batch;
+mod checked;
 mod database;
 mod edit;
 mod error;

@@ -5,10 +5,9 @@
 //! of the leaves before a gap. That takes a second or less for each 10 GB.
 
 use crate::Error;
-use crate::edit::Run;
 use crate::meta::{Meta, NO_FREE_LIST};
 use crate::page::{Content, Page};
-use crate::space::Space;
+use crate::space::{Run, Space};
 use crate::store::Store;
 use crate::tree::{Root, Tree};
 use bytes::Bytes;

@@ -4,6 +4,9 @@
 //! each node. So the lowest free run of any length is found in logarithmic time, and a file of 10 GB
 //! takes 1 MB of memory. Low pages are used first, which keeps the end of the file free.
 
+/// Pages in a row: the first one, and how many they are.
+pub(crate) type Run = (u64, u32);
+
 /// The pages of a file. There is no last one, because the map grows.
 #[derive(Clone, Debug)]
 pub(crate) struct Space {

@@ -1,20 +1,14 @@
 //! Checksums of the pages, which bbolt's format lacks.
 //!
 //! The checksum of each page in use is in memory, from the moment at which the page is written or first
-//! read. The file has only their total, as the [`Seal`] of each commit.
+//! read. The file has only their total, as the [`Seal`](crate::meta::Seal) of each commit.
 
 use crate::Error;
-use crate::edit::Run;
-use crate::meta::{Meta, Seal};
-use crate::space::Space;
-use crate::store::Store;
-use std::io;
+use crate::space::Run;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Stands for the checksum of a page that is free, or was not read yet.
-const UNKNOWN: u32 = 0;
-
-const CHANGED: &str = "the file is damaged: the page has changed since it was written";
+pub(crate) const UNKNOWN: u32 = 0;
 
 /// The checksum of each page, and the first damage that was found.
 #[derive(Debug, Default)]
@@ -33,7 +27,7 @@ impl Sums {
     }
 
     /// Reads or changes the checksum of a page.
-    fn with<T>(&self, page: u64, change: impl FnOnce(&mut u32) -> T) -> T {
+    pub(crate) fn with<T>(&self, page: u64, change: impl FnOnce(&mut u32) -> T) -> T {
         // A file has less than 2^30 pages.
         let page = usize::try_from(page).unwrap_or_default();
         let mut by_page = self.lock();
@@ -43,7 +37,7 @@ impl Sums {
         change(&mut by_page[page])
     }
 
-    fn get(&self, first: u64, count: usize) -> Vec<u32> {
+    pub(crate) fn get(&self, first: u64, count: usize) -> Vec<u32> {
         let by_page = self.lock();
         let known = usize::try_from(first).ok().and_then(|first| by_page.get(first..));
         known.unwrap_or_default().iter().take(count).copied().collect()
@@ -54,7 +48,7 @@ impl Sums {
         (first..first + u64::from(count)).for_each(|page| self.with(page, |sum| *sum = UNKNOWN));
     }
 
-    /// Returns the part of some pages in a [`Seal`].
+    /// Returns the part of some pages in a [`Seal`](crate::meta::Seal).
     pub(crate) fn total<'a>(&self, runs: impl IntoIterator<Item = &'a Run>) -> u32 {
         let pages = runs.into_iter().flat_map(|&(first, count)| first..first + u64::from(count));
         pages.map(|page| self.with(page, |sum| *sum)).fold(0, u32::wrapping_add)
@@ -71,92 +65,3 @@ impl Sums {
         self.damage.get().map(|&(page, problem)| Error::InvalidPage { page, problem })
     }
 }
-
-impl Store {
-    /// Writes whole pages, and then records their checksums.
-    pub(crate) fn write(&self, first: u64, pages: &[u8]) -> io::Result<()> {
-        self.file.write_at(pages, first * self.page_bytes as u64)?;
-        for (page, bytes) in (first..).zip(pages.chunks(self.page_bytes)) {
-            let written = sum_of(bytes);
-            self.sums.with(page, |sum| *sum = written);
-        }
-        Ok(())
-    }
-
-    /// Checks pages that a snapshot uses. A page that is read for the first time is taken as it is.
-    pub(crate) fn check_used(&self, first: u64, pages: &[u8]) -> Result<(), Error> {
-        for (page, bytes) in (first..).zip(pages.chunks(self.page_bytes)) {
-            let found = sum_of(bytes);
-            let is_same = self.sums.with(page, |sum| {
-                if *sum == UNKNOWN {
-                    *sum = found;
-                }
-                *sum == found
-            });
-            if !is_same {
-                return Err(self.sums.report(page, CHANGED));
-            }
-        }
-        Ok(())
-    }
-
-    /// Fills `pages` with `read`, and checks those that are in use. The caller must hold a snapshot.
-    ///
-    /// The writer may fill a free page meanwhile, or cut it off. So a checksum counts only if it is the
-    /// same before and after the read, and a difference only if a second read has one too.
-    pub(crate) fn read_checked(
-        &self,
-        first: u64,
-        pages: &mut [u8],
-        read: impl Fn(&mut [u8], u64) -> io::Result<usize>,
-    ) -> Result<(), Error> {
-        let (count, mut is_repeated) = (pages.len() / self.page_bytes, false);
-        loop {
-            let before = self.sums.get(first, count);
-            let end = read(pages, first * self.page_bytes as u64)?;
-            pages[end..].fill(0);
-            let sums = before.into_iter().zip(self.sums.get(first, count));
-            let changed = sums
-                .zip(pages.chunks(self.page_bytes))
-                .position(|((sum, after), it)| sum != UNKNOWN && sum == after && sum != sum_of(it));
-            match changed {
-                None => return Ok(()),
-                Some(at) if is_repeated => {
-                    return Err(self.sums.report(first + at as u64, CHANGED));
-                }
-                Some(_) => is_repeated = true,
-            }
-        }
-    }
-
-    /// Compares the pages of a commit with its seal, if it has one. Returns the seal that they have.
-    ///
-    /// The commit uses the pages of `space` without `others`. This reads those that were never read.
-    pub(crate) fn check_seal<'a>(
-        &self,
-        meta: &Meta,
-        space: &Space,
-        others: impl IntoIterator<Item = &'a Run>,
-    ) -> Result<Seal, Error> {
-        let (mut total, mut bytes) = (0_u32, vec![0; self.page_bytes]);
-        for page in (2..space.end()).filter(|page| space.is_used(*page)) {
-            if self.sums.with(page, |sum| *sum == UNKNOWN) {
-                let end = self.file.read_at(&mut bytes, page * self.page_bytes as u64)?;
-                self.check_used(page, &bytes[..end])?;
-            }
-            total = total.wrapping_add(self.sums.with(page, |sum| *sum));
-        }
-        let found = Seal::Total(total.wrapping_sub(self.sums.total(others)));
-        let problem = match meta.seal {
-            Seal::Condemned => CONDEMNED,
-            Seal::Total(_) if meta.seal != found => {
-                "the file is damaged: some page has changed since the last commit"
-            }
-            Seal::Total(_) | Seal::None => return Ok(found),
-        };
-        Err(self.sums.report(meta.commit % 2, problem))
-    }
-}
-
-/// The problem of a database that its user has [condemned](crate::Database::condemn).
-pub(crate) const CONDEMNED: &str = "the file is marked as damaged";
