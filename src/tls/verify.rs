@@ -4,10 +4,10 @@ use super::AllowedNames;
 use super::certificate::{Names, is_valid_for};
 use super::version_1::{self, as_version_3, readable};
 use std::sync::Arc;
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
+use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
@@ -15,7 +15,7 @@ use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, ServerName, UnixTime,
 };
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
@@ -32,6 +32,8 @@ pub(super) struct Trust<'a> {
 #[derive(Debug)]
 pub(super) struct Verifier<C> {
     chain: C,
+    /// The CAs that may use their own certificates. No list of revoked ones would cover those, so it is `None` with a list.
+    roots: Option<Arc<RootCertStore>>,
     allowed: AllowedNames,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -59,7 +61,7 @@ impl Trust<'_> {
         let mut old = CryptoProvider::clone(self.provider);
         old.signature_verification_algorithms.all = &version_1::ALGORITHMS;
         let (version_3, version_1) = (build(self.provider.clone())?, build(Arc::new(old))?);
-        Ok(self.verifier(ClientChain { version_3, version_1 }))
+        Ok(self.verifier(ClientChain { version_3, version_1 }, Some(roots.clone())))
     }
 
     /// Without `roots`, any server is accepted.
@@ -67,22 +69,37 @@ impl Trust<'_> {
         &self,
         roots: Option<Arc<RootCertStore>>,
     ) -> Result<Arc<Verifier<ServerChain>>, VerifierBuilderError> {
-        let chain = roots.map(|roots| {
+        let chain = roots.clone().map(|roots| {
             WebPkiServerVerifier::builder_with_provider(roots, self.provider.clone())
                 .with_crls(self.crls.to_vec())
                 .allow_unknown_revocation_status()
                 .build()
         });
-        Ok(self.verifier(chain.transpose()?))
+        Ok(self.verifier(chain.transpose()?, roots))
     }
 
-    fn verifier<C>(&self, chain: C) -> Arc<Verifier<C>> {
+    fn verifier<C>(&self, chain: C, roots: Option<Arc<RootCertStore>>) -> Arc<Verifier<C>> {
+        let roots = roots.filter(|_| self.crls.is_empty());
         let algorithms = self.provider.signature_verification_algorithms;
-        Arc::new(Verifier { chain, allowed: self.allowed.clone(), algorithms })
+        Arc::new(Verifier { chain, roots, allowed: self.allowed.clone(), algorithms })
     }
 }
 
 impl<C> Verifier<C> {
+    /// Returns whether webpki has refused a certificate only because it is that of a trusted CA. Go accepts it.
+    ///
+    /// webpki has checked the dates before. The handshake proves that the other side has the key of the CA, with
+    /// which it could issue any certificate.
+    fn is_trusted_ca(&self, certificate: &CertificateDer<'_>, error: &Error) -> bool {
+        // rustls has no variant for this error of webpki.
+        let is_ca = matches!(error, Error::InvalidCertificate(CertificateError::Other(other))
+            if format!("{other:?}").contains("CaUsedAsEndEntity"));
+        let (Some(roots), true) = (&self.roots, is_ca) else { return false };
+        let mut own = RootCertStore::empty();
+        own.add(certificate.clone()).is_ok()
+            && own.roots.iter().all(|it| it.name_constraints.is_none() && roots.roots.contains(it))
+    }
+
     /// Checks that a verified certificate has an allowed name.
     fn check_names(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
         let is_allowed = match &self.allowed {
@@ -138,7 +155,13 @@ impl ClientCertVerifier for Verifier<ClientChain> {
         let verified = match as_version_3(certificate) {
             Some(changed) => self.chain.version_1.verify_client_cert(&changed, intermediates, now),
             None => self.chain.version_3.verify_client_cert(certificate, intermediates, now),
-        }?;
+        };
+        let verified = match verified {
+            Err(error) if self.is_trusted_ca(certificate, &error) => {
+                ClientCertVerified::assertion()
+            }
+            verified => verified?,
+        };
         self.check_names(certificate)?;
         Ok(verified)
     }
@@ -158,7 +181,13 @@ impl ServerCertVerifier for Verifier<ServerChain> {
         // Anybody can write any name into a certificate that is not checked.
         let Some(chain) = &self.chain else { return Ok(ServerCertVerified::assertion()) };
         // Version 1 has no place for the name of a server, so Go refuses it too.
-        let verified = chain.verify_server_cert(certificate, intermediates, name, ocsp, now)?;
+        let verified = match chain.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+            Err(error) if self.is_trusted_ca(certificate, &error) => {
+                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+                ServerCertVerified::assertion()
+            }
+            verified => verified?,
+        };
         self.check_names(certificate)?;
         Ok(verified)
     }

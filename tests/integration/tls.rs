@@ -124,6 +124,42 @@ async fn refuses_clients_without_a_valid_certificate() {
     }
 }
 
+/// `openssl req -x509` writes such a certificate.
+#[tokio::test]
+async fn a_trusted_ca_may_use_its_own_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let own_ca = |name: &str, host: &str, year| {
+        let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+        (params.is_ca, params.not_after) = (IsCa::Ca(Unconstrained), date_time_ymd(year, 1, 1));
+        let (key, path) = (rcgen::KeyPair::generate().unwrap(), dir.path().join(name));
+        fs::write(&path, params.self_signed(&key).unwrap().pem()).unwrap();
+        fs::write(path.with_extension("key"), key.serialize_pem()).unwrap();
+        with(&TlsConfig::new(&path, path.with_extension("key")), |it| it.ca = Some(path.clone()))
+    };
+    let valid = own_ca("valid", LOCAL, 4000);
+    let [accepted, connected] = connect(&tls(&valid), &tls(&valid), LOCAL).await;
+    assert_eq!([reason(&accepted), reason(&connected)], ["", ""]);
+
+    // This CA has the same name as the trusted one, and another key.
+    let foreign = with(&own_ca("foreign", LOCAL, 4000), |it| it.ca.clone_from(&valid.ca));
+    let (expired, elsewhere) =
+        (own_ca("expired", LOCAL, 2020), own_ca("elsewhere", "10.0.0.1", 4000));
+    let unchecked = with(&expired, |it| it.check_servers = false);
+    let authority = Authority::new();
+    let revoking = with(&valid, |it| it.crl = Some(authority.revoke(&[66])));
+    for (server, client, side, expected) in [
+        (&valid, &foreign, 0, "CaUsedAsEndEntity"),
+        (&foreign, &valid, 1, "CaUsedAsEndEntity"),
+        (&expired, &unchecked, 0, "expired"),
+        (&expired, &expired, 1, "expired"),
+        (&elsewhere, &elsewhere, 1, "not valid for name"),
+        (&revoking, &valid, 0, "CaUsedAsEndEntity"),
+    ] {
+        let reason = reason(&connect(&tls(server), &tls(client), LOCAL).await[side]);
+        assert!(reason.contains(expected), "{expected}: {reason}");
+    }
+}
+
 #[tokio::test]
 async fn refuses_clients_without_a_certificate() {
     let authority = Authority::new();
