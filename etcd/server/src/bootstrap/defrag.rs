@@ -1,6 +1,7 @@
 //! Rewrites the database without its free pages, before the member opens it.
 
-use raftwire_bolt::{Batch, Database, Error, Options, Snapshot};
+use crate::state::database_options;
+use raftwire_bolt::{Batch, Database, Error, Snapshot};
 use std::fs::{self, File};
 use std::path::Path;
 use tracing::{info, warn};
@@ -21,9 +22,7 @@ pub(super) fn at_start(dir: &Path, threshold_mib: u64) {
 }
 
 fn defragment(dir: &Path, copy: &Path, threshold: u64) -> Result<(), Error> {
-    let (path, mut options) = (dir.join("db"), Options::default());
-    // etcd has no buckets in buckets, and the copy would lose them.
-    options.is_nested = false;
+    let (path, options) = (dir.join("db"), database_options());
     let old = path.exists().then(|| Database::open(&path, &options)).transpose()?;
     let (size, used) = old.as_ref().map_or((0, 0), |old| (old.size(), old.size_in_use()));
     let Some(old) = old.filter(|_| size.saturating_sub(used) >= threshold) else {

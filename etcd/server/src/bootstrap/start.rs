@@ -36,8 +36,6 @@ enum StartError {
     Config(#[from] ConfigError),
     #[error("{0}")]
     InitialCheck(#[from] InitialCheckError),
-    #[error("--max-request-bytes is too small for the name and the addresses of this member")]
-    RequestLimit,
     #[error("{0}")]
     Ports(#[from] PortsError),
     #[error("cannot start a thread: {0}")]
@@ -148,7 +146,7 @@ async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), 
     let attributes = MemberAttributes { name, client_urls };
     while let Err(error) = publish(&parts.member, &parts.others, attributes.clone()).await {
         if error == crate::error::Error::RequestTooLarge {
-            return Err(StartError::RequestLimit);
+            return Err(ConfigError::RequestLimit.into());
         }
         sleep(PUBLISH_PAUSE).await;
     }

@@ -20,23 +20,27 @@ impl ClusterVersion {
         Some(Self(numbers.next()??, numbers.next()??))
     }
 
+    fn is_before_3_5(self) -> bool {
+        self > Self::UNDECIDED && self < Self(3, 5)
+    }
+
     /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
     ///
     /// etcd 3.4 panics if it gets the newer requests. etcd 3.7 panics if it gets the old ones.
     pub(crate) fn needs_v2_requests(self) -> bool {
-        self > Self::UNDECIDED && self < Self(3, 5)
+        self.is_before_3_5()
     }
 
     /// Returns whether an entry must have a new password itself.
     ///
     /// etcd 3.4 does not know the field for the hash, and would give the user an empty password.
     pub(crate) fn needs_plain_passwords(self) -> bool {
-        self.needs_v2_requests()
+        self.is_before_3_5()
     }
 
     /// Returns whether a simple token ends with the index of its entry. Since etcd 3.5 it has the index before.
     pub(crate) fn has_tokens_of_3_4(self) -> bool {
-        self.needs_v2_requests()
+        self.is_before_3_5()
     }
 
     /// Returns whether the database names its own version. That began with etcd 3.6.

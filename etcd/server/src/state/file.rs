@@ -30,7 +30,7 @@ fn check(records: &Snapshot, path: &Path) -> io::Result<()> {
     }
 }
 
-fn database_options() -> raftwire_bolt::Options {
+pub(crate) fn database_options() -> raftwire_bolt::Options {
     let mut options = raftwire_bolt::Options::default();
     // etcd has no such buckets.
     options.is_nested = false;

@@ -39,7 +39,7 @@ pub(crate) use apply::State;
 pub(crate) use cluster::Cluster;
 pub(crate) use cluster_version::ClusterVersion;
 pub use cluster_version::ETCD_VERSION;
-pub(crate) use file::{check_database, io_error};
+pub(crate) use file::{check_database, database_options, io_error};
 pub use ids::{cluster_id, member_id};
 pub(crate) use request::{ALARM, Proposal, User, is_slow};
 pub use request::{
