@@ -32,7 +32,8 @@ pub(super) struct Trust<'a> {
 #[derive(Debug)]
 pub(super) struct Verifier<C> {
     chain: C,
-    /// The CAs that may use their own certificates. No list of revoked ones would cover those, so it is `None` with a list.
+    /// The trusted CAs, which may connect with their own certificates. It is `None` if there is a revocation list,
+    /// because those certificates would not be checked against it.
     roots: Option<Arc<RootCertStore>>,
     allowed: AllowedNames,
     algorithms: WebPkiSupportedAlgorithms,

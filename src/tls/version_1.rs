@@ -2,7 +2,8 @@
 //!
 //! Go accepts them, and webpki reads only version 3. A certificate in version 1 means the same as one in
 //! version 3 without extensions. So [`as_version_3`] inserts the version, and webpki makes all its checks on
-//! the result. The CA has signed the original, so [`ALGORITHMS`] remove the version again.
+//! the result. The signature of the CA covers the original bytes. So the verifiers in [`ALGORITHMS`] take the inserted
+//! version out before they check that signature.
 //!
 //! These bytes come from anybody, so this file does not use yasna, which overflows on huge lengths.
 

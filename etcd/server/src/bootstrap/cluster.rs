@@ -199,7 +199,7 @@ async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterEr
     let others = others.iter().flatten().chain(&own).filter(|url| !advertised.contains(url));
     let listed = list(others, client, ANSWER_TIME_MAX).await;
     let (cluster, members) = listed.ok_or(ClusterError::NoAnswer)?;
-    // etcd looks for the addresses that --initial-cluster has for the name of this member.
+    // As in etcd, this member also recognises itself by the addresses that --initial-cluster lists under its name.
     let all: Vec<_> = members.iter().map(ListedMember::urls).collect();
     let this = hosts::position(&all, &[advertised, &own], hosts::PATIENCE).await;
     let this = this.map_err(FoundersError::from)?.ok_or(ClusterError::NotAdded)?;

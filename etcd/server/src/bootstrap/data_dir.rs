@@ -113,7 +113,7 @@ impl DataDir {
                 last + 1
             )));
         }
-        // A snapshot file must stand for the entries that the log lacks.
+        // If the log does not begin with the first entry, a snapshot file must cover the missing entries.
         let lacks_up_to = if log.last < newest { newest } else { log.first.saturating_sub(1) };
         if from < lacks_up_to {
             return Err(NodeError::NoSnapshot);
@@ -146,7 +146,7 @@ impl DataDir {
             ));
         }
         if index == 0 {
-            // A new log takes the place of its folder.
+            // A new log is created by renaming a temporary folder over the folder for the log.
             let mut names = self.disk.list(&self.wal).unwrap_or_default().into_iter();
             return match names.find(|name| self.wal != usual && !name.ends_with(".tmp")) {
                 Some(name) => refuse(format!(

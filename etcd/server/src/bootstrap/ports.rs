@@ -47,9 +47,9 @@ pub(super) enum PortsError {
 struct Plan<'a> {
     flag: &'static str,
     url: &'a ListenUrl,
-    /// `None` is for members.
+    /// What the port serves to clients. It is `None` for a port that accepts other members.
     serves: Option<Serves>,
-    /// The flag has the address with and without TLS.
+    /// Whether the flag lists this address twice, once with TLS and once without.
     has_both: bool,
 }
 
@@ -218,7 +218,7 @@ impl Ports {
         let PortsConfig { raft_read_timeout: read, raft_write_timeout: write, .. } = self.config;
         Server::start_with(node, options, disk, |transport| {
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
-            // Otherwise the system would end a stream before the timeout does.
+            // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
         })
     }

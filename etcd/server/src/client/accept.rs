@@ -25,7 +25,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Files that connections must leave for the log, the database and the other members, as in etcd.
 const RESERVED_FILES: u64 = 150;
 
-/// Anybody who reaches a port can be rejected at any rate. So the log gets only this many lines in a period.
+/// Anybody who reaches a port can cause any number of rejections. So the log gets only this many lines in a period.
 const REJECTIONS_MAX: u32 = 50;
 const REJECTIONS_PERIOD: Duration = Duration::from_secs(10);
 
@@ -37,7 +37,7 @@ const TLS_HANDSHAKE: u8 = 22;
 pub(crate) struct Port {
     pub(crate) listener: Listener,
     pub(crate) tls: Option<Tls>,
-    /// Whether clients may also come without the TLS.
+    /// Whether the port also accepts connections without TLS.
     pub(crate) is_tls_optional: bool,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct StallLimit<W> {
     writer: W,
     /// Whether the client must keep reading the current response.
     is_limited: Arc<AtomicBool>,
-    /// When the client must have read so many further bytes.
+    /// The deadline of the client, and how many more bytes it must read before it.
     due: Option<(Pin<Box<Sleep>>, usize)>,
 }
 

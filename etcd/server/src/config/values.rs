@@ -46,7 +46,7 @@ pub(crate) struct Values {
         default_value = "http://localhost:2379"
     )]
     pub(crate) listen_client_urls: Vec<ListenUrl>,
-    /// Addresses for the JSON gateway, which --listen-client-urls then no longer serve
+    /// Addresses for the JSON gateway. With them, the addresses of --listen-client-urls have no gateway
     #[arg(long, value_name = "URL,...", value_delimiter = ',')]
     pub(crate) listen_client_http_urls: Vec<ListenUrl>,
     /// Addresses of this member for the other members

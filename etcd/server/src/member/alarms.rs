@@ -13,7 +13,8 @@ use tracing::warn;
 /// How often a member compares its database with the quota.
 const QUOTA_PERIOD: Duration = Duration::from_millis(500);
 
-/// The first pages of the ten buckets do not count. etcd needs no page for a small bucket.
+/// The first page of each of the ten buckets does not count against the quota, because etcd needs no page for a small
+/// bucket.
 const BUCKETS_BYTES: u64 = 10 * 4096;
 
 /// Raises an alarm about a member, on all members.

@@ -18,7 +18,7 @@ use tonic::Code;
 pub(crate) struct MethodName {
     /// The service, the name, and the kind.
     pub(crate) labels: [&'static str; 3],
-    /// Whether a call may take any time, so that none is slow.
+    /// Whether a call may wait for any time. Such a call gets no warning about being slow.
     pub(crate) may_last: bool,
 }
 

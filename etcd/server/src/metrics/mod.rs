@@ -32,7 +32,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers the metrics beside those of other crates.
+    /// Adds the metrics of the server to a registry, which may have those of consensus and of the transport already.
     ///
     /// # Errors
     ///

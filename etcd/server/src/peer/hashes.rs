@@ -18,13 +18,13 @@ pub(crate) enum Running {
         /// The current revision of the member, if it tells.
         revision: Option<i64>,
     },
-    /// The member has no running hashes, because it is one of etcd.
+    /// The member has no running hashes, because it runs etcd.
     Lacking,
     /// The member does not answer, or has forgotten the revision.
     Unknown,
 }
 
-/// The hash of a member, or why there is none.
+/// The id of another member, and either the hash of its data or the reason why it has sent none.
 pub(crate) type PeerHash = (MemberId, Result<HashKv, NoHash>);
 
 /// Why a member has not sent the hash that etcd compares.
@@ -41,7 +41,7 @@ pub(crate) enum NoHash {
 }
 
 impl Others {
-    /// Returns the running hash of each at a revision.
+    /// Returns the running hash of each other member at a revision.
     pub(crate) async fn running_hashes(&self, revision: i64) -> Vec<(MemberId, Running)> {
         let request = Request::get(format!("{RUNNING_HASH}{revision}")).body(Bytes::new());
         let answers = self.ask(request, ANSWER_TIME_MAX).await.into_iter();
@@ -50,7 +50,7 @@ impl Others {
     }
 
     fn read_running(&self, id: MemberId, response: &Response<Bytes>) -> Option<Running> {
-        // etcd names its cluster only on the paths that it knows.
+        // A member of etcd sends its cluster id only in responses for paths that it knows.
         if response.status() == StatusCode::NOT_FOUND && text(response, CLUSTER_ID).is_none() {
             return Some(Running::Lacking);
         }
@@ -65,7 +65,7 @@ impl Others {
         Some(Running::Hash { hash, revision })
     }
 
-    /// Returns the hash that etcd compares, of each at a revision. A member reads its whole database for it.
+    /// Returns the `HashKV` of each other member at a revision. Each of them reads its whole database for it.
     pub(crate) async fn hashes(&self, revision: i64, time_max: Duration) -> Vec<PeerHash> {
         let request = Request::get(HASH)
             .header(header::CONTENT_TYPE, "application/json")
@@ -95,7 +95,7 @@ impl Others {
         }
     }
 
-    /// Returns whether a response is that of a member. By now, another one may have its address.
+    /// Returns whether a response comes from the expected member. Another member may have taken over the address.
     fn is_from(&self, id: MemberId, response: &Response<Bytes>) -> bool {
         let number = |name| u64::from_str_radix(text(response, name)?, 16).ok();
         number(CLUSTER_ID) == Some(self.member.cluster_id)

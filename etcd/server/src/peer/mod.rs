@@ -5,7 +5,7 @@
 //! answers         answers other members
 //! client          sends requests, and keeps connections
 //! others          asks the other members for their versions
-//! hashes          asks them for hashes of their data
+//! hashes          asks the other members for hashes of their data
 //! leader          forwards the requests that only the leader can answer
 //! renewal_queue   collects renewals of leases into batches
 //! renewals        forwards those batches

@@ -38,7 +38,8 @@ impl ClusterVersion {
         self.is_before_3_5()
     }
 
-    /// Returns whether a simple token ends with the index of its entry. Since etcd 3.5 it has the index before.
+    /// Returns whether a simple token ends with the log index of the login. From etcd 3.5 on, it ends with that index
+    /// minus 1.
     pub(crate) fn has_tokens_of_3_4(self) -> bool {
         self.is_before_3_5()
     }

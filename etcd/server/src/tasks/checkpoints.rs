@@ -27,7 +27,8 @@ async fn write(member: &Member, ids: &[i64]) {
     let checkpoints = checkpoints(member, ids);
     // If this fails, the leases only live longer.
     let _ = leases::checkpoint(member, checkpoints.clone()).await;
-    // A renewal removes only a checkpoint that is applied. So those since the first look have removed none.
+    // A renewal resets only a checkpoint that is applied already. So a lease that was renewed while this checkpoint was
+    // in the log still has it.
     let is_renewed = |it: &&LeaseCheckpoint| {
         remaining(member, it.id).is_none_or(|(_, seconds)| seconds > it.remaining_ttl)
     };

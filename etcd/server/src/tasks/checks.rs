@@ -27,7 +27,8 @@ pub(crate) enum InitialCheckError {
     Differs(MemberId),
 }
 
-/// Compares this member with the others, if the gate is on. Call it before clients are served.
+/// Compares the data of this member with that of the others, if the feature gate `InitialCorruptCheck` is on. Call it
+/// before clients are served.
 pub(crate) async fn check_initially(
     member: &Member,
     others: &Others,

@@ -11,7 +11,7 @@ use raftwire_mvcc::messages::RangeRequest;
 pub(super) struct Tally {
     /// Whether more than half of the voters, and at least two, have the same answer.
     pub(super) has_majority: bool,
-    /// The members outside of the majority. Without one, those whose answer is not that of this member.
+    /// The members that disagree with the majority. If there is no majority, those that disagree with this member.
     pub(super) suspects: Vec<MemberId>,
 }
 
@@ -85,7 +85,7 @@ mod tests {
             (&[1, 2, 3], "abc", false, &[2, 3]),
             (&[1, 2], "ab", false, &[2]),
             (&[1, 2, 3, 4, 5], "abb--", false, &[2, 3]),
-            // Learners have no vote, and a single voter convicts none of them.
+            // The answers of learners do not count for a majority. One voter alone is no majority against a learner.
             (&[1, 2], "abbb", false, &[2, 3, 4]),
             (&[2], "ab", false, &[2]),
             (&[2, 3], "abb", true, &[1]),

@@ -25,7 +25,7 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const PREFIX_BYTES: usize = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The answers that another try does not change.
+/// The errors of the discovery service after which a repeated call would fail again.
 const REFUSALS: [&str; 3] = ["authentication failed", "permission denied", "user name is empty"];
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -79,7 +79,7 @@ pub(super) fn tls(config: &RegistryConfig, folder: &Path) -> Result<Tls, Founder
 
 pub(super) struct Client<'a> {
     config: &'a RegistryConfig,
-    /// Never empty. The first one is in use.
+    /// The addresses of the discovery service. There is at least one, and calls go to the first.
     endpoints: Vec<Endpoint>,
     tls: Option<Tls>,
     connection: Option<Connection>,

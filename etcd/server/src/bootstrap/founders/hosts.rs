@@ -24,7 +24,7 @@ pub(in crate::bootstrap) struct Unresolved {
 
 /// Returns which of the `members` has one of the `wanted` lists of addresses.
 ///
-/// Names are resolved only if no list is written in the same way.
+/// Host names are resolved only if no member has exactly the same text as a wanted list.
 pub(in crate::bootstrap) async fn position(
     members: &[Vec<PeerUrl>],
     wanted: &[&[PeerUrl]],

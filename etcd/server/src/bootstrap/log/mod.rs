@@ -34,7 +34,7 @@ pub(super) fn start(settings: &Settings) -> Result<(), String> {
     let log = Log { format: config.log_format, outputs: Arc::new(Mutex::new(outputs)) };
     let from =
         |level| tracing_subscriber::registry().with(LevelFilter::from(level)).with(log.clone());
-    // No level hides that a setting has no effect.
+    // The warnings about ignored settings appear at every log level.
     tracing::subscriber::with_default(from(Level::WARN), || {
         settings.all_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     });

@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 /// What is wrong with the certificates, one line each.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// Connections fail because of these.
+    /// The faults that make connections fail.
     pub(super) faults: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
@@ -58,7 +58,7 @@ impl Findings {
 
     /// Checks that clients find the hosts of the advertised URLs in the certificate.
     ///
-    /// A miss is no fault, because clients may use other addresses.
+    /// A host that the certificate lacks gets only a warning, because clients may connect through other addresses.
     pub(super) fn check_client_urls(&mut self, config: &Config, tls: &Tls) -> Result<(), TlsError> {
         let path = &tls.config().certificate.certificate;
         let chain = Certificate::read_all(path)?;

@@ -78,7 +78,7 @@ impl Requests {
             self.rest.advance(self.rest.len() - self.rest.trim_ascii_start().len());
             match self.rest.first().copied() {
                 Some(b'{') => break,
-                // A watch of etcd goes on after a stray quote or bracket, and scripts may rely on that.
+                // etcd keeps a watch open if its body has a stray quote or bracket, and scripts may rely on that.
                 Some(_) if self.has_returned_any => return Ok(None),
                 Some(_) => return Err(invalid("a request must be an object of JSON")),
                 None if self.receive(deadline).await? => {}

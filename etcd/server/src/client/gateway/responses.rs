@@ -32,7 +32,7 @@ pub(super) struct Responses {
     parts: Parts,
     writer: JsonWriter,
     is_stream: bool,
-    /// The place of the writer's input in the session.
+    /// The permit of the session for the response that is being converted.
     place: Option<Permit>,
     deadline: Option<Instant>,
     _open: (Option<Permit>, Option<TaskTrackerToken>),

@@ -48,7 +48,8 @@ impl Gateway {
         memory: Budget,
         streams_max: u32,
     ) -> Self {
-        // etcd's gateway calls the methods on one connection. So the limit of a connection is for all its clients.
+        // etcd's gateway sends all calls over one gRPC connection. So --max-concurrent-streams limits all clients of
+        // the gateway together.
         let calls_max = if streams_max == 0 { usize::MAX } else { streams_max as usize };
         let open_calls = Arc::new(Semaphore::new(calls_max.min(Semaphore::MAX_PERMITS)));
         Self { dispatcher, calls, open_calls, memory, descriptors: OnceLock::new() }
@@ -106,7 +107,8 @@ impl Session {
         }
     }
 
-    /// Replaces the call that follows an upgrade to a WebSocket. It refers to the session, so take it at the end.
+    /// Stores the call that serves a WebSocket after the upgrade, and returns the one stored before. That call keeps
+    /// the session alive, so replace it with `None` when the connection ends.
     pub(in crate::client) fn replace_upgraded(
         &self,
         call: Option<BoxFuture<'static, ()>>,
@@ -122,7 +124,7 @@ impl Session {
         Ok((own, self.gateway.memory.reserve(bytes).await))
     }
 
-    /// Polls `response` only while the connection has a place for its result. Returns that place, too.
+    /// Polls `response` only while the connection may hold one more response. Returns the permit for that, too.
     pub(super) async fn with_place<F: Future>(&self, response: F) -> (F::Output, Option<Permit>) {
         let mut response = pin!(response);
         loop {

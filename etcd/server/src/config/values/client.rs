@@ -21,10 +21,10 @@ pub(crate) struct ClientConfig {
     /// Serve the methods as JSON under /v3/
     #[arg(long = "enable-grpc-gateway", default_value_t = true)]
     pub(crate) has_gateway: bool,
-    /// Web pages that may read the responses of plain HTTP. Nothing or * allows all
+    /// Origins of the web pages that may read HTTP responses. An empty list or * allows all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',', default_value = "*")]
     pub(crate) cors: Vec<String>,
-    /// Host names that plain HTTP without TLS may ask for. Nothing or * allows all
+    /// Host names that an HTTP request without TLS may use. An empty list or * allows all
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "*")]
     pub(crate) host_whitelist: Vec<String>,
 }

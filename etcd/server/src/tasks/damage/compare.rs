@@ -51,13 +51,13 @@ async fn compare_running(member: &Member, others: &Others, tie: &Notify) -> i64 
     }
 }
 
-/// What a member has, compared with this one.
+/// The running hash of another member, or how its revision differs from that of this member.
 #[derive(PartialEq, Eq)]
 enum Answer {
     Hash(u64),
-    /// The same entries have led to fewer revisions there.
+    /// The other member has applied the same entries, but has a lower revision.
     Fewer,
-    /// The same entries have led to more revisions there.
+    /// The other member has applied the same entries, but has a higher revision.
     More,
 }
 
@@ -77,7 +77,8 @@ async fn tally_running(member: &Member, others: &Others, revision: i64) -> Optio
     Some(Tally::new(member, Answer::Hash(own), answers))
 }
 
-/// Compares the whole databases: if etcd has written this one, if members of etcd exist, and after a tie.
+/// Compares hashes of the whole databases. That is due if etcd wrote this member's file last, if other members run
+/// etcd, or if the running hashes differ without a majority.
 async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
     let (mut findings, mut is_due) = (Findings::default(), !member.store().is_verified());
     let mut retry = PERIOD;

@@ -70,7 +70,7 @@ impl Host {
         Running::new(&mut self.command(flags)).ready()
     }
 
-    /// Asserts that the member ends with `reason`, and changes no file. Returns its log.
+    /// Starts the member, and asserts that it exits, logs `reason`, and changes no file. Returns the log.
     #[track_caller]
     fn refuses(&self, flags: &[&str], reason: &str) -> String {
         let before = self.hashes();
