@@ -113,7 +113,10 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Returns the data of a raft snapshot, which must have the members. By default it is JSON.
     ///
-    /// The member's own thread may call this method, so it must be fast.
+    /// The state is exactly at the index of the snapshot during the call, so the data may describe
+    /// more of it. The member's own thread calls this method, so it must be fast.
+    ///
+    /// A member saves the snapshot of a leader with the data that the leader has sent.
     fn encode_members(&self, members: &Members) -> Bytes {
         members_tree::encode(members)
     }
@@ -127,7 +130,7 @@ pub trait StateMachine: Send + Sync + 'static {
         members_tree::decode(data)
     }
 
-    /// Checks the data of a raft snapshot. The member keeps only the members in it.
+    /// Checks the data of a raft snapshot. The member reads only the members in it.
     ///
     /// # Errors
     ///

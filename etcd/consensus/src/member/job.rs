@@ -25,7 +25,7 @@ pub(super) enum JobKind<S: StateMachine> {
     /// Commits the state.
     Commit { machine: Arc<S> },
     /// Commits the state, and writes a snapshot file.
-    Save { machine: Arc<S>, members: Members, metadata: SnapshotMetadata, dir: SnapshotDir },
+    Save { machine: Arc<S>, snapshot: Snapshot, dir: SnapshotDir },
     /// Loads the snapshot that a leader sent, and writes its file.
     Load { machine: Arc<S>, message: Message, state: ReceivedState, dir: SnapshotDir },
     /// Drops states.
@@ -94,9 +94,8 @@ impl<S: StateMachine> Job<S> {
                 machine.commit().map_err(NodeError::State)?;
                 JobResult::Committed
             }
-            JobKind::Save { machine, members, metadata, dir } => {
+            JobKind::Save { machine, snapshot, dir } => {
                 machine.commit().map_err(NodeError::State)?;
-                let snapshot = Snapshot { data: Some(machine.encode_members(&members)), metadata };
                 dir.save(&snapshot)?;
                 JobResult::Saved { metadata: snapshot.metadata }
             }
@@ -143,7 +142,7 @@ fn load<S: StateMachine>(
     }
     let path = file.save(metadata.index).map_err(io::Error::other)?;
     let state = machine.load(path, metadata.index)?;
-    let snapshot = Snapshot { data: Some(machine.encode_members(&members)), metadata };
+    let snapshot = Snapshot { data: Some(data), metadata };
     dir.save(&snapshot).map_err(io::Error::other)?;
     Ok(LoadedState { state, members, file })
 }

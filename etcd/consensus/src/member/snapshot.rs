@@ -36,6 +36,8 @@ pub(super) struct SnapshotSchedule {
     pub(super) log_bytes: u64,
     /// Whether a job is writing a snapshot.
     is_writing: bool,
+    /// Whether the caller has asked for a snapshot.
+    is_requested: bool,
 }
 
 /// A log of this size needs a snapshot even if it has few entries, because a restart reads the
@@ -45,7 +47,8 @@ const LARGE_LOG_BYTES: u64 = 2 * SEGMENT_BYTES;
 impl SnapshotSchedule {
     /// Returns whether a snapshot is due `entries` after the last one.
     fn is_due(&self, entries: u64, entries_min: u64) -> bool {
-        !self.is_writing && (entries >= entries_min.max(1) || self.log_bytes >= LARGE_LOG_BYTES)
+        let entries_min = if self.is_requested { 1 } else { entries_min.max(1) };
+        !self.is_writing && (entries >= entries_min || self.log_bytes >= LARGE_LOG_BYTES)
     }
 }
 
@@ -91,9 +94,7 @@ impl<S: StateMachine> Member<S> {
     /// Raft asks again if this call does not make it, and also sends it only when it asks again.
     pub(super) fn offer_snapshot(&mut self) {
         let index = self.applied.index;
-        // After a restart the state is newer for a while.
-        let is_exact = !self.is_applying && index >= self.durable_index.max(1);
-        if !self.raft.take_snapshot_request() || !is_exact {
+        if !self.raft.take_snapshot_request() || !self.is_state_exact() {
             return;
         }
         let state = Arc::new(self.machine.snapshot());
@@ -103,6 +104,18 @@ impl<S: StateMachine> Member<S> {
         let data = Some(self.machine.encode_members(&self.members));
         let snapshot = Snapshot { data, metadata: self.applied_metadata() };
         self.raft.offer_snapshot(Some(snapshot));
+    }
+
+    /// Returns whether the state machine is at the last applied entry. After a restart it is
+    /// further for a while.
+    fn is_state_exact(&self) -> bool {
+        !self.is_applying && self.applied.index >= self.durable_index.max(1)
+    }
+
+    /// Writes a snapshot to disk soon. It covers at least the entries that are applied now.
+    pub fn snapshot_now(&mut self) {
+        let index = self.applied.index.max(self.durable_index);
+        self.snapshot_schedule.is_requested |= self.is_applying || index > self.snapshot.index;
     }
 
     /// Returns the state that belongs to a `MsgSnap` of this member. The caller sends it behind the
@@ -124,14 +137,15 @@ impl<S: StateMachine> Member<S> {
     /// Returns a job that writes a snapshot file, if one is due.
     pub(super) fn save_job(&mut self) -> Option<JobKind<S>> {
         let entries = self.applied.index.saturating_sub(self.snapshot.index);
-        if self.is_applying || !self.snapshot_schedule.is_due(entries, self.config.snapshot_entries)
-        {
+        let is_due = self.snapshot_schedule.is_due(entries, self.config.snapshot_entries);
+        if !is_due || !self.is_state_exact() {
             return None;
         }
-        (self.snapshot_schedule.is_writing, self.snapshot_schedule.log_bytes) = (true, 0);
-        let (machine, metadata) = (self.machine.clone(), self.applied_metadata());
-        let (members, dir) = (self.members.clone(), self.snapshot_dir.clone());
-        Some(JobKind::Save { machine, members, metadata, dir })
+        self.snapshot_schedule = SnapshotSchedule { is_writing: true, ..Default::default() };
+        let data = Some(self.machine.encode_members(&self.members));
+        let snapshot = Snapshot { data, metadata: self.applied_metadata() };
+        let (machine, dir) = (self.machine.clone(), self.snapshot_dir.clone());
+        Some(JobKind::Save { machine, snapshot, dir })
     }
 
     /// Returns a job that commits the state, once in a tick.
@@ -369,10 +383,12 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_due_after_many_entries_or_many_bytes() {
-        let schedule = |log_bytes| SnapshotSchedule { log_bytes, is_writing: false };
+        let schedule = |log_bytes| SnapshotSchedule { log_bytes, ..Default::default() };
         assert!(!schedule(1 << 20).is_due(9, 10));
         assert!(schedule(1 << 20).is_due(10, 10));
         assert!(schedule(LARGE_LOG_BYTES).is_due(9, 10));
+        let requested = SnapshotSchedule { is_requested: true, ..schedule(0) };
+        assert!(requested.is_due(1, 10) && !requested.is_due(0, 10));
         assert!(!SnapshotSchedule { is_writing: true, ..schedule(1 << 20) }.is_due(10, 10));
     }
 }

@@ -40,6 +40,7 @@ pub(super) enum ClientRequest {
     Read { answer: Answer<Result<(), ReadError>> },
     Change { change: MemberChange, answer: Answer<Result<(), ProposeError>> },
     Campaign,
+    Snapshot,
     TransferLeader { to: MemberId },
     Stop,
 }

@@ -203,6 +203,12 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().request(ClientRequest::Campaign);
     }
 
+    /// Writes a snapshot to disk soon, without waiting for it. It covers at least the entries that
+    /// the state machine has applied now.
+    pub fn snapshot_now(&self) {
+        self.mailbox().request(ClientRequest::Snapshot);
+    }
+
     /// Asks the leader to hand over to `to`, without waiting for the result.
     pub fn transfer_leader(&self, to: MemberId) {
         self.mailbox().request(ClientRequest::TransferLeader { to });

@@ -289,6 +289,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 }
             }
             ClientRequest::Campaign => self.member.campaign(),
+            ClientRequest::Snapshot => self.member.snapshot_now(),
             ClientRequest::TransferLeader { to } => self.member.transfer_leader(to),
             ClientRequest::Stop => self.is_stopping = true,
         }

@@ -27,6 +27,28 @@ fn a_written_snapshot_commits_no_entries_that_are_not_on_disk() {
 }
 
 #[test]
+fn a_requested_snapshot_waits_until_the_log_has_reached_the_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = config(1, 3, dir.path());
+    let mut member = open(&config);
+    member.receive(append(2, (3, 1), 20, 20)).unwrap();
+    turns(&mut member);
+    crate::StateMachine::commit(&**member.machine()).unwrap();
+    member.close().unwrap();
+    let mut member = try_open(&config).unwrap();
+    member.snapshot_now();
+    member.end_turn().unwrap();
+    assert!(member.applied.index > 0 && member.take_job().is_none());
+    turns(&mut member);
+    let written = member.take_job().expect("requested").run().unwrap();
+    member.finish_job(written).unwrap();
+    assert_eq!(member.snapshot.index, 20);
+    member.receive(append(2, (20, 2), 21, 21)).unwrap();
+    turns(&mut member);
+    assert!(member.take_job().is_none());
+}
+
+#[test]
 fn a_received_snapshot_commits_no_entries_after_it() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(1, 3, dir.path());
