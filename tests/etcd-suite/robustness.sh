@@ -62,7 +62,9 @@ result() {
   local found errors
   local violation='Linearization illegal|(Watch|Serializable) validation failed|hash mismatch|mismatching entries'
   local slow='Requiring minimal [0-9.]+ qps' timeout='linearization: (Timeout|DeadlineExceeded)'
-  errors=$(grep -aE '^ +(main_test|traffic|execute)\.go:[0-9]+: +[^ ]|^ +\sError: |^panic: ' "$1" | grep -vE "$slow|$timeout") || true
+  # A line of the test's own, a failed assertion, or a panic of the test or of a member.
+  local failure='    (main_test|traffic|execute)\.go:[0-9]+: +[^ ]|\sError: {6}|(^|\): )panic: |panicked at'
+  errors=$(grep -aoE "($failure).*" "$1" | grep -vE "$slow|$timeout") || true
   if grep -qa 'Validating linearizable operations' "$1" && ! grep -qa 'Linearization success' "$1"; then
     timeout+='|^panic: test timed out'
     errors=$(grep -vE "$timeout" <<<"$errors") || true
