@@ -100,6 +100,11 @@ cached() {
     mv -T "$new" "$entry" 2>/dev/null || rm -rf "$new"
 }
 
+# Prints the name of the archive that the steps `restore` and `store` use.
+dependencies_archive() {
+    echo "$cache/dependencies-$({ rustc -vV && cc --version; } | sha256sum | cut -c -16).tar"
+}
+
 need_release() {
     git cat-file -e "$released^{commit}" || fail "this clone lacks the commit $released; run git fetch --unshallow"
 }
