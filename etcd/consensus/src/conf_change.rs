@@ -3,7 +3,7 @@
 //! A joint change is a `ConfChangeV2`. Servers of etcd 3.4 to 3.7 end when they apply one. So use
 //! joint changes only in clusters without etcd. All other changes are `ConfChange`s, as in etcd.
 
-use crate::membership::MemberChange;
+use crate::membership::{ChangeKind, MemberChange};
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::error::DecodeError;
@@ -45,6 +45,8 @@ pub(crate) struct CommittedChange {
     pub(crate) conf_change: ConfChangeV2,
     /// The changes of single members.
     pub(crate) changes: Vec<MemberChange>,
+    /// The context of a change of one member.
+    context: Option<Bytes>,
 }
 
 /// etcd's JSON form of a member.
@@ -55,6 +57,8 @@ struct MemberJson {
     peer_urls: Option<Vec<String>>,
     #[serde(rename = "isLearner", default, skip_serializing_if = "std::ops::Not::not")]
     is_learner: bool,
+    #[serde(skip_deserializing, skip_serializing_if = "String::is_empty")]
+    name: String,
     #[serde(rename = "isPromote", default, skip_serializing_if = "std::ops::Not::not")]
     is_promote: bool,
 }
@@ -71,6 +75,15 @@ struct JointJson {
 
 /// Returns the entry that proposes `change` for the client's `request`.
 pub(crate) fn propose(request: u64, change: &MemberChange) -> Result<Entry, ChangeError> {
+    propose_named(request, change, "")
+}
+
+/// Returns an entry like [`propose`], with the name of the member. etcd names only its founders.
+pub(crate) fn propose_named(
+    request: u64,
+    change: &MemberChange,
+    name: &str,
+) -> Result<Entry, ChangeError> {
     let (entry_type, data) = match change {
         MemberChange::Joint(_) | MemberChange::LeaveJoint => {
             (EntryType::CONF_CHANGE_V2, joint(request, change)?.encode(Dialect::V3_6))
@@ -79,7 +92,7 @@ pub(crate) fn propose(request: u64, change: &MemberChange) -> Result<Entry, Chan
             let (single, member) = single(change)?;
             let context = match change {
                 MemberChange::Remove { .. } => None,
-                _ => Some(json(&member)),
+                _ => Some(json(&MemberJson { name: name.to_owned(), ..member })),
             };
             let ConfChangeSingle { change_type, node_id } = single;
             let change = ConfChange { id: request, change_type, node_id, context };
@@ -98,6 +111,8 @@ impl CommittedChange {
                 ConfChange::decode(&data).map_err(ChangeError::Malformed)?;
             let member: Option<MemberJson> = match context.as_deref() {
                 None | Some([]) => None,
+                // etcd does not read the context of a removal.
+                Some(_) if change_type == ConfChangeType::REMOVE_NODE => None,
                 Some(context) => Some(parse(context)?),
             };
             let change = member_change(change_type, node_id, member.as_ref())?;
@@ -105,7 +120,8 @@ impl CommittedChange {
                 changes: vec![ConfChangeSingle { change_type, node_id }],
                 ..ConfChangeV2::default()
             };
-            return Ok(Self { request: id, conf_change, changes: change.into_iter().collect() });
+            let changes = change.into_iter().collect();
+            return Ok(Self { request: id, conf_change, changes, context });
         }
         let conf_change = ConfChangeV2::decode(&data).map_err(ChangeError::Malformed)?;
         let context: JointJson = match conf_change.context.as_deref() {
@@ -118,7 +134,25 @@ impl CommittedChange {
             let member = context.members.get(position).filter(|member| member.id == node_id.0);
             changes.extend(member_change(change_type, node_id, member)?);
         }
-        Ok(Self { request: context.request, conf_change, changes })
+        Ok(Self { request: context.request, conf_change, changes, context: None })
+    }
+
+    pub(crate) fn kind(&self) -> ChangeKind {
+        let ConfChangeV2 { transition, changes, .. } = &self.conf_change;
+        match *transition == ConfChangeTransition::AUTO && changes.len() <= 1 {
+            true => ChangeKind::Simple,
+            false => ChangeKind::Joint,
+        }
+    }
+
+    /// Returns the member that the change adds, and the context that describes it.
+    pub(crate) fn addition(&self) -> Option<(MemberId, Bytes)> {
+        match self.changes[..] {
+            [MemberChange::AddVoter { id, .. } | MemberChange::AddLearner { id, .. }] => {
+                Some((id, self.context.clone()?))
+            }
+            _ => None,
+        }
     }
 }
 
@@ -135,6 +169,7 @@ fn single(change: &MemberChange) -> Result<(ConfChangeSingle, MemberJson), Chang
         id: id.0,
         peer_urls: urls.map(|urls| urls.iter().map(PeerUrl::to_string).collect()),
         is_learner: matches!(change, MemberChange::AddLearner { .. }),
+        name: String::new(),
         is_promote: matches!(change, MemberChange::Promote { .. }),
     };
     Ok((ConfChangeSingle { change_type, node_id: MemberId(id.0) }, member))
@@ -181,7 +216,13 @@ fn member_change(
 
 fn json(value: &impl Serialize) -> Bytes {
     // JSON can hold all values of these types.
-    serde_json::to_vec(value).unwrap_or_default().into()
+    escape_as_go(serde_json::to_string(value).unwrap_or_default()).into()
+}
+
+/// Escapes the characters in a JSON text that Go escapes too, so that the bytes equal etcd's.
+fn escape_as_go(json: String) -> String {
+    let escape = |json: String, it: char| json.replace(it, &format!("\\u{:04x}", u32::from(it)));
+    ['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(json, escape)
 }
 
 fn parse<'a, T: Deserialize<'a>>(context: &'a [u8]) -> Result<T, ChangeError> {
@@ -239,6 +280,14 @@ mod tests {
             assert_eq!((written.change_type.0, written.node_id), (number, id));
             assert_eq!(written.context.as_deref(), Some(context.as_bytes()));
         }
+    }
+
+    #[test]
+    fn names_a_founder_as_etcd_does() {
+        let change = MemberChange::AddVoter { id: MemberId(5), urls: urls() };
+        let committed = CommittedChange::read(&propose_named(0, &change, "a&b").unwrap()).unwrap();
+        let context = r#"{"id":5,"peerURLs":["http://127.0.0.1:2380"],"name":"a\u0026b"}"#;
+        assert_eq!(committed.addition(), Some((MemberId(5), context.into())));
     }
 
     #[test]

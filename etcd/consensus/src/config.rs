@@ -7,6 +7,7 @@ use raftwire::transport::{HttpHandler, PeerUrl, Polling};
 use raftwire::{ClusterId, MemberId};
 use raftwire_storage::snap::SNAPSHOTS_KEPT;
 use raftwire_storage::wal::WalOptions;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,7 +89,7 @@ pub struct NodeConfig {
     pub request_bytes_max: usize,
 }
 
-/// More settings of a member, which concern its files.
+/// More settings of a member.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StartOptions {
@@ -102,11 +103,35 @@ pub struct StartOptions {
     /// Use it only if the others are lost for good. Writes that this member does not know as committed
     /// are lost.
     pub force_new_cluster: bool,
+    /// How many learners the cluster may have. By default there is no limit.
+    ///
+    /// Each member checks it when it applies a change. So it must be the same on all members.
+    pub learners_max: usize,
+    /// The names of the founders by their ids, for the first entries of the log. None by default.
+    pub founder_names: BTreeMap<u64, String>,
+    /// Whether etcd may have written the files. The default is false.
+    ///
+    /// etcd 3.6 and 3.7 apply an entry that other members have committed while they still write it to
+    /// their own log. After a kill, the state may have entries that the log lacks. With this setting
+    /// the member gets them from the leader again. Without it, the member takes them for lost.
+    pub state_may_be_ahead: bool,
+    /// Whether this member has founded the cluster alone. The default is false.
+    ///
+    /// If it was killed before it had written the first entry of its log, it writes that entry now.
+    pub is_only_founder: bool,
 }
 
 impl Default for StartOptions {
     fn default() -> Self {
-        Self { wal_dir: None, kept_snapshots: SNAPSHOTS_KEPT, force_new_cluster: false }
+        Self {
+            wal_dir: None,
+            kept_snapshots: SNAPSHOTS_KEPT,
+            force_new_cluster: false,
+            learners_max: usize::MAX,
+            founder_names: BTreeMap::new(),
+            state_may_be_ahead: false,
+            is_only_founder: false,
+        }
     }
 }
 

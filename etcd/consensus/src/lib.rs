@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod change_rules;
 mod conf_change;
 mod config;
 mod log_limit;
@@ -23,6 +24,7 @@ mod request_ids;
 mod state_machine;
 pub mod trace;
 
+pub use change_rules::ChangeRules;
 pub use conf_change::ChangeError;
 pub use config::{Founder, NodeConfig, StartOptions};
 pub use member::{

@@ -1,8 +1,10 @@
 //! The members of a cluster, according to the log.
 //!
 //! The list changes only when an entry is applied. So after the same entry, all members have the
-//! same list. Raft has its own list of voters (`ConfState`), which always agrees with this one.
+//! same list. Raft has its own list of voters (`ConfState`). The two agree, except after
+//! [`update_forgets_learner`](crate::ChangeRules::update_forgets_learner).
 
+use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +14,9 @@ use thiserror::Error;
 ///
 /// Some steps take quadratic time.
 pub(crate) const MEMBERS_MAX: usize = 256;
+
+/// How many refused learners a member remembers.
+const TURNED_AWAY_MAX: usize = 16;
 
 /// A change of the cluster's members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,8 +90,8 @@ pub enum ChangeRefused {
     /// Another change is not applied yet, or a joint change has not ended.
     #[error("another membership change is still in progress")]
     Pending,
-    /// The cluster would have too many members.
-    #[error("a cluster has at most {MEMBERS_MAX} members")]
+    /// The cluster would have too many members, or too many learners.
+    #[error("the cluster has as many learners as it may have, or {MEMBERS_MAX} members")]
     TooMany,
     /// Raft refuses the change, for example because no voter would be left.
     #[error("no voter would be left, or no vote would change")]
@@ -114,10 +119,20 @@ pub(crate) enum ChangeKind {
 }
 
 /// The members of a cluster, and the ids of removed members.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Eq)]
 pub struct Members {
     known: BTreeMap<u64, MemberInfo>,
     removed: BTreeSet<u64>,
+    /// The member that the last change has added, and the context of that entry.
+    addition: Option<(MemberId, Bytes)>,
+    /// The last learners that the limit has kept out, oldest first.
+    turned_away: Vec<(MemberId, Vec<PeerUrl>)>,
+}
+
+impl PartialEq for Members {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.known, &self.removed) == (&other.known, &other.removed)
+    }
 }
 
 impl Members {
@@ -130,6 +145,7 @@ impl Members {
         Self {
             known: members.into_iter().map(|(id, info)| (id.0, info)).collect(),
             removed: removed.into_iter().map(|id| id.0).collect(),
+            ..Self::default()
         }
     }
 
@@ -145,6 +161,44 @@ impl Members {
 
     pub(crate) fn is_removed(&self, id: MemberId) -> bool {
         self.removed.contains(&id.0)
+    }
+
+    /// Returns the context of the entry that has added a member, if that was the last change.
+    ///
+    /// It is etcd's JSON form of a member, which may have a name and addresses for clients.
+    #[must_use]
+    pub fn context(&self, id: MemberId) -> Option<&[u8]> {
+        self.addition.as_ref().filter(|(added, _)| *added == id).map(|(_, context)| &context[..])
+    }
+
+    pub(crate) fn set_addition(&mut self, addition: Option<(MemberId, Bytes)>) {
+        self.addition = addition;
+    }
+
+    pub(crate) fn get(&self, id: MemberId) -> Option<&MemberInfo> {
+        self.known.get(&id.0)
+    }
+
+    /// Returns whether `id` is a member or was one.
+    pub(crate) fn has_had(&self, id: MemberId) -> bool {
+        self.known.contains_key(&id.0) || self.is_removed(id)
+    }
+
+    /// Returns the number of learners.
+    pub(crate) fn learners(&self) -> usize {
+        self.known.values().filter(|known| known.is_learner).count()
+    }
+
+    pub(crate) fn clear_learner(&mut self, id: MemberId) {
+        self.known.entry(id.0).and_modify(|known| known.is_learner = false);
+    }
+
+    /// Remembers a learner that the limit has kept out.
+    pub(crate) fn turn_away(&mut self, id: MemberId, urls: Vec<PeerUrl>) {
+        if self.turned_away.len() >= TURNED_AWAY_MAX {
+            self.turned_away.remove(0);
+        }
+        self.turned_away.push((id, urls));
     }
 
     /// Applies all of `changes`, or none.
@@ -188,6 +242,13 @@ impl Members {
                     .insert(id.0, MemberInfo { urls: urls.clone(), is_learner, is_leaving: false });
             }
             MemberChange::Promote { id } => {
+                // A leader promotes only its own learners. So it has admitted this one, by another
+                // limit. The voters must not differ from those of the leader.
+                let turned_away = self.turned_away.iter().rfind(|(other, _)| other == id);
+                if let Some((_, urls)) = turned_away.filter(|_| !self.has_had(*id)) {
+                    let voter = MemberChange::AddVoter { id: *id, urls: urls.clone() };
+                    return self.apply_one(&voter, kind);
+                }
                 let known = self.member(*id)?;
                 if !known.is_learner {
                     return Err(ChangeRefused::NotLearner(*id));
@@ -195,6 +256,8 @@ impl Members {
                 known.is_learner = false;
             }
             MemberChange::Update { id, urls } => {
+                // As in etcd, an unknown member is reported before an address in use.
+                self.member(*id)?;
                 self.check_urls(*id, urls)?;
                 self.member(*id)?.urls.clone_from(urls);
             }
@@ -265,7 +328,7 @@ mod tests {
             (MemberChange::Promote { id: one }, ChangeRefused::NotLearner(one)),
             (MemberChange::Promote { id: MemberId(4) }, ChangeRefused::Unknown(MemberId(4))),
             (MemberChange::Update { id: one, urls: urls(2) }, ChangeRefused::UrlTaken(two_)),
-            (MemberChange::Update { id: three, urls: urls(7) }, ChangeRefused::Removed(three)),
+            (MemberChange::Update { id: three, urls: urls(2) }, ChangeRefused::Removed(three)),
             (MemberChange::Remove { id: MemberId(4) }, ChangeRefused::Unknown(MemberId(4))),
             (MemberChange::Remove { id: three }, ChangeRefused::Removed(three)),
         ] {

@@ -1,5 +1,6 @@
 //! The interface between consensus and the state that it replicates.
 
+use crate::change_rules::ChangeRules;
 use crate::members_tree;
 use crate::membership::Members;
 use crate::request_ids::RequestIds;
@@ -78,6 +79,26 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The files cannot be read.
     fn durable_index(&self) -> io::Result<u64>;
 
+    /// Returns the term of the entry at [`durable_index`](Self::durable_index), if the files have it.
+    ///
+    /// The member ends if the cluster has committed another entry at that index.
+    fn durable_term(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the rules for the next change of members.
+    fn change_rules(&self) -> ChangeRules {
+        ChangeRules::default()
+    }
+
+    /// Returns the members in the state, if it keeps them.
+    ///
+    /// After a restart they tell which learners the limit has refused. Without them, the member
+    /// applies the current limit to old entries too.
+    fn saved_members(&self) -> Option<Members> {
+        None
+    }
+
     /// Writes all entries to the files that were applied before the call, and makes them durable.
     ///
     /// Another thread calls this method in each tick while entries are applied. The member drops
@@ -139,6 +160,20 @@ pub trait StateMachine: Send + Sync + 'static {
     fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
         let _ = data;
         Ok(())
+    }
+
+    /// Lets the state correct its own list of members, after a restart and after [`install`](Self::install).
+    ///
+    /// `members` are those after the last applied entry. `data` is that of the newest snapshot, or
+    /// empty. `requests` are the applied ones after that snapshot. There is no call if the log lacks
+    /// some of them.
+    fn review<'a>(
+        &self,
+        members: &Members,
+        data: &[u8],
+        requests: impl Iterator<Item = &'a Bytes>,
+    ) {
+        let _ = (members, data, requests);
     }
 
     /// Replaces the current state with one that was loaded. Its file must replace the state
@@ -205,6 +240,15 @@ pub(crate) mod tests {
         durable_index: u64,
         pub(crate) gate: Mutex<()>,
         pub(crate) state: Mutex<TallyState>,
+        pub(crate) told: Told,
+    }
+
+    /// What a test lets the state machine say beyond its file.
+    #[derive(Clone, Debug, Default)]
+    pub(crate) struct Told {
+        pub(crate) durable_term: Option<u64>,
+        pub(crate) rules: ChangeRules,
+        pub(crate) members: Option<Members>,
     }
 
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -232,7 +276,7 @@ pub(crate) mod tests {
             let file = dir.join("tally");
             let state = if file.exists() { TallyState::read(&file)? } else { Default::default() };
             let (gate, durable_index) = (Mutex::default(), state.index);
-            Ok(Self { file, durable_index, gate, state: Mutex::new(state) })
+            Ok(Self { file, durable_index, gate, state: Mutex::new(state), told: Told::default() })
         }
     }
 
@@ -277,6 +321,18 @@ pub(crate) mod tests {
 
         fn durable_index(&self) -> io::Result<u64> {
             Ok(self.durable_index)
+        }
+
+        fn durable_term(&self) -> Option<u64> {
+            self.told.durable_term
+        }
+
+        fn change_rules(&self) -> ChangeRules {
+            self.told.rules
+        }
+
+        fn saved_members(&self) -> Option<Members> {
+            self.told.members.clone()
         }
 
         fn commit(&self) -> io::Result<()> {

@@ -94,7 +94,16 @@ impl Raft {
     #[must_use]
     pub fn is_promotable(&self) -> bool {
         let own = self.membership.member(self.id());
-        own.is_some_and(|own| !own.is_learner) && self.snapshots.received.is_none()
+        own.is_some_and(|own| !own.is_learner)
+            && self.snapshots.received.is_none()
+            && self.log.is_up_to_date(self.log.last())
+    }
+
+    /// Tells the member about a committed entry that its log may lack.
+    ///
+    /// A member whose log ends before that entry gets no vote, and this one starts no election.
+    pub fn expect_entry(&mut self, entry: Position) {
+        self.log.expected = entry;
     }
 
     fn start(&mut self, campaign: Campaign) {

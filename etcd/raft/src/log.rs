@@ -43,6 +43,8 @@ pub struct Log {
     pub(crate) persisted: u64,
     /// The entries up to this index are stored or being written.
     pub(crate) written: u64,
+    /// A committed entry that the log may lack.
+    pub(crate) expected: Position,
 }
 
 impl Log {
@@ -163,8 +165,8 @@ impl Log {
     /// Returns whether a log that ends at `other` has all committed entries, as far as this one
     /// shows.
     pub(crate) fn is_up_to_date(&self, other: Position) -> bool {
-        let last = self.last();
-        (other.term, other.index) >= (last.term, last.index)
+        let reaches = |it: Position| (other.term, other.index) >= (it.term, it.index);
+        reaches(self.last()) && reaches(self.expected)
     }
 
     /// Returns the last entry up to `index` whose term is at most `term`. The term is 0 if the entry

@@ -2,11 +2,12 @@
 
 use super::job::{JobKind, committed};
 use super::{Member, NodeError, PeerChange};
+use crate::change_rules::Referee;
 use crate::conf_change::CommittedChange;
 use crate::membership::{ChangeKind, ChangeRefused, MemberChange};
 use crate::state_machine::{Answers, Committed, StateMachine};
 use raftwire::MemberId;
-use raftwire::raftpb::{ConfChangeTransition, ConfChangeV2, Entry, EntryType};
+use raftwire::raftpb::{Entry, EntryType};
 use raftwire::transport::PeerUrl;
 use raftwire_raft::Position;
 use tracing::{info, warn};
@@ -26,8 +27,9 @@ impl<S: StateMachine> Member<S> {
     ///
     /// # Errors
     ///
-    /// [`NodeError::State`].
+    /// [`NodeError::State`] and [`NodeError::Conflict`].
     pub fn apply_requests(&mut self) -> Result<(), NodeError> {
+        self.confirm_state()?;
         if !self.can_apply() {
             return Ok(());
         }
@@ -57,6 +59,17 @@ impl<S: StateMachine> Member<S> {
             self.find_readable();
         }
         Ok(())
+    }
+
+    /// Fails if the last entry in the state is not the one that the cluster has committed.
+    fn confirm_state(&mut self) -> Result<(), NodeError> {
+        let (log, index) = (self.raft.log(), self.durable_index);
+        match self.unconfirmed_term.take_if(|_| log.committed() >= index) {
+            Some(term) if log.term(index).is_some_and(|committed| committed != term) => {
+                Err(NodeError::Conflict { index })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Ends a turn: applies more committed requests, and the next membership change.
@@ -147,11 +160,13 @@ impl<S: StateMachine> Member<S> {
 
     fn apply_change(&mut self, entry: &Entry, committed: &CommittedChange) {
         let index = entry.index;
+        let count = self.members.iter().count();
         let result = self.change_members(entry, committed);
+        let has_grown = self.members.iter().count() > count;
         match &result {
             Ok(()) => {
                 for change in &committed.changes {
-                    self.report_change(change);
+                    self.report_change(change, has_grown && committed.changes.len() == 1);
                 }
             }
             Err(refused) => warn!(index, "refused a membership change: {refused}"),
@@ -165,17 +180,15 @@ impl<S: StateMachine> Member<S> {
         committed: &CommittedChange,
     ) -> Result<(), ChangeRefused> {
         let before = self.members.clone();
-        let ConfChangeV2 { transition, changes: singles, .. } = &committed.conf_change;
-        let is_simple = *transition == ConfChangeTransition::AUTO;
-        let is_joint = !is_simple || singles.len() > 1;
-        let kind = if is_joint { ChangeKind::Joint } else { ChangeKind::Simple };
-        self.members.apply(&committed.changes, kind)?;
+        let (machine, durable_index) = (&*self.machine, self.durable_index);
+        let referee = Referee { machine, learners_max: self.learners_max, durable_index };
+        referee.apply(&mut self.members, entry.index, committed)?;
         // Tell raft last, because raft accepts changes that `Members` refuses.
         if self.raft.apply_conf_change(entry).is_err() {
             self.members = before;
             return Err(ChangeRefused::Impossible);
         }
-        if is_simple && singles.is_empty() {
+        if committed.kind() == ChangeKind::Simple && committed.conf_change.changes.is_empty() {
             for id in self.members.leave_joint() {
                 self.report_removed(id);
             }
@@ -184,7 +197,7 @@ impl<S: StateMachine> Member<S> {
     }
 
     /// Logs an applied change, and updates the peers of the transport.
-    fn report_change(&mut self, change: &MemberChange) {
+    fn report_change(&mut self, change: &MemberChange, was_unknown: bool) {
         let (id, urls) = match change {
             MemberChange::AddVoter { id, urls } => {
                 info!(member = %id, "added a voter");
@@ -200,6 +213,11 @@ impl<S: StateMachine> Member<S> {
             }
             MemberChange::Promote { id } => {
                 info!(member = %id, "promoted a learner to a voter");
+                // The limit of learners may have kept it out until now.
+                if was_unknown && let Some(known) = self.members.get(*id).cloned() {
+                    warn!(member = %id, "the leader allows more learners than this member");
+                    self.set_peer(*id, &known.urls);
+                }
                 return;
             }
             MemberChange::Remove { id } => {

@@ -6,9 +6,11 @@
 //! Source: etcd `server/etcdserver/bootstrap.go` and `server/storage/util.go`.
 
 use super::NodeError;
-use crate::conf_change::{self, CommittedChange};
+use crate::change_rules::Referee;
+use crate::conf_change;
 use crate::config::NodeConfig;
 use crate::membership::{ChangeKind, MemberChange, Members};
+use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, EntryType, HardState, Message, RaftMessage};
 use raftwire_raft::StoredState;
@@ -23,8 +25,9 @@ pub(super) fn force_new_cluster(
     wal: &mut Wal,
     stored: &mut StoredState,
     members: &Members,
+    referee: &Referee<'_, impl StateMachine>,
 ) -> Result<(), NodeError> {
-    let (kept, members) = committed(config.id, stored, members.clone())?;
+    let (kept, members) = committed(config.id, stored, members.clone(), referee)?;
     let changes = changes(config, members)?;
     if changes.is_empty() {
         return Ok(());
@@ -63,6 +66,7 @@ fn committed(
     id: MemberId,
     stored: &StoredState,
     mut members: Members,
+    referee: &Referee<'_, impl StateMachine>,
 ) -> Result<(usize, Members), NodeError> {
     if !stored.conf_state.voters_outgoing.is_empty() {
         return Err(JOINT);
@@ -75,15 +79,8 @@ fn committed(
             return Err(JOINT);
         }
         if entry.entry_type == EntryType::CONF_CHANGE {
-            let change = CommittedChange::read(entry)
-                .map_err(|error| NodeError::Change { index: entry.index, error })?;
-            let mut changed = members.clone();
-            // A refused change has no effect. Raft refuses one that leaves no voter.
-            if changed.apply(&change.changes, ChangeKind::Simple).is_ok()
-                && voters(&changed).next().is_some()
-            {
-                members = changed;
-            }
+            let replayed = referee.replay(&mut members, entry);
+            replayed.map_err(|error| NodeError::Change { index: entry.index, error })?;
         }
     }
     Ok((stored.entries.len(), members))

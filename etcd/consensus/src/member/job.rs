@@ -10,6 +10,7 @@ use super::{Member, NodeError};
 use crate::membership::{MEMBERS_MAX, Members};
 use crate::request_ids::RequestIds;
 use crate::state_machine::{Answers, Committed, StateMachine};
+use bytes::Bytes;
 use raftwire::raftpb::{ConfState, Entry, EntryType, Message, Snapshot, SnapshotMetadata};
 use raftwire_raft::Position;
 use raftwire_storage::snap::ReceivedState;
@@ -48,6 +49,8 @@ enum JobResult<S: StateMachine> {
 pub(super) struct LoadedState<S: StateMachine> {
     pub(super) state: S::Loaded,
     pub(super) members: Members,
+    /// The data of the snapshot.
+    pub(super) data: Bytes,
     pub(super) file: ReceivedState,
 }
 
@@ -142,9 +145,9 @@ fn load<S: StateMachine>(
     }
     let path = file.save(metadata.index).map_err(io::Error::other)?;
     let state = machine.load(path, metadata.index)?;
-    let snapshot = Snapshot { data: Some(data), metadata };
+    let snapshot = Snapshot { data: Some(data.clone()), metadata };
     dir.save(&snapshot).map_err(io::Error::other)?;
-    Ok(LoadedState { state, members, file })
+    Ok(LoadedState { state, members, data, file })
 }
 
 /// Returns an entry as the state machine sees it.

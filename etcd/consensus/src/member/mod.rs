@@ -4,11 +4,13 @@ mod apply;
 mod commit_notices;
 mod error;
 mod force;
+mod found;
 mod job;
 mod open;
 mod propose;
 mod reads;
 mod receive;
+mod restart;
 mod snapshot;
 mod snapshot_dir;
 mod status;
@@ -83,6 +85,9 @@ pub struct Member<S: StateMachine> {
     commit_is_due: bool,
     /// The state machine had applied the entries up to this index when the member started.
     durable_index: u64,
+    /// The term of the entry at `durable_index`, until the log has committed that entry.
+    unconfirmed_term: Option<u64>,
+    learners_max: usize,
     /// The log had the entries up to this index when the member started.
     replayed: u64,
     /// The last applied entry that a follower could not apply. See [`StateMachine::can_replay`].

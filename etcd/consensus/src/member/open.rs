@@ -10,29 +10,30 @@
 
 use super::commit_notices::CommitNotices;
 use super::force::force_new_cluster;
+use super::found::{found, found_again};
 use super::job::committed;
 use super::reads::Reads;
+use super::restart::{catch_up_commit, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
 use super::{Member, NodeError, Updates};
-use crate::conf_change;
-use crate::config::{Founder, NodeConfig, StartOptions};
+use crate::change_rules::Referee;
+use crate::config::{NodeConfig, StartOptions};
 use crate::log_limit::LogLimit;
-use crate::membership::{MemberChange, Members};
+use crate::membership::Members;
 use crate::metrics::Metrics;
 use crate::payload_copier::PayloadCopier;
 use crate::request_ids::RequestIds;
 use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
-use raftwire::MemberId;
-use raftwire::raftpb::{ConfState, Entry, HardState, Message, RaftMessage, SnapshotMetadata};
+use bytes::Bytes;
+use raftwire::raftpb::Entry;
 use raftwire_raft::{Position, Raft, Role, StoredState};
 use raftwire_storage::disk::{Disk, DiskError};
-use raftwire_storage::wal::{self, Metadata, SnapshotRecord, Wal};
+use raftwire_storage::wal::{self, Wal};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tracing::warn;
 
 /// The maximum size of a message with entries, as in etcd. A single entry may be larger.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -45,10 +46,12 @@ const HEARTBEAT_TICKS: u32 = 1;
 const ELECTION_TICKS_MAX: u32 = 1 << 20;
 
 /// The state that a member starts with.
-struct InitialState {
-    wal: Wal,
-    stored: StoredState,
-    members: Members,
+pub(super) struct InitialState {
+    pub(super) wal: Wal,
+    pub(super) stored: StoredState,
+    /// The members and the data of the snapshot at which the log begins.
+    pub(super) members: Members,
+    pub(super) data: Bytes,
 }
 
 impl<S: StateMachine> Member<S> {
@@ -95,24 +98,29 @@ impl<S: StateMachine> Member<S> {
         let machine = open_machine(&snap_dir).map_err(NodeError::OpenState)?;
         let snapshot_dir = SnapshotDir::new(disk.clone(), snap_dir, options.kept_snapshots);
         let wal_dir = elsewhere.unwrap_or_else(|| member_dir.join("wal"));
-        let initial = if wal::exists(&**disk, &wal_dir)? {
-            let mut initial = restart(&config, &machine, disk, &wal_dir, &snapshot_dir)?;
-            if options.force_new_cluster {
-                let InitialState { wal, stored, members } = &mut initial;
-                force_new_cluster(&config, wal, stored, members)?;
-            }
-            initial
-        } else {
-            found(&config, disk, &wal_dir)?
+        let has_log = wal::exists(&**disk, &wal_dir)?;
+        let mut initial = match has_log {
+            true => restart(&config, &machine, disk, &wal_dir, &snapshot_dir)?,
+            false => found(&config, options, disk, &wal_dir)?,
         };
-        let InitialState { wal, stored, members } = initial;
-        let snapshot = stored.compacted;
-        let raft = Raft::new(raft_config(&config), stored)?;
-        let replayed = raft.log().last().index;
         let durable_index = machine.durable_index().map_err(NodeError::OpenState)?;
-        if durable_index > replayed {
-            return Err(NodeError::EntriesLost { first: replayed + 1, last: durable_index });
+        let (snapshot, learners_max) = (initial.stored.compacted, options.learners_max);
+        if options.is_only_founder && durable_index <= 1 {
+            found_again(&config, options, &mut initial.wal, &mut initial.stored)?;
         }
+        let unconfirmed_term = machine.durable_term().filter(|_| durable_index > snapshot.index);
+        catch_up_commit(options, &mut initial.stored, durable_index, unconfirmed_term)?;
+        let referee = Referee { machine: &machine, learners_max, durable_index };
+        review(&referee, &initial, unconfirmed_term);
+        let InitialState { mut wal, mut stored, members, .. } = initial;
+        if has_log && options.force_new_cluster {
+            force_new_cluster(&config, &mut wal, &mut stored, &members, &referee)?;
+        }
+        let mut raft = Raft::new(raft_config(&config), stored)?;
+        if let Some(term) = unconfirmed_term {
+            raft.expect_entry(Position { index: durable_index, term });
+        }
+        let replayed = raft.log().last().index;
         let cannot_replay =
             |entry: &&Entry| committed(entry).request.is_some_and(|it| !machine.can_replay(it));
         let mut applied =
@@ -123,6 +131,8 @@ impl<S: StateMachine> Member<S> {
             raft,
             wal,
             durable_index,
+            unconfirmed_term,
+            learners_max,
             machine: Arc::new(machine),
             members,
             ids: Arc::new(RequestIds::new(config.id.0, unix_ms)),
@@ -221,122 +231,5 @@ fn raft_config(config: &NodeConfig) -> raftwire_raft::Config {
         pre_vote: config.pre_vote,
         pair_reads: true,
         ..raftwire_raft::Config::new(config.id)
-    }
-}
-
-fn found(config: &NodeConfig, disk: &Arc<dyn Disk>, dir: &Path) -> Result<InitialState, NodeError> {
-    let founders = if config.join { &[][..] } else { &config.members };
-    if !config.join && founders.iter().all(|founder| founder.id != config.id) {
-        return Err(NodeError::Config("this member is not one of the founding members"));
-    }
-    let entries = founding_entries(founders)?;
-    let commit = entries.len() as u64;
-    let hard_state = HardState { term: u64::from(commit > 0), vote: MemberId(0), commit };
-    let metadata = Metadata { member: config.id.0, cluster: config.cluster.0 };
-    let mut wal = Wal::create(disk.clone(), dir, metadata, config.wal)?;
-    if commit > 0 {
-        for entry in &entries {
-            wal.append(Message::entry(entry));
-        }
-        wal.set_hard_state(hard_state);
-        wal.sync()?;
-    }
-    let stored = StoredState { hard_state, entries, ..StoredState::default() };
-    Ok(InitialState { wal, stored, members: Members::default() })
-}
-
-/// Returns the entries that every founder writes.
-fn founding_entries(founders: &[Founder]) -> Result<Vec<Entry>, NodeError> {
-    let mut founders: Vec<_> = founders.iter().collect();
-    founders.sort_by_key(|founder| founder.id.0);
-    let entry = |(founder, index): (&Founder, u64)| {
-        let (id, urls) = (founder.id, founder.urls.clone());
-        let change = match founder.is_learner {
-            false => MemberChange::AddVoter { id, urls },
-            true => MemberChange::AddLearner { id, urls },
-        };
-        let entry = conf_change::propose(0, &change);
-        let entry = entry.map_err(|error| NodeError::Change { index, error })?;
-        Ok(Entry { index, term: 1, ..entry })
-    };
-    founders.into_iter().zip(1..).map(entry).collect()
-}
-
-fn restart<S: StateMachine>(
-    config: &NodeConfig,
-    machine: &S,
-    disk: &Arc<dyn Disk>,
-    dir: &Path,
-    snapshot_dir: &SnapshotDir,
-) -> Result<InitialState, NodeError> {
-    let usable = wal::usable_snapshots(&**disk, dir)?;
-    let (at, conf_state, members) = match snapshot_dir.newest(&usable)? {
-        None => (Position::default(), ConfState::default(), Members::default()),
-        Some(snapshot) => {
-            let SnapshotMetadata { conf_state, index, term } = snapshot.metadata;
-            let data = snapshot.data.unwrap_or_default();
-            machine.check_snapshot_data(&data).map_err(NodeError::OpenState)?;
-            let members = machine.decode_members(&data).map_err(|error| {
-                let text = format!("the snapshot at index {index} has no valid members: {error}");
-                NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
-            })?;
-            install_received(machine, &**disk, &snapshot_dir.state_path(index), index)
-                .map_err(NodeError::OpenState)?;
-            (Position { index, term }, conf_state, members)
-        }
-    };
-    let from = SnapshotRecord {
-        index: at.index,
-        term: at.term,
-        conf_state: (at.index > 0).then(|| conf_state.clone()),
-    };
-    let (wal, replay) = Wal::open(disk.clone(), dir, &from, config.wal)?;
-    let Metadata { member, cluster } = replay.metadata;
-    if (member, cluster) != (config.id.0, config.cluster.0) {
-        return Err(NodeError::OtherMember { dir: config.dir.clone(), member, cluster });
-    }
-    let entries = replay.entries;
-    let last = entries.last().map_or(at.index, |entry| entry.index);
-    if entries.first().is_some_and(|entry| entry.index != at.index + 1) {
-        return Err(NodeError::NoSnapshot);
-    }
-    let HardState { term, vote, commit } = replay.hard_state;
-    // The last commit index may not be on disk. Everything in the state is committed.
-    let durable_index = machine.durable_index().map_err(NodeError::OpenState)?;
-    let commit = commit.max(at.index).max(durable_index);
-    if commit > last {
-        return Err(NodeError::EntriesLost { first: last + 1, last: commit });
-    }
-    if let Some(repair) = &replay.repaired {
-        warn!(
-            segment = %repair.path.display(),
-            offset = repair.offset,
-            copy = %repair.broken.display(),
-            "cut off an incomplete record at the end of the log"
-        );
-    }
-    let hard_state = HardState { term, vote, commit };
-    let stored = StoredState { hard_state, conf_state, compacted: at, entries, applied: at.index };
-    Ok(InitialState { wal, stored, members })
-}
-
-/// Installs the state that a leader sent with the snapshot at `index`, if the member stopped before
-/// it did that.
-fn install_received<S: StateMachine>(
-    machine: &S,
-    disk: &dyn Disk,
-    state: &Path,
-    index: u64,
-) -> io::Result<()> {
-    let last = machine.durable_index()?;
-    if last >= index {
-        return Ok(());
-    }
-    match disk.open_to_read(state) {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            let lost = format!("it ends at entry {last}, but the newest snapshot is at {index}");
-            Err(io::Error::new(ErrorKind::InvalidData, lost))
-        }
-        _ => machine.install(machine.load(state, index)?).map(drop),
     }
 }

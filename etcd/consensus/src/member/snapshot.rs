@@ -357,9 +357,12 @@ impl<S: StateMachine> Member<S> {
         self.record_snapshot(&metadata)?;
         let old = self.machine.install(loaded.state).map_err(NodeError::State)?;
         self.drop_later(Some(old));
+        self.machine.review(&loaded.members, &loaded.data, std::iter::empty());
         info!(index, "installed a snapshot");
         self.set_members(loaded.members);
         self.applied = self.snapshot;
+        // The old state may have been ahead of the snapshot.
+        (self.durable_index, self.unconfirmed_term) = (self.durable_index.min(index), None);
         self.find_readable();
         Ok(())
     }

@@ -242,8 +242,8 @@ impl<S: StateMachine> Node<S> {
         read(&self.mailbox().status.borrow())
     }
 
-    /// Waits until the [`status`](Self::status) satisfies a condition on the term, the leader, the role or the
-    /// voters. Other changes are not noticed.
+    /// Waits until the [`status`](Self::status) satisfies a condition on the term, the leader, the role, the
+    /// voters or the index of the snapshot. Other changes are not noticed.
     ///
     /// This does not return if the member ends first. See [`ended`](Self::ended).
     pub async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) {

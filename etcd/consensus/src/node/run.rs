@@ -3,7 +3,7 @@
 use super::mailbox::{ClientRequest, Input, Mailbox, Proposal, Queues};
 use super::waiters::Waiters;
 use crate::config::NodeConfig;
-use crate::member::{Member, NodeError, PeerChange, ProposeError, Updates};
+use crate::member::{Member, NodeError, PeerChange, ProposeError, Status, Updates};
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{SendError, SnapshotBody, Transport};
@@ -239,12 +239,13 @@ impl<S: StateMachine> NodeLoop<S> {
     fn publish_status(&mut self) {
         let voters_changed = std::mem::take(&mut self.voters_changed);
         self.mailbox.status.send_if_modified(|status| {
-            let before = (status.term, status.leader, status.role);
+            let watched = |it: &Status| (it.term, it.leader, it.role, it.snapshot_index);
+            let before = watched(status);
             self.member.update_status(status);
             if voters_changed {
                 self.member.update_voters(status);
             }
-            voters_changed || before != (status.term, status.leader, status.role)
+            voters_changed || before != watched(status)
         });
     }
 

@@ -5,7 +5,7 @@
 use super::stored_log::Log;
 use crate::config::Config;
 use crate::state::unsupported::{Unsupported, check_v2_store, value};
-use crate::state::{ClusterVersion, check_database, io_error};
+use crate::state::{ClusterVersion, check_database, cluster_id, io_error};
 use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
@@ -25,6 +25,8 @@ pub(super) struct DataDir {
     dir: PathBuf,
     pub(super) wal: PathBuf,
     pub(super) snap: PathBuf,
+    /// Whether the member starts with `--force-new-cluster`.
+    is_forced: bool,
     /// Whether the cluster has no other voter, if that is known.
     pub(super) is_alone: Option<bool>,
 }
@@ -57,7 +59,8 @@ pub(super) fn wal_dir(config: &Config) -> PathBuf {
 impl DataDir {
     pub(super) fn new(config: &Config, disk: OsDisk) -> Self {
         let dir = config.data_dir();
-        Self { disk, wal: wal_dir(config), snap: dir.join("member/snap"), dir, is_alone: None }
+        let (wal, snap) = (wal_dir(config), dir.join("member/snap"));
+        Self { disk, wal, snap, dir, is_forced: config.founding.force_new_cluster, is_alone: None }
     }
 
     /// Fails if the directory is in use, is damaged, or has something that the member cannot honour.
@@ -98,7 +101,10 @@ impl DataDir {
                     failed to find database snapshot file (snap: snapshot file doesn't exist)"
                 ))
             })?;
-        } else if !members.is_empty() && !members.iter().any(|id| log.knows(*id, &snapshot)) {
+        } else if log.last.max(newest) > 0
+            && !members.is_empty()
+            && !members.iter().any(|id| log.knows(*id, &snapshot))
+        {
             return Err(lost(format!(
                 "{} belongs to another cluster: the log of cluster {} knows none of its members",
                 self.snap.join("db").display(),
@@ -106,7 +112,11 @@ impl DataDir {
             )));
         }
         let last = log.last.max(newest);
-        if index > last {
+        // etcd may apply an entry before it has written it to its log, if the other members have it.
+        // The leader sends such entries again. The only founder can write its first entry again.
+        let is_unfounded = last == 0 && is_only_founder(log.owner);
+        let has_no_leader = self.is_forced || log.is_alone(&snapshot) == Some(true);
+        if index > last && (has_no_leader || (is_unfounded && index > 1)) {
             return Err(lost(format!(
                 "the log lost the committed entries {} to {index}, which the database has: \
                 adjusted commit index is ahead of the last WAL entry",
@@ -164,6 +174,11 @@ impl DataDir {
     fn read_snapshot(&self, record: &SnapshotRecord) -> Option<Snapshot> {
         snap::read(&self.disk, &snap::path(&self.snap, record.term, record.index)).ok()
     }
+}
+
+/// Returns whether a member has founded its cluster alone.
+fn is_only_founder(Metadata { member, cluster }: Metadata) -> bool {
+    cluster_id([MemberId(member)].into_iter()) == ClusterId(cluster)
 }
 
 /// Returns the error for data that is lost.

@@ -1,7 +1,7 @@
 //! A running member with its key-value store.
 
 use super::applier::{Applied, Applier};
-use crate::state::{Operation, Proposal, User};
+use crate::state::{Operation, Proposal, User, cluster_id};
 use bytes::{Bytes, BytesMut};
 use raftwire::transport::TransportConfig;
 use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions};
@@ -34,7 +34,7 @@ impl Server {
         Ok(Self { node: Node::start(config, open, listener, disk)? })
     }
 
-    /// Starts a member that accepts no peers yet. See [`Node::start_with`].
+    /// Starts a member that accepts no peers yet, on files that etcd may have left. See [`Node::start_with`].
     pub(crate) fn start_with(
         config: NodeConfig,
         options: &StartOptions,
@@ -42,7 +42,10 @@ impl Server {
         adjust: impl FnOnce(&mut TransportConfig),
     ) -> Result<Self, NodeError> {
         let open = Self::opener(&config, disk.clone());
-        Ok(Self { node: Node::start_with(config, options, open, disk, adjust)? })
+        let mut options = options.clone();
+        options.state_may_be_ahead = true;
+        options.is_only_founder = cluster_id([config.id].into_iter()) == config.cluster;
+        Ok(Self { node: Node::start_with(config, &options, open, disk, adjust)? })
     }
 
     /// Returns the function that opens the store in a directory.

@@ -56,6 +56,9 @@ impl Name {
 /// The prefix of files that are being written. etcd removes them when it starts.
 const UNFINISHED: &str = "tmp";
 
+/// The prefix of the copy that etcd makes to defragment its database.
+const DEFRAGMENTED: &str = "db.tmp";
+
 /// The end of the name of a received state.
 const STATE: &str = ".snap.db";
 
@@ -113,7 +116,7 @@ pub fn save(disk: &dyn Disk, dir: &Path, snapshot: &Snapshot) -> Result<PathBuf,
 ///
 /// `usable` comes from [`usable_snapshots`](crate::wal::usable_snapshots). As in etcd, newer files
 /// that cannot be read are renamed, and unfinished files are removed. So are the received states of
-/// other snapshots.
+/// older snapshots, and those without a snapshot file.
 ///
 /// # Errors
 ///
@@ -125,7 +128,7 @@ pub fn load_newest(
 ) -> Result<LoadedSnapshot, SnapError> {
     let (mut names, mut states) = (Vec::new(), Vec::new());
     for name in disk.list(dir)? {
-        if name.starts_with(UNFINISHED) {
+        if name.starts_with(UNFINISHED) || name.starts_with(DEFRAGMENTED) {
             disk.remove(&dir.join(name))?;
         } else if name.ends_with(STATE) {
             states.push(dir.join(name));
@@ -158,13 +161,17 @@ pub fn load_newest(
             }
         }
     }
-    let index = loaded.snapshot.as_ref().map(|snapshot| snapshot.metadata.index);
-    states.retain(|path| index.is_none_or(|index| *path != state_path(dir, index)));
+    // etcd writes the record of a leader's snapshot before it commits its index. So a newer snapshot
+    // may become usable later, and then a start may need its state.
+    let index = loaded.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
+    names.retain(|name| name.index >= index);
+    states.retain(|path| names.iter().all(|name| *path != state_path(dir, name.index)));
     states.iter().try_for_each(|path| disk.remove(path))?;
     Ok(loaded)
 }
 
-/// Removes old snapshots, except `newest` and those before it, `kept` in all.
+/// Removes old snapshots, except `newest` and those before it, `kept` in all. Also removes the
+/// received states of older snapshots.
 ///
 /// Newer files stay. The log may have no record of them, so they must not displace `newest`.
 ///
@@ -177,10 +184,16 @@ pub fn purge(
     newest: &SnapshotMetadata,
     kept: usize,
 ) -> Result<(), SnapError> {
-    let names = disk.list(dir)?;
-    let mut names: Vec<_> = names.iter().filter_map(|name| Name::parse(name)).collect();
+    let files = disk.list(dir)?;
+    let mut names: Vec<_> = files.iter().filter_map(|name| Name::parse(name)).collect();
     names.retain(|name| *name <= Name::of(newest));
     names.sort_unstable();
+    for name in names.iter().filter(|name| name.index < newest.index) {
+        let state = state_path(dir, name.index);
+        if files.iter().any(|file| dir.join(file) == state) {
+            disk.remove_if_exists(&state)?;
+        }
+    }
     let surplus = names.len().saturating_sub(kept);
     for name in &names[..surplus] {
         disk.remove(&name.path(dir))?;

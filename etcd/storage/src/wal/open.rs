@@ -4,13 +4,14 @@ use super::batch::Batch;
 use super::directory;
 use super::error::WalError;
 use super::reader::WalReader;
-use super::record::{Metadata, RecordKind, SnapshotRecord};
+use super::record::{EncodedFields, Metadata, RecordKind, SnapshotRecord};
 use super::replay::{Replay, ReplayBuilder};
 use super::segment::{Segment, SegmentName};
 use super::spare;
 use super::writer::Wal;
 use super::{WalOptions, exists, repair};
 use crate::disk::Disk;
+use raftwire::raftpb::{Entry, HardState, Message, RaftMessage};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,6 +30,24 @@ impl Wal {
         dir: &Path,
         metadata: Metadata,
         options: WalOptions,
+    ) -> Result<Self, WalError> {
+        Self::create_with(disk, dir, metadata, options, &[], HardState::default())
+    }
+
+    /// Creates a log like [`create`](Self::create), with its first entries and their hard state.
+    ///
+    /// After a crash there is all of it, or no log.
+    ///
+    /// # Errors
+    ///
+    /// As [`create`](Self::create).
+    pub fn create_with(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        metadata: Metadata,
+        options: WalOptions,
+        entries: &[Entry],
+        hard_state: HardState,
     ) -> Result<Self, WalError> {
         if exists(&*disk, dir)? {
             return Err(WalError::Exists { dir: dir.to_owned() });
@@ -58,6 +77,14 @@ impl Wal {
         batch.put(RecordKind::CRC, &[]);
         batch.put(RecordKind::METADATA, &[&metadata]);
         batch.put(RecordKind::SNAPSHOT, &[&SnapshotRecord::default().encode()]);
+        for entry in entries {
+            let entry = Message::entry(entry);
+            let data = entry.data.map_or(&[][..], |data| data);
+            batch.put(RecordKind::ENTRY, &[EncodedFields::entry(&entry).as_slice(), data]);
+        }
+        if hard_state != HardState::default() {
+            batch.put(RecordKind::HARD_STATE, &[EncodedFields::hard_state(hard_state).as_slice()]);
+        }
         batch.write(&mut *file)?;
         disk.sync_dir(&unfinished)?;
 
@@ -67,7 +94,9 @@ impl Wal {
         file.renamed(&path);
 
         let last = Segment { name, path, file };
-        Ok(Self::new(disk, dir, options, metadata.into(), Vec::new(), last, batch))
+        let mut wal = Self::new(disk, dir, options, metadata.into(), Vec::new(), last, batch);
+        wal.resume(hard_state, entries.last().map_or(0, |entry| entry.index));
+        Ok(wal)
     }
 
     /// Opens the log in `dir` and returns the state after the snapshot `from`. Cuts off a torn

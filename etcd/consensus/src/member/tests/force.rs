@@ -1,7 +1,6 @@
 //! A member that is forced to be the only one.
 
 use super::*;
-use crate::config::StartOptions;
 
 fn force(config: &NodeConfig) -> Member {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());

@@ -2,17 +2,19 @@
 //!
 //! The tests drive one to three members by hand, on real files.
 
+mod ahead;
 mod changes;
 mod force;
 mod invalid_messages;
+mod learners;
 mod requests;
 mod snapshots;
 
 use super::{Job, NodeError, PeerChange, ProposeError, Updates};
-use crate::config::{Founder, NodeConfig};
+use crate::config::{Founder, NodeConfig, StartOptions};
 use crate::membership::{ChangeRefused, MemberChange, MemberInfo, Members};
 use crate::state_machine::StateMachine;
-use crate::state_machine::tests::{Tally, TallyState, request};
+use crate::state_machine::tests::{Tally, TallyState, Told, request};
 use bytes::Bytes;
 use raftwire::raftpb::{ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata};
 use raftwire::transport::PeerUrl;
@@ -47,6 +49,17 @@ fn open(config: &NodeConfig) -> Member {
 fn try_open(config: &NodeConfig) -> Result<Member, NodeError> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
     Member::open(config.clone(), Tally::open, &disk, 1)
+}
+
+/// Starts a member whose state machine says what it is `told`.
+fn open_told(config: &NodeConfig, options: &StartOptions, told: Told) -> Result<Member, NodeError> {
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
+    let open = |dir: &Path| {
+        let mut tally = Tally::open(dir)?;
+        tally.told = told;
+        Ok(tally)
+    };
+    Member::open_with(config.clone(), options, open, &disk, 1)
 }
 
 /// Makes turns until there is no work left, and returns the sent messages.

@@ -1,0 +1,155 @@
+//! Continues with the log and the snapshots on disk.
+
+use super::NodeError;
+use super::job::committed;
+use super::open::InitialState;
+use super::snapshot_dir::SnapshotDir;
+use crate::change_rules::Referee;
+use crate::config::{NodeConfig, StartOptions};
+use crate::membership::Members;
+use crate::state_machine::StateMachine;
+use bytes::Bytes;
+use raftwire::raftpb::{ConfState, EntryType, HardState, SnapshotMetadata};
+use raftwire_raft::{Position, StoredState};
+use raftwire_storage::disk::Disk;
+use raftwire_storage::wal::{self, Metadata, SnapshotRecord, Wal};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+use tracing::{info, warn};
+
+pub(super) fn restart<S: StateMachine>(
+    config: &NodeConfig,
+    machine: &S,
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    snapshot_dir: &SnapshotDir,
+) -> Result<InitialState, NodeError> {
+    let usable = wal::usable_snapshots(&**disk, dir)?;
+    let (at, conf_state, members, data) = match snapshot_dir.newest(&usable)? {
+        None => (Position::default(), ConfState::default(), Members::default(), Bytes::new()),
+        Some(snapshot) => {
+            let SnapshotMetadata { conf_state, index, term } = snapshot.metadata;
+            let data = snapshot.data.unwrap_or_default();
+            machine.check_snapshot_data(&data).map_err(NodeError::OpenState)?;
+            let members = machine.decode_members(&data).map_err(|error| {
+                let text = format!("the snapshot at index {index} has no valid members: {error}");
+                NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
+            })?;
+            install_received(machine, &**disk, &snapshot_dir.state_path(index), index)
+                .map_err(NodeError::OpenState)?;
+            (Position { index, term }, conf_state, members, data)
+        }
+    };
+    let from = SnapshotRecord {
+        index: at.index,
+        term: at.term,
+        conf_state: (at.index > 0).then(|| conf_state.clone()),
+    };
+    let (wal, replay) = Wal::open(disk.clone(), dir, &from, config.wal)?;
+    let Metadata { member, cluster } = replay.metadata;
+    if (member, cluster) != (config.id.0, config.cluster.0) {
+        return Err(NodeError::OtherMember { dir: config.dir.clone(), member, cluster });
+    }
+    let entries = replay.entries;
+    let last = entries.last().map_or(at.index, |entry| entry.index);
+    if entries.first().is_some_and(|entry| entry.index != at.index + 1) {
+        return Err(NodeError::NoSnapshot);
+    }
+    let HardState { term, vote, commit } = replay.hard_state;
+    let commit = commit.max(at.index);
+    if commit > last {
+        return Err(NodeError::EntriesLost { first: last + 1, last: commit });
+    }
+    if let Some(repair) = &replay.repaired {
+        warn!(
+            segment = %repair.path.display(),
+            offset = repair.offset,
+            copy = %repair.broken.display(),
+            "cut off an incomplete record at the end of the log"
+        );
+    }
+    let hard_state = HardState { term, vote, commit };
+    let stored = StoredState { hard_state, conf_state, compacted: at, entries, applied: at.index };
+    Ok(InitialState { wal, stored, members, data })
+}
+
+/// Raises the commit index to that of the state, because the last one may not be on disk.
+///
+/// The state ends with the entry at `index` of this `term`. If the state may be ahead, the log may
+/// lack that entry, or have one of an old leader in its place. Then the commit index stays.
+pub(super) fn catch_up_commit(
+    options: &StartOptions,
+    stored: &mut StoredState,
+    index: u64,
+    term: Option<u64>,
+) -> Result<(), NodeError> {
+    let commit = stored.hard_state.commit;
+    if index <= commit {
+        return Ok(());
+    }
+    let logged = stored.entries.iter().rfind(|entry| entry.index == index).map(|entry| entry.term);
+    // A forced member has no leader that would send the entries again.
+    if options.state_may_be_ahead && !options.force_new_cluster {
+        if logged.is_none() {
+            info!(index, "the state is ahead of the log: the leader will send the missing entries");
+        }
+        if logged.is_none() || logged != term {
+            return Ok(());
+        }
+    }
+    let last = stored.entries.last().map_or(stored.compacted.index, |entry| entry.index);
+    match logged {
+        None => return Err(NodeError::EntriesLost { first: last + 1, last: index }),
+        Some(logged) if term.is_some_and(|term| term != logged) => {
+            return Err(NodeError::EntriesLost { first: commit + 1, last: index });
+        }
+        Some(_) => stored.hard_state.commit = index,
+    }
+    Ok(())
+}
+
+/// Calls [`StateMachine::review`], if the log has all entries of the state. `term` is that of the last one.
+pub(super) fn review(
+    referee: &Referee<'_, impl StateMachine>,
+    InitialState { stored, members, data, .. }: &InitialState,
+    term: Option<u64>,
+) {
+    let index = referee.durable_index;
+    let applied = &stored.entries[..stored.entries.partition_point(|entry| entry.index <= index)];
+    let last = applied.last().map_or(stored.compacted, Position::from);
+    if index == 0 || last.index != index || term.is_some_and(|term| term != last.term) {
+        return;
+    }
+    let mut members = members.clone();
+    for entry in applied.iter().filter(|entry| entry.entry_type != EntryType::NORMAL) {
+        // Only raft can tell the result of a joint change. The replay reports an invalid entry.
+        let is_joint = entry.entry_type != EntryType::CONF_CHANGE;
+        if is_joint || referee.replay(&mut members, entry).is_err() {
+            return;
+        }
+    }
+    let requests = applied.iter().filter_map(|entry| committed(entry).request);
+    referee.machine.review(&members, data, requests);
+}
+
+/// Installs the state that a leader sent with the snapshot at `index`, if the member stopped before
+/// it did that.
+fn install_received<S: StateMachine>(
+    machine: &S,
+    disk: &dyn Disk,
+    state: &Path,
+    index: u64,
+) -> io::Result<()> {
+    let last = machine.durable_index()?;
+    if last >= index {
+        return Ok(());
+    }
+    match disk.open_to_read(state) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let lost = format!("it ends at entry {last}, but the newest snapshot is at {index}");
+            Err(io::Error::new(ErrorKind::InvalidData, lost))
+        }
+        _ => machine.install(machine.load(state, index)?).map(drop),
+    }
+}
