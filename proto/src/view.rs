@@ -67,6 +67,8 @@ pub(crate) const MODULES: &[Module] = &[
             "etcdserverpb.SnapshotResponse",
             "etcdserverpb.MoveLeaderRequest",
             "etcdserverpb.MoveLeaderResponse",
+            "etcdserverpb.DowngradeRequest",
+            "etcdserverpb.DowngradeResponse",
             "etcdserverpb.RequestHeader",
             "etcdserverpb.LeaseCheckpointRequest",
             "leasepb.LeaseInternalRequest",

@@ -48,6 +48,8 @@ impl Store {
     ///
     /// The file gets these changes and the index of the entry with the same commit. Do not call
     /// [`commit`](Self::commit) or [`freeze`](Self::freeze) on this thread meanwhile.
+    ///
+    /// With the term 0 the file has no term, like one of etcd 3.4.
     pub fn begin_entry(&self, index: u64, term: u64) -> Entry<'_> {
         let applying = lock(&self.shared.applying);
         Entry { shared: &self.shared, index, term, _applying: applying }

@@ -126,7 +126,10 @@ impl Unsaved {
         }
         if let Some((index, term)) = self.applied {
             batch.put(schema::META, schema::CONSISTENT_INDEX, index.to_be_bytes().to_vec());
-            batch.put(schema::META, schema::TERM, term.to_be_bytes().to_vec());
+            match term {
+                0 => batch.delete(schema::META, schema::TERM),
+                _ => batch.put(schema::META, schema::TERM, term.to_be_bytes().to_vec()),
+            };
         }
         batch
     }

@@ -57,6 +57,10 @@ errors! {
     StreamOrder = Unimplemented "RangeStream does not support custom sort orders";
     StreamFilters = Unimplemented "RangeStream does not support revision filters";
     UnknownAlarm = InvalidArgument "etcdserver: unknown alarm or action";
+    DowngradeFormat = InvalidArgument "etcdserver: wrong downgrade target version format";
+    DowngradeTarget = InvalidArgument "etcdserver: invalid downgrade target version";
+    DowngradeTooOld = InvalidArgument "etcdserver: etcd 3.4 and older cannot take part in this kind of downgrade; \
+        start etcd 3.4 with --next-cluster-version-compatible instead";
     NameTooLong { max: usize } = InvalidArgument "etcdserver: the name has more than {max} bytes";
 
     // The caller is unknown, or a change of users and roles is invalid.
@@ -97,6 +101,8 @@ errors! {
     LearnerBehind = FailedPrecondition
         "etcdserver: can only promote a learner member which is in sync with leader";
     TooManyLearners = FailedPrecondition "etcdserver: too many learner members in cluster";
+    NoClusterVersion = FailedPrecondition "etcdserver: cluster version not found during downgrade";
+    DowngradeInProgress = FailedPrecondition "etcdserver: cluster has a downgrade job in progress";
     BadTransferee = FailedPrecondition "etcdserver: bad leader transferee";
 
     // This member cannot answer now.
@@ -117,6 +123,7 @@ errors! {
     TooManyRequests = Unknown "etcdserver: too many requests";
     NotEnoughStarted = Unknown "etcdserver: re-configuration failed due to not enough started members";
     SessionExpired = Unknown "mutex: session is expired";
+    UnknownAction = Unknown "etcdserver: unknown method";
     NoElectionLeader = Unknown "election: no leader";
     NotElectionLeader = Unknown "election: not leader";
     NoLeaderKey = Unknown "\"leader\" field must be provided";

@@ -11,7 +11,7 @@ use crate::config::{Config, ConfigError, Settings};
 use crate::member::Member;
 use crate::peer::PeerHandler;
 use crate::state::{ETCD_VERSION, MemberAttributes};
-use crate::tasks::{InitialCheckError, publish};
+use crate::tasks::{InitialCheckError, publish, publish_again};
 use raftwire_consensus::{NodeError, StartOptions};
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -80,7 +80,6 @@ fn run(config: &Config) -> Result<(), StartError> {
         "client-threads" = config.client_threads,
         "memory-limit" = config.host.memory_bytes,
         "settings" = config.origins(),
-        "v2-deprecation" = "write-only",
         "starting a member"
     );
     founders::check_flags(config).map_err(ClusterError::from)?;
@@ -144,15 +143,25 @@ async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), 
     parts.check_initially().await?;
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
     let attributes = MemberAttributes { name, client_urls };
-    while let Err(error) = publish(&parts.member, &parts.others, attributes.clone()).await {
-        if error == crate::error::Error::RequestTooLarge {
-            return Err(ConfigError::RequestLimit.into());
+    let Parts { member, others, .. } = parts;
+    let form = loop {
+        match publish(member, others, attributes.clone()).await {
+            Ok(form) => break form,
+            Err(crate::error::Error::RequestTooLarge) => {
+                return Err(ConfigError::RequestLimit.into());
+            }
+            Err(_) => sleep(PUBLISH_PAUSE).await,
         }
-        sleep(PUBLISH_PAUSE).await;
+    };
+    if let (Some(chosen), Some(version)) = (member.release.chosen, member.cluster().version)
+        && chosen < version
+    {
+        return Err(ConfigError::VersionTooLow(version.short()).into());
     }
     info!("ready to serve client requests");
     ports.serve_clients(parts)?;
     systemd::notify(systemd::READY);
+    publish_again(member, others, attributes, form).await;
     std::future::pending().await
 }
 

@@ -8,6 +8,7 @@ use super::http1::respond;
 use crate::config::files_max;
 use crate::member::Member;
 use crate::service::Dispatcher;
+use crate::state::ETCD_VERSION;
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
@@ -133,9 +134,11 @@ impl Http {
                 response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
                 response
             }
-            "/version" if self.serves != Serves::Metrics => {
-                respond(StatusCode::OK, "application/json", dispatcher.member.versions_json())
-            }
+            "/version" if self.serves != Serves::Metrics => respond(
+                StatusCode::OK,
+                "application/json",
+                dispatcher.member.versions(ETCD_VERSION).to_string(),
+            ),
             "/debug/vars" if matches!(self.serves, Serves::All | Serves::Http) => {
                 respond(StatusCode::OK, "application/json; charset=utf-8", vars(&dispatcher.member))
             }

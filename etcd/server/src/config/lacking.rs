@@ -49,7 +49,6 @@ const IGNORED: &[Group] = &[
     group("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),
     group("memory-mlock? experimental-memory-mlock?", OFF, "does not lock its database in memory"),
     group("unsafe-no-fsync?", OFF, "always waits for the disk"),
-    group("downgrade-check-time experimental-downgrade-check-time", &[], "cannot downgrade"),
     group("discovery-fallback", &["exit"], "has no v2 discovery"),
     group("discovery-proxy", &[], "has no v2 discovery"),
     group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",

@@ -3,6 +3,7 @@
 use super::host::Host;
 use super::settings::Settings;
 use super::source::{Given, origin};
+use super::values::versions::CLUSTER_VERSION;
 use super::values::{ClusterState, Values};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeConfig;
@@ -29,6 +30,13 @@ pub(crate) enum ConfigError {
     ElectionTimeout { election: String, heartbeat: String },
     #[error("{CLIENT_THREADS} must be a number from 1 to {CLIENT_THREADS_MAX}")]
     ClientThreads,
+    #[error("{CLUSTER_VERSION} must be 3.4, 3.5, 3.6 or 3.7")]
+    ClusterVersion,
+    #[error(
+        "cannot honour {CLUSTER_VERSION}: the cluster has the higher version {0} already. Remove the \
+        variable. To lower the version, use `etcdctl downgrade`"
+    )]
+    VersionTooLow(String),
     #[error("--max-request-bytes is too small for the name and the addresses of this member")]
     RequestLimit,
     #[error(
@@ -67,6 +75,9 @@ impl Config {
             let [election, heartbeat] =
                 ["election-timeout", "heartbeat-interval"].map(|flag| config.origin(flag));
             return Err(ConfigError::ElectionTimeout { election, heartbeat });
+        }
+        if !config.service.versions.is_valid() {
+            return Err(ConfigError::ClusterVersion);
         }
         // Old unit files keep this flag, which has no effect once the cluster is founded.
         if config.discovery.is_some() && !config.data_dir().join("member/snap/db").exists() {

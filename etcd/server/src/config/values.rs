@@ -9,6 +9,7 @@ pub(crate) mod log;
 pub(crate) mod observing;
 pub(crate) mod ports;
 pub(crate) mod upkeep;
+pub(super) mod versions;
 
 use super::listen_url::ListenUrl;
 use super::tls::TlsFlags;
@@ -157,6 +158,8 @@ pub(crate) struct ServiceConfig {
     #[arg(default_value = "10m", value_parser = |text: &str| duration(text).map(progress_period))]
     #[arg(help_heading = "Clients")]
     pub(crate) progress_period: Duration,
+    #[command(flatten, next_help_heading = "Cluster")]
+    pub(crate) versions: versions::VersionConfig,
     #[command(flatten, next_help_heading = "Authentication")]
     pub(crate) auth: auth::AuthConfig,
     #[command(flatten, next_help_heading = "Compaction and checks")]

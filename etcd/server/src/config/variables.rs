@@ -16,6 +16,11 @@ pub(super) const OWN: &[(&str, &str, &str)] = &[
         "How many threads serve clients, from 1 to 64",
     ),
     (
+        "RAFTWIRE_CLUSTER_VERSION",
+        "none: the etcd members decide",
+        "Raises the version of the cluster to this release, from 3.4 to 3.7, and holds it there",
+    ),
+    (
         "RAFTWIRE_DNS_SERVERS",
         "those in /etc/resolv.conf",
         "Name servers for --discovery-srv, separated by commas",

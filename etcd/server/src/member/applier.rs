@@ -3,7 +3,7 @@
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
 use crate::state::unsupported::check_v2_store;
-use crate::state::{Reply, State, entry, io_error, is_slow, v2_dump};
+use crate::state::{ClusterVersion, Reply, State, entry, io_error, is_slow, v2_dump};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
@@ -89,7 +89,7 @@ impl Applier {
     /// # Errors
     ///
     /// The file cannot be read, or is not etcd's. `Unsupported` if it has something that the member
-    /// cannot honour, such as a downgrade.
+    /// cannot honour, such as the version of a newer etcd.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> io::Result<Self> {
         let file = dir.join("db");
         let state = State::open(&*disk, &file, options.clone())?;
@@ -114,6 +114,15 @@ impl Applier {
     fn commit_store(&self) -> io::Result<()> {
         let _timer = self.commit_seconds.start_timer();
         self.store().commit().map_err(|error| io_error(&self.state.file, &error))
+    }
+
+    /// Gives the file the version of the cluster, if that is still `version`. It waits for the disk.
+    pub(crate) fn migrate(&self, version: Option<ClusterVersion>) -> io::Result<()> {
+        // No snapshot of a leader may replace the state meanwhile.
+        let applied = lock(&self.applied);
+        self.state.migrate(version);
+        drop(applied);
+        self.commit_store()
     }
 
     /// Returns the store, to read and to watch.
@@ -255,7 +264,7 @@ impl StateMachine for Applier {
     }
 
     fn encode_members(&self, members: &Members) -> Bytes {
-        v2_dump::encode(members)
+        v2_dump::encode(members, &self.state.cluster().published())
     }
 
     fn decode_members(&self, data: &[u8]) -> io::Result<Members> {
@@ -264,6 +273,15 @@ impl StateMachine for Applier {
 
     fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
         check_v2_store(data).map_err(|unsupported| unsupported.refuse("the snapshot"))
+    }
+
+    fn review<'a>(
+        &self,
+        members: &Members,
+        data: &[u8],
+        requests: impl Iterator<Item = &'a Bytes>,
+    ) {
+        self.state.correct_cluster(members, data, requests);
     }
 
     fn install(&self, (store, file): Self::Loaded) -> io::Result<Self::Loaded> {

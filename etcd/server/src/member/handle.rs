@@ -1,16 +1,17 @@
 //! A running member with its settings and budgets.
 
 use super::budget::Budgets;
+use super::release::Release;
 use super::server::{Server, message_bytes_max};
 use crate::config::{Host, ServiceConfig};
 use crate::error::Error;
 use crate::state::auth::ROOT;
-use crate::state::{Cluster, ETCD_VERSION, State, User};
+use crate::state::{Cluster, ClusterVersion, State, User};
 use raftwire::MemberId;
 use raftwire_consensus::Status;
 use raftwire_mvcc::messages::ResponseHeader;
 use raftwire_mvcc::{HashKv, Store};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, SetOnce};
@@ -28,6 +29,7 @@ pub(crate) struct Member {
     pub(crate) message_bytes_max: usize,
     pub(crate) config: ServiceConfig,
     pub(crate) budgets: Budgets,
+    pub(crate) release: Release,
     /// Is notified while the member has been without a leader for long.
     pub(crate) leaderless: Notify,
     /// Is set when the member finds that its data is damaged.
@@ -39,7 +41,10 @@ impl Member {
         let (node, state) = (server.node.config(), &server.node.machine().state);
         state.tokens().ttl = config.auth.token_ttl;
         state.set_bcrypt_cost(config.auth.bcrypt_cost);
+        let chosen = config.versions.minor().map(ClusterVersion::of_minor);
+        let can_rise = state.cluster().version < Some(ClusterVersion::NEWEST);
         Self {
+            release: Release::new(chosen, &node.dir, can_rise && !state.store.is_verified()),
             id: node.id,
             cluster_id: node.cluster.0,
             timeout: node.request_timeout,
@@ -115,12 +120,16 @@ impl Member {
         Ok(self.budgets.hashes.run(move || store.hash_kv(revision)).await??)
     }
 
-    /// Returns the versions of the member and of the cluster as JSON, for clients and other members.
-    pub(crate) fn versions_json(&self) -> String {
-        let cluster = self.cluster().version;
-        let cluster =
-            cluster.map_or_else(|| "not_decided".to_owned(), |version| version.to_string());
-        json!({ "etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": cluster })
-            .to_string()
+    /// Returns the answer to `GET /version`, with `server` as the version of this member.
+    pub(crate) fn versions(&self, server: &str) -> Value {
+        let cluster = self.cluster();
+        let text = |version: Option<ClusterVersion>, none: &str| {
+            version.map_or_else(|| none.to_owned(), |version| version.to_string())
+        };
+        json!({
+            "etcdserver": server,
+            "etcdcluster": text(cluster.version, "not_decided"),
+            "storage": text(cluster.storage_version(), "unknown"),
+        })
     }
 }

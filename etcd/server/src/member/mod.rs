@@ -12,6 +12,7 @@
 //! leases       the times of leases, which only the leader knows
 //! membership   changes of the members
 //! quorum       refuses those that would endanger the quorum
+//! release      which release of etcd the member counts as
 //! ```
 
 pub(crate) mod alarms;
@@ -23,6 +24,7 @@ pub(crate) mod leases;
 pub(crate) mod membership;
 mod propose;
 pub(crate) mod quorum;
+mod release;
 mod server;
 mod turns;
 

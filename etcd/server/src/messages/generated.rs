@@ -466,6 +466,40 @@ pub struct MoveLeaderRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct MoveLeaderResponse {}
 
+/// Controls a change of the cluster to an older version.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DowngradeRequest {
+    /// What to do.
+    #[prost(enumeration = "DowngradeAction", tag = "1")]
+    pub action: i32,
+    /// The older version.
+    #[prost(string, tag = "2")]
+    pub version: String,
+}
+
+/// What a [`DowngradeRequest`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Enumeration)]
+#[repr(i32)]
+pub enum DowngradeAction {
+    /// Only checks that the change is possible.
+    Validate = 0,
+    /// Starts the change.
+    Enable = 1,
+    /// Stops the change.
+    Cancel = 2,
+}
+
+/// The answer to a [`DowngradeRequest`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DowngradeResponse {
+    /// The revision of the store, and who answers.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The version of the cluster.
+    #[prost(string, tag = "2")]
+    pub version: String,
+}
+
 /// The sender of the request in a log entry.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EntryHeader {

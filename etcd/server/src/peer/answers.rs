@@ -4,6 +4,7 @@ use super::protocol::{
     CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTE, PROTOBUF, RENEW_MANY,
     REVISION, RUNNING_HASH, Renewals, TIME_TO_LIVE, VERSION,
 };
+use super::versions;
 use crate::auth::{Connection, Permission};
 use crate::error::Error;
 use crate::member::{Member, leases, membership};
@@ -49,7 +50,7 @@ async fn answer(member: &Member, request: &HttpRequest) -> HttpResponse {
     let HttpRequest { head, body, .. } = request;
     let path = head.target.split('?').next().unwrap_or_default();
     let response = match (head.method.as_str(), path) {
-        ("GET", VERSION) => json_response(member.versions_json()),
+        ("GET", VERSION) => json_response(versions::answer(member)),
         ("GET", MEMBERS) => json_response(member.cluster().members_json()),
         ("GET", DOWNGRADE) => answer_downgrade(member).await,
         ("GET", HASH) => match head.headers.get(CLUSTER_ID).filter(|id| !id.is_empty()) {
@@ -77,11 +78,12 @@ async fn answer(member: &Member, request: &HttpRequest) -> HttpResponse {
     response.with(CLUSTER_ID, &cluster_id)
 }
 
-/// Tells a joining member of etcd that there is no downgrade. This member takes part in none.
+/// Tells a joining member of etcd whether a downgrade is in progress.
 async fn answer_downgrade(member: &Member) -> HttpResponse {
     match member.read().await {
         // etcd cannot parse a line break after the word.
-        Ok(()) => HttpResponse::new(200, "false").with("Content-Type", "text/plain"),
+        Ok(()) => HttpResponse::new(200, member.cluster().downgrade.is_some().to_string())
+            .with("Content-Type", "text/plain"),
         Err(error) => HttpResponse::error(500, &error.to_string()),
     }
 }

@@ -4,7 +4,8 @@
 //! protocol        the paths, headers and messages
 //! answers         answers other members
 //! client          sends requests, and keeps connections
-//! others          asks the other members for their versions
+//! others          asks all other members at once
+//! versions        tells and asks the releases of the members
 //! hashes          asks the other members for hashes of their data
 //! leader          forwards the requests that only the leader can answer
 //! renewal_queue   collects renewals of leases into batches
@@ -19,6 +20,7 @@ mod others;
 mod protocol;
 mod renewal_queue;
 mod renewals;
+mod versions;
 
 pub use answers::PeerHandler;
 pub(crate) use client::PeerClient;
@@ -26,3 +28,4 @@ pub(crate) use hashes::{PeerHash, Running};
 pub(crate) use leader::LeaderClient;
 pub(crate) use others::Others;
 pub(crate) use renewals::Renewer;
+pub(crate) use versions::Claim;

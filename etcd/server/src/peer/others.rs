@@ -1,14 +1,11 @@
-//! Asks the other members about their versions.
+//! Sends a request to all other members.
 
 use super::client::PeerClient;
-use super::protocol::VERSION;
 use crate::member::Member;
-use crate::state::ClusterVersion;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::{Request, Response, http};
 use raftwire::MemberId;
-use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -26,20 +23,6 @@ pub(crate) struct Others {
 impl Others {
     pub(crate) fn new(member: Arc<Member>, client: Arc<PeerClient>) -> Self {
         Self { member, client }
-    }
-
-    /// Returns the version of each, or `None` for a member that does not answer.
-    pub(crate) async fn versions(&self) -> Vec<Option<ClusterVersion>> {
-        #[derive(Deserialize)]
-        struct Versions {
-            etcdserver: String,
-        }
-        let parse = |(_, answer): (MemberId, Option<Response<Bytes>>)| {
-            let versions: Versions = serde_json::from_slice(answer?.body()).ok()?;
-            ClusterVersion::parse(&versions.etcdserver)
-        };
-        let request = Request::get(VERSION).body(Bytes::new());
-        self.ask(request, ANSWER_TIME_MAX).await.into_iter().map(parse).collect()
     }
 
     /// Sends a request to all other members at the same time. Returns the response of each.

@@ -25,9 +25,6 @@ const SNAPSHOT_PART_BYTES: usize = 32 << 10;
 /// A commit moves at least so much of the file, if it can move anything.
 const MOVED_BYTES_MIN: u64 = 32 << 10;
 
-/// The version of the database.
-const STORAGE_VERSION: &str = "3.7.0";
-
 #[derive(Debug)]
 pub(super) struct Maintenance {
     pub(super) member: Arc<Member>,
@@ -50,6 +47,7 @@ impl Maintenance {
                 format!("memberID:{member_id} alarm:{}", alarm_name(alarm))
             },
         ));
+        let downgrade = self.member.cluster().downgrade.clone();
         Ok(StatusResponse {
             header: self.member.current_header(),
             version: ETCD_VERSION.to_owned(),
@@ -61,10 +59,17 @@ impl Maintenance {
             errors,
             db_size_in_use: bytes(in_use),
             is_learner: status.is_learner(),
-            storage_version: STORAGE_VERSION.to_owned(),
+            storage_version: self.storage_version(),
             db_size_quota: bytes(self.member.config.quota_bytes),
-            downgrade_info: Some(DowngradeInfo::default()),
+            downgrade_info: Some(DowngradeInfo {
+                enabled: downgrade.is_some(),
+                target_version: downgrade.unwrap_or_default(),
+            }),
         })
+    }
+
+    fn storage_version(&self) -> String {
+        self.member.cluster().storage_version().map(|it| it.to_string()).unwrap_or_default()
     }
 
     /// Lists, raises or disarms alarms. The response has those that it is about.
@@ -172,6 +177,7 @@ impl Maintenance {
         let opened = run_blocking(open).await?;
         let (mut file, length) = opened.map_err(failed)?;
         let (mut left, mut hash, mut is_done) = (length, Sha256::new(), false);
+        let version = self.storage_version();
         let next = move || -> Result<Option<SnapshotResponse>, Error> {
             // The snapshot is one of the long responses of its connection.
             let _place = &place;
@@ -186,7 +192,7 @@ impl Maintenance {
             is_done = blob.is_empty();
             let blob =
                 if is_done { Bytes::copy_from_slice(&hash.finalize_reset()) } else { blob.into() };
-            let version = STORAGE_VERSION.to_owned();
+            let version = version.clone();
             // As in etcd, no part has a header.
             Ok(Some(SnapshotResponse { header: None, remaining_bytes: left, blob, version }))
         };

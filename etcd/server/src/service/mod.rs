@@ -14,6 +14,7 @@ mod auth;
 mod call;
 mod cluster;
 mod decode;
+mod downgrade;
 mod election;
 mod encode;
 mod events;

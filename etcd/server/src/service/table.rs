@@ -15,14 +15,15 @@ use crate::messages::{
     AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
     AuthUserListResponse, AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse,
     CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, DefragmentRequest,
-    DefragmentResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse, HeaderResponse,
-    HealthCheckRequest, HealthCheckResponse, LeaderRequest, LeaderResponse, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
-    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, LockRequest, LockResponse, MemberAddRequest, MemberAddResponse,
-    MemberIdRequest, MemberListRequest, MemberUpdateRequest, MembersResponse, MoveLeaderRequest,
-    MoveLeaderResponse, ProclaimRequest, RangeStreamResponse, ResignRequest, SnapshotRequest,
-    SnapshotResponse, StatusRequest, StatusResponse, UnlockRequest, WatchRequest,
+    DefragmentResponse, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse,
+    HashRequest, HashResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse,
+    LeaderRequest, LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
+    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LockRequest,
+    LockResponse, MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest,
+    MemberUpdateRequest, MembersResponse, MoveLeaderRequest, MoveLeaderResponse, ProclaimRequest,
+    RangeStreamResponse, ResignRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse, UnlockRequest, WatchRequest,
 };
 use futures_util::future::BoxFuture;
 use raftwire_mvcc::messages::{
@@ -174,6 +175,8 @@ const METHODS: &[Method] = methods! {
         ["/v3/maintenance/snapshot"], Root, AnyMember, Normal;
     "etcdserverpb.Maintenance" "MoveLeader" Unary maintenance.move_leader(MoveLeaderRequest) -> MoveLeaderResponse,
         ["/v3/maintenance/transfer-leadership"], Root, Voters, Normal;
+    "etcdserverpb.Maintenance" "Downgrade" Unary maintenance.downgrade(DowngradeRequest) -> DowngradeResponse,
+        ["/v3/maintenance/downgrade"], Root, Voters, Normal;
 
     "etcdserverpb.Auth" "AuthEnable" Unary auth.enable(AuthEnableRequest) -> HeaderResponse,
         ["/v3/auth/enable"], Root, Voters, Normal;

@@ -8,9 +8,11 @@ use super::file::{io_error, open};
 use super::request::Operation;
 use super::txn::{LEVELS_USUAL, without_reads};
 use super::unsupported::Unsupported;
+use super::v2_dump;
 use crate::error::Error as Refusal;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
-use raftwire_consensus::Committed;
+use bytes::Bytes;
+use raftwire_consensus::{Committed, Members};
 use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, Request, TxnRequest, TxnResponse};
 use raftwire_mvcc::{Error, Options, Store};
 use raftwire_storage::disk::Disk;
@@ -36,6 +38,7 @@ pub(crate) struct State {
     /// Copies of what `cluster` has, so that a request needs no lock while there are no users and no alarms.
     auth_revision: AtomicU64,
     has_alarm: AtomicBool,
+    saves_term: AtomicBool,
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.
     bcrypt_cost: AtomicU32,
@@ -76,6 +79,7 @@ impl State {
             cluster: RwLock::new(Arc::new(cluster)),
             auth_revision: AtomicU64::default(),
             has_alarm: AtomicBool::default(),
+            saves_term: AtomicBool::default(),
             tokens: Mutex::default(),
             bcrypt_cost: AtomicU32::new(BCRYPT_COST),
         };
@@ -115,11 +119,49 @@ impl State {
     fn change_cluster<T>(&self, change: impl FnOnce(&mut Cluster) -> T) -> T {
         let mut cluster = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
         let result = change(Arc::make_mut(&mut cluster));
-        let Cluster { auth, alarms, .. } = &**cluster;
+        let Cluster { auth, alarms, version, .. } = &**cluster;
         self.auth_revision
             .store(if auth.is_enabled { auth.revision } else { 0 }, Ordering::Release);
         self.has_alarm.store(!alarms.is_empty(), Ordering::Release);
+        self.saves_term
+            .store(version.is_none_or(ClusterVersion::has_raft_state), Ordering::Relaxed);
         result
+    }
+
+    /// Takes the members and the version from where etcd 3.4 and 3.5 keep them.
+    ///
+    /// `requests` are those between the snapshot with this `dump` and the last applied entry.
+    pub(crate) fn correct_cluster<'a>(
+        &self,
+        members: &Members,
+        dump: &[u8],
+        requests: impl Iterator<Item = &'a Bytes>,
+    ) {
+        if self.cluster().decided_version().is_some_and(|it| !it.has_members_in_snapshot()) {
+            return;
+        }
+        let mut published = v2_dump::decode_published(dump);
+        for operation in requests.filter_map(entry::read_published) {
+            match operation {
+                Operation::ClusterVersion(set) => {
+                    published.version = ClusterVersion::parse(&set.version);
+                }
+                Operation::MemberAttributes(set) => {
+                    published.attributes.extend(set.attributes.map(|it| (set.member_id, it)));
+                }
+                _ => {}
+            }
+        }
+        self.change_cluster(|cluster| cluster.correct(&self.store, members, published));
+    }
+
+    /// Gives the file the version of the cluster, if that is still `version`.
+    pub(crate) fn migrate(&self, version: Option<ClusterVersion>) {
+        self.change_cluster(|cluster| {
+            if cluster.version == version {
+                cluster.migrate(&self.store);
+            }
+        });
     }
 
     /// Applies an entry. Returns the answer if a client waits for it.
@@ -153,6 +195,7 @@ impl State {
             }
             Some(Err(why)) => return Err(why.refuse(format_args!("entry {index}"))),
         };
+        let term = if self.saves_term.load(Ordering::Relaxed) { term } else { 0 };
         let entry = self.store.begin_entry(index, term);
         if let Some(members) = members {
             self.change_cluster(|cluster| cluster.set_members(&self.store, members));
@@ -225,6 +268,10 @@ impl State {
                 Ok(())
             }
             Control::Auth(change) => self.change_auth(change, entry),
+            Control::Downgrade(target) => {
+                self.change_cluster(|cluster| cluster.set_downgrade(&self.store, target));
+                Ok(())
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use super::alarms::Alarms;
 use super::auth::Auth;
 use super::cluster_version::ClusterVersion;
 use super::request::MemberAttributes;
+use super::v2_dump::Published;
 use crate::messages::ClusterMember;
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -17,10 +18,9 @@ use std::ops::Not;
 
 const MEMBERS: &str = "members";
 const REMOVED: &str = "members_removed";
-const CLUSTER: &str = "cluster";
-const META: &str = "meta";
-const STORAGE_VERSION: &str = "storageVersion";
-const CLUSTER_VERSION: &str = "clusterVersion";
+pub(super) const CLUSTER: &str = "cluster";
+pub(super) const META: &str = "meta";
+const VOTERS: &str = "confState";
 
 /// The replicated state beside the keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,10 @@ pub(crate) struct Cluster {
     members: BTreeMap<u64, StoredMember>,
     /// The version that all members understand, once a leader has set it.
     pub(crate) version: Option<ClusterVersion>,
+    /// The version to which the cluster is being downgraded.
+    pub(crate) downgrade: Option<String>,
+    /// The version that the file names. Up to etcd 3.5 it names none.
+    pub(super) stored_version: Option<ClusterVersion>,
     pub(crate) alarms: Alarms,
     pub(crate) auth: Auth,
 }
@@ -57,9 +61,21 @@ impl Cluster {
                 .map_err(|_| invalid(MEMBERS, &key, "the value is not a member"))?;
             members.insert(member.id, member);
         }
-        let version = store.value(CLUSTER, &CLUSTER_VERSION.into())?;
-        let version = version.and_then(|text| ClusterVersion::parse(str::from_utf8(&text).ok()?));
-        Ok(Self { members, version, alarms: Alarms::load(store)?, auth: Auth::load(store)? })
+        let (alarms, auth) = (Alarms::load(store)?, Auth::load(store)?);
+        let mut cluster =
+            Self { members, version: None, downgrade: None, stored_version: None, alarms, auth };
+        cluster.load_versions(store)?;
+        Ok(cluster)
+    }
+
+    /// Returns what the dump in a snapshot has beside the members.
+    pub(crate) fn published(&self) -> Published {
+        let attributes = self.members.values().map(|member| {
+            let (name, client_urls) = (member.name.clone(), member.client_urls.clone());
+            (member.id, MemberAttributes { name, client_urls })
+        });
+        let attributes = attributes.filter(|(_, known)| *known != MemberAttributes::default());
+        Published { attributes: attributes.collect(), version: self.version }
     }
 
     /// Returns the members, ordered by id.
@@ -96,6 +112,34 @@ impl Cluster {
         for id in members.removed() {
             store.set_value(REMOVED, key(id), Some(Bytes::from_static(b"removed")));
         }
+        self.save_voters(store);
+    }
+
+    /// Writes who votes. No member reads that, but it is part of the hash of etcd's database.
+    pub(super) fn save_voters(&self, store: &Store) {
+        #[derive(Serialize)]
+        struct Voters {
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            voters: Vec<u64>,
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            learners: Vec<u64>,
+            auto_leave: bool,
+        }
+        let (learners, voters) = self.members.keys().partition(|id| self.members[id].is_learner);
+        let value = json(&Voters { voters, learners, auto_leave: false }).into();
+        let is_kept = self.version.is_none_or(ClusterVersion::has_raft_state);
+        store.set_value(META, VOTERS.into(), is_kept.then_some(value));
+    }
+
+    /// Corrects a database that is out of date, with what the snapshot and the log say.
+    pub(super) fn correct(&mut self, store: &Store, members: &Members, published: Published) {
+        self.set_members(store, members);
+        for (id, attributes) in published.attributes {
+            self.set_attributes(store, id, attributes);
+        }
+        if let Some(version) = published.version.filter(|it| Some(*it) != self.version) {
+            self.set_version(store, version.to_string());
+        }
     }
 
     pub(super) fn set_attributes(&mut self, store: &Store, id: u64, attributes: MemberAttributes) {
@@ -103,15 +147,6 @@ impl Cluster {
         if let Some(known) = self.members.remove(&id) {
             let MemberAttributes { name, client_urls } = attributes;
             self.set_member(store, StoredMember { name, client_urls, ..known });
-        }
-    }
-
-    pub(super) fn set_version(&mut self, store: &Store, version: String) {
-        self.version = ClusterVersion::parse(&version);
-        store.set_value(CLUSTER, CLUSTER_VERSION.into(), Some(version.into()));
-        // etcd's tools report this version of the file. It follows that of the cluster.
-        if let Some(version) = self.version.filter(|it| it.has_storage_version()) {
-            store.set_value(META, STORAGE_VERSION.into(), Some(version.to_string().into()));
         }
     }
 
@@ -125,7 +160,11 @@ fn key(id: MemberId) -> Bytes {
     id.to_string().into()
 }
 
-fn json(members: &impl Serialize) -> String {
-    // Serializing a member cannot fail.
-    serde_json::to_string(members).unwrap_or_default()
+/// Returns the JSON that Go writes, which escapes more characters than it must.
+pub(super) fn json(value: &impl Serialize) -> String {
+    // JSON can hold all values of the types in this module.
+    let text = serde_json::to_string(value).unwrap_or_default();
+    ['<', '>', '&', '\u{2028}', '\u{2029}']
+        .into_iter()
+        .fold(text, |text, char| text.replace(char, &format!("\\u{:04x}", u32::from(char))))
 }

@@ -13,11 +13,29 @@ impl ClusterVersion {
     /// The version of a cluster in which not all members answer yet.
     pub(crate) const UNDECIDED: Self = Self(3, 0);
     /// The newest version that this member understands.
-    pub(super) const NEWEST: Self = Self(3, 7);
+    pub(crate) const NEWEST: Self = Self(3, 7);
+
+    pub(crate) const fn of_minor(minor: u32) -> Self {
+        Self(3, minor)
+    }
 
     pub(crate) fn parse(version: &str) -> Option<Self> {
         let mut numbers = version.split('.').map(|number| number.parse().ok());
         Some(Self(numbers.next()??, numbers.next()??))
+    }
+
+    pub(crate) fn is_decided(self) -> bool {
+        self > Self::UNDECIDED
+    }
+
+    /// Returns the release before this one.
+    pub(crate) fn previous(self) -> Self {
+        Self(self.0, self.1.saturating_sub(1))
+    }
+
+    /// Returns the version as etcd's messages and metrics have it, such as `3.7`.
+    pub(crate) fn short(self) -> String {
+        format!("{}.{}", self.0, self.1)
     }
 
     fn is_before_3_5(self) -> bool {
@@ -26,9 +44,29 @@ impl ClusterVersion {
 
     /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
     ///
-    /// etcd 3.4 panics if it gets the newer requests. etcd 3.7 panics if it gets the old ones.
+    /// etcd 3.4 panics at the newer requests, also in the log of a cluster that returns to it from 3.5.
+    /// etcd 3.7 panics at the old ones.
     pub(crate) fn needs_v2_requests(self) -> bool {
-        self.is_before_3_5()
+        self.is_decided() && self < Self(3, 6)
+    }
+
+    /// Returns whether etcd takes the members and the version from the snapshot and the log after it.
+    ///
+    /// The database of such a release can be out of date.
+    pub(crate) fn has_members_in_snapshot(self) -> bool {
+        self.is_decided() && self < Self(3, 6)
+    }
+
+    /// Returns whether `etcdctl downgrade` can lead to this version. etcd 3.4 panics at the entries of that command.
+    ///
+    /// Instead a cluster of 3.5 gets the version 3.4 as soon as one member runs that release.
+    pub(crate) fn knows_downgrades(self) -> bool {
+        self >= Self(3, 5)
+    }
+
+    /// Returns whether the bucket `meta` has the term and the voters. By them, etcd 3.4 recognises a newer file.
+    pub(super) fn has_raft_state(self) -> bool {
+        !self.is_before_3_5()
     }
 
     /// Returns whether an entry must have a new password itself.

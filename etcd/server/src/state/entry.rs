@@ -7,7 +7,8 @@
 
 use super::auth::{AuthChange, tags};
 use super::request::{
-    ALARM, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, MemberAttributes, Operation,
+    ALARM, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, DOWNGRADE, MemberAttributes,
+    Operation,
 };
 use super::txn::{TxnSize, decode_txn};
 use super::unsupported::{Unsupported, check_version};
@@ -33,7 +34,7 @@ pub(crate) enum Meaning {
     Control(u64, Box<Control>),
 }
 
-/// A request about alarms or users.
+/// A request about alarms, users or a downgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
     Alarm(AlarmRequest),
@@ -43,6 +44,8 @@ pub(crate) enum Control {
         random: Bytes,
     },
     Auth(AuthChange),
+    /// Begins a downgrade to this version, or ends one.
+    Downgrade(Option<String>),
 }
 
 impl From<Malformed> for Unsupported {
@@ -61,8 +64,8 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
         let field = field?;
         match (field.tag, field.bytes) {
             (HEADER, Some(header)) => id = last_number(header, 1)?,
-            // etcd writes one operation.
-            (tag, Some(request)) if meaning.is_none() => {
+            // etcd writes one operation. If an entry has more, one about the cluster counts.
+            (tag, Some(request)) if meaning.is_none() || (1300..=1302).contains(&tag) => {
                 meaning = read_request(data, tag, request, levels_max)?;
             }
             _ => {}
@@ -83,6 +86,17 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
 pub(super) fn user(data: &[u8]) -> (&[u8], u64) {
     let header = last_bytes(data, HEADER).unwrap_or_default();
     (last_bytes(header, 2).unwrap_or_default(), last_number(header, 3).unwrap_or_default())
+}
+
+/// Returns the operation of an entry if it sets attributes or the version. Decodes no transaction.
+pub(super) fn read_published(data: &Bytes) -> Option<Operation> {
+    match read(data, 0) {
+        Ok(Meaning::Operation(
+            _,
+            operation @ (Operation::ClusterVersion(_) | Operation::MemberAttributes(_)),
+        )) => Some(operation),
+        _ => None,
+    }
 }
 
 /// Checks an entry without applying it.
@@ -144,10 +158,10 @@ fn read_other(data: &Bytes, tag: u64, request: &[u8]) -> Result<Option<Meaning>,
         V2 => read_old(decode_flat(data, request)?)?,
         // A range, reads of users and roles, and the test of downgrades.
         3 | 1013 | 1102 | 1106 | 1107 | 1202 | 9900 => Meaning::Nothing,
-        1302 => match last_number(request, 1)? {
-            0 => Meaning::Nothing,
-            _ => return Err(Unsupported::Downgrade),
-        },
+        _ if tag == u64::from(DOWNGRADE) => {
+            let target = String::from_utf8_lossy(last_bytes(request, 2)?).into_owned();
+            control(Control::Downgrade((last_number(request, 1)? != 0).then_some(target)))
+        }
         _ if tag == u64::from(ALARM) => control(Control::Alarm(decode_flat(data, request)?)),
         _ if tag == u64::from(tags::LOG_IN) => {
             control(Control::LogIn { user: field(1)?, random: field(3)? })
@@ -213,7 +227,7 @@ mod tests {
 
     #[test]
     fn entries_that_change_nothing_in_etcd_are_harmless() {
-        for tag in [3, 1013, 1102, 1106, 1107, 1202, 1302, 9900] {
+        for tag in [3, 1013, 1102, 1106, 1107, 1202, 9900] {
             assert_eq!(read_field(tag, b""), Ok(Meaning::Nothing), "{tag}");
         }
     }
@@ -221,8 +235,7 @@ mod tests {
     #[test]
     fn refuses_what_the_member_lacks() {
         for (tag, request, expected) in [
-            (1302, &b"\x08\x01\x12\x053.6.0"[..], Unsupported::Downgrade),
-            (1300, b"\x0a\x053.8.0", Unsupported::Version("3.8.0".into())),
+            (1300, &b"\x0a\x053.8.0"[..], Unsupported::Version("3.8.0".into())),
             (2, b"\x12\x03PUT\x1a\x04/1/a", Unsupported::V2),
             (12, b"", Unsupported::Operation(vec![12])),
             (4, b"\x0a\x7f", Unsupported::Malformed),

@@ -9,10 +9,11 @@
 //! alarms            the alarms, and what they refuse
 //! auth              users, roles and their rights
 //! entry             decides what an entry means
-//! cluster           the members and the version, with the alarms and the users
+//! cluster           the members, with the alarms and the users
+//! versions          the versions of the cluster and of the file, and downgrades
+//! v2_dump           the members and the version in a snapshot
 //! file              opens the database
 //! apply             State: executes an entry
-//! v2_dump           the members in a snapshot
 //! ids               the ids of members and clusters
 //! ```
 
@@ -31,6 +32,7 @@ pub(crate) mod txn;
 pub(crate) mod unsupported;
 pub(crate) mod v2_dump;
 mod v2_request;
+mod versions;
 pub(crate) mod wire;
 
 pub(crate) use alarms::alarm_name;

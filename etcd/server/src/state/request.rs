@@ -1,10 +1,12 @@
 //! The requests in the log, in etcd's format.
 
 use super::auth::tags;
+use super::cluster_version::ClusterVersion;
 use super::txn::{RANGE_END, TxnSize};
 use super::wire::{Field, fields, has_bytes};
 use crate::messages::{
-    CompactionRequest, EntryHeader, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
+    CompactionRequest, DowngradeInfo, EntryHeader, LeaseCheckpointRequest, LeaseGrantRequest,
+    LeaseRevokeRequest,
 };
 use bytes::{Bytes, BytesMut};
 use prost::encoding::message;
@@ -17,6 +19,8 @@ use std::sync::Arc;
 pub(super) const HEADER: u32 = 100;
 /// The tag of a request that raises or disarms an alarm.
 pub(crate) const ALARM: u32 = 10;
+/// The tag of a request that begins or ends a downgrade.
+pub(super) const DOWNGRADE: u32 = 1302;
 
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Message)]
@@ -94,10 +98,11 @@ pub struct ClusterMemberAttrSetRequest {
 pub struct MemberAttributes {
     /// Its name.
     #[prost(string, tag = "1")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// Its addresses for clients.
     #[prost(string, repeated, tag = "2")]
-    #[serde(rename = "clientURLs")]
+    #[serde(rename = "clientURLs", skip_serializing_if = "Vec::is_empty")]
     pub client_urls: Vec<String>,
 }
 
@@ -113,7 +118,7 @@ pub(crate) struct User {
 #[derive(Clone, Debug)]
 pub(crate) enum Proposal {
     Operation(Operation),
-    /// A request about alarms or users, encoded with its tag.
+    /// Any other request, encoded with its tag.
     Control(Bytes),
 }
 
@@ -122,6 +127,23 @@ impl Proposal {
         let mut field = BytesMut::new();
         message::encode(tag, request, &mut field);
         Self::Control(field.freeze())
+    }
+
+    /// Returns the request that begins a downgrade to the `target`, or ends one.
+    pub(crate) fn downgrade(target: Option<ClusterVersion>) -> Self {
+        // The request has the same fields as this message.
+        let target_version = target.map(|version| version.to_string()).unwrap_or_default();
+        Self::control(DOWNGRADE, &DowngradeInfo { enabled: target.is_some(), target_version })
+    }
+
+    /// Returns a form of an operation on attributes or the version at which no release of etcd panics.
+    ///
+    /// It has an empty checkpoint too. etcd 3.4 sees only that, and later releases see only the operation.
+    pub(crate) fn harmless_to_3_4(operation: &Operation) -> Self {
+        let mut fields = BytesMut::new();
+        Operation::LeaseCheckpoint(LeaseCheckpointRequest::default()).encode(&mut fields);
+        operation.encode(&mut fields);
+        Self::Control(fields.freeze())
     }
 
     pub(crate) fn encoded_len(&self) -> usize {

@@ -134,7 +134,7 @@ fn the_database_never_passes_a_refused_entry() {
     // Listing the alarms, and enabling the authentication without the user root.
     apply(&state, 1, &field(10, b""), false).unwrap();
     apply(&state, 2, &field(1000, b""), false).unwrap();
-    for refused in [field(1302, b"\x08\x01"), field(77, b""), vec![0xff]] {
+    for refused in [version("3.8.0"), field(77, b""), vec![0xff]] {
         let error = apply(&state, 3, &refused, false).unwrap_err();
         assert!(error.to_string().starts_with("refused entry 3: "), "{error}");
         state.store.commit().unwrap();

@@ -15,11 +15,6 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Unsupported {
     #[error(
-        "a downgrade is in progress, and this member cannot downgrade. Run etcd instead, until the \
-        downgrade is finished or cancelled"
-    )]
-    Downgrade,
-    #[error(
         "it has keys, directories or users of the v2 API, which this member would lose. Run etcd instead, until \
         they are deleted and etcd has taken a snapshot (--snapshot-count)"
     )]
@@ -63,15 +58,6 @@ pub(crate) fn value(
 pub(crate) fn in_database(
     database: &Snapshot,
 ) -> Result<Option<Unsupported>, raftwire_bolt::Error> {
-    #[derive(Deserialize)]
-    struct Downgrade {
-        enabled: bool,
-    }
-    if let Some(downgrade) = value(database, "cluster", b"downgrade")?
-        && !matches!(serde_json::from_slice(&downgrade), Ok(Downgrade { enabled: false }))
-    {
-        return Ok(Some(Unsupported::Downgrade));
-    }
     let versions = [
         value(database, "cluster", b"clusterVersion")?,
         value(database, "meta", b"storageVersion")?,
@@ -115,19 +101,16 @@ mod tests {
 
     #[test]
     fn finds_what_a_database_needs() {
-        let downgrade = |enabled| format!(r#"{{"target-version":"3.6.0","enabled":{enabled}}}"#);
         let newer = || Some(Unsupported::Version("3.8.0".into()));
         for (bucket, key, value, expected) in [
-            ("cluster", "downgrade", downgrade(true), Some(Unsupported::Downgrade)),
-            ("cluster", "downgrade", downgrade(false), None),
-            ("cluster", "clusterVersion", "3.8.0".into(), newer()),
-            ("meta", "storageVersion", "3.8.0".into(), newer()),
-            ("meta", "storageVersion", "3.7.0".into(), None),
+            ("cluster", "clusterVersion", "3.8.0", newer()),
+            ("meta", "storageVersion", "3.8.0", newer()),
+            ("meta", "storageVersion", "3.7.0", None),
         ] {
             let file = Box::new(tempfile::tempfile().unwrap());
             let database = Database::with_file(file, &Default::default()).unwrap();
             let mut batch = Batch::new();
-            batch.put(bucket, key, value.clone());
+            batch.put(bucket, key, value);
             database.commit(batch).unwrap();
             assert_eq!(in_database(&database.snapshot()).unwrap(), expected, "{key}: {value}");
         }

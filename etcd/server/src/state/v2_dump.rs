@@ -2,12 +2,17 @@
 //!
 //! ```text
 //! /0/members/ID/raftAttributes   {"peerURLs":["http://10.0.0.1:2380"],"isLearner":true}
+//! /0/members/ID/attributes       {"name":"a","clientURLs":["http://10.0.0.1:2379"]}
 //! /0/removed_members/ID
+//! /0/version                     3.5.0
 //! /1                             the keys of the old API
 //! ```
 //!
-//! The dump is a tree in JSON. etcd 3.4 to 3.6 take the members from it.
+//! The dump is a tree in JSON. etcd 3.4 and 3.5 take the members and the version from it, and 3.6 checks it.
 
+use super::cluster::json;
+use super::cluster_version::ClusterVersion;
+use super::request::MemberAttributes;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
@@ -15,6 +20,14 @@ use raftwire_consensus::{MemberInfo, Members};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Not;
+
+/// What a dump has beside the members that consensus knows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Published {
+    /// The names and the addresses for clients, by the id of the member.
+    pub(super) attributes: BTreeMap<u64, MemberAttributes>,
+    pub(super) version: Option<ClusterVersion>,
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -65,6 +78,11 @@ impl Node {
         Self::new(path.to_owned(), String::new(), Some(children.into_iter().collect()))
     }
 
+    /// Returns a key in the directory `dir`, with its name.
+    fn leaf(dir: &str, name: &str, value: String) -> (String, Self) {
+        (name.to_owned(), Self::new(format!("{dir}/{name}"), value, None))
+    }
+
     fn child(&mut self, name: &str) -> Option<Self> {
         self.children.as_mut()?.remove(name)
     }
@@ -77,7 +95,7 @@ impl Node {
 }
 
 /// Writes a dump with the members.
-pub(crate) fn encode(all: &Members) -> Bytes {
+pub(crate) fn encode(all: &Members, published: &Published) -> Bytes {
     let member = |(id, info): (MemberId, &MemberInfo)| {
         let attributes = RaftAttributes {
             peer_urls: info.urls.iter().map(ToString::to_string).collect(),
@@ -85,16 +103,17 @@ pub(crate) fn encode(all: &Members) -> Bytes {
             is_leaving: info.is_leaving,
         };
         let dir = format!("/0/members/{id}");
-        let (name, path) = ("raftAttributes".to_owned(), format!("{dir}/raftAttributes"));
-        let attributes = Node::new(path, json(&attributes), None);
-        (id.to_string(), Node::dir(&dir, [(name, attributes)]))
+        let raft = Node::leaf(&dir, "raftAttributes", json(&attributes));
+        let own = published.attributes.get(&id.0);
+        let own = own.map(|own| Node::leaf(&dir, "attributes", json(own)));
+        (id.to_string(), Node::dir(&dir, own.into_iter().chain([raft])))
     };
-    let removed = |id: MemberId| {
-        (id.to_string(), Node::new(format!("/0/removed_members/{id}"), String::new(), None))
-    };
+    let removed = |id: MemberId| Node::leaf("/0/removed_members", &id.to_string(), String::new());
     let members = Node::dir("/0/members", all.iter().map(member));
     let removed = Node::dir("/0/removed_members", all.removed().map(removed));
     let cluster = [("members".to_owned(), members), ("removed_members".to_owned(), removed)];
+    let version = published.version.map(|it| Node::leaf("/0", "version", it.to_string()));
+    let cluster = cluster.into_iter().chain(version);
     let root = [("0".to_owned(), Node::dir("/0", cluster)), ("1".to_owned(), Node::dir("/1", []))];
     let dump = Dump { root: Node::dir("/", root), current_index: 1, current_version: 2 };
     json(&dump).into()
@@ -117,9 +136,18 @@ pub(crate) fn decode(dump: &[u8]) -> serde_json::Result<Members> {
     Ok(Members::new(members, removed.map(|(id, _)| id)))
 }
 
-fn json(value: &impl Serialize) -> String {
-    // JSON can hold all values of these types.
-    serde_json::to_string(value).unwrap_or_default()
+/// Reads the attributes and the version. Leaves out what is missing or invalid.
+pub(super) fn decode_published(dump: &[u8]) -> Published {
+    let dump = serde_json::from_slice::<Dump>(dump).ok();
+    let Some(mut cluster) = dump.and_then(|mut dump| dump.root.child("0")) else {
+        return Published::default();
+    };
+    let attributes = |(id, mut member): (MemberId, Node)| {
+        Some((id.0, serde_json::from_str(&member.child("attributes")?.value).ok()?))
+    };
+    let members = cluster.child("members").into_iter().flat_map(Node::members);
+    let version = cluster.child("version").and_then(|node| ClusterVersion::parse(&node.value));
+    Published { attributes: members.filter_map(attributes).collect(), version }
 }
 
 #[cfg(test)]
@@ -139,8 +167,15 @@ mod tests {
             (MemberId(9), info(3, false, true)),
         ];
         let members = Members::new(members, [MemberId(1), MemberId(0xab)]);
-        assert_eq!(decode(&encode(&members)).unwrap(), members);
-        assert_eq!(decode(&encode(&Members::default())).unwrap(), Members::default());
+        let attributes = MemberAttributes { name: "<\"a".into(), client_urls: vec!["b".into()] };
+        let published = Published {
+            attributes: [(9, attributes)].into(),
+            version: ClusterVersion::parse("3.5"),
+        };
+        for (members, published) in [(members, published), Default::default()] {
+            let dump = encode(&members, &published);
+            assert_eq!((decode(&dump).unwrap(), decode_published(&dump)), (members, published));
+        }
     }
 
     #[test]
@@ -159,6 +194,9 @@ mod tests {
         let info = MemberInfo { urls, is_learner: false, is_leaving: false };
         let expected = [(MemberId(0x8e9e_05c5_2164_694d), info)];
         assert_eq!(members, Members::new(expected, [MemberId(0x1a)]));
+        let Published { attributes, version } = decode_published(dump);
+        assert_eq!(attributes[&0x8e9e_05c5_2164_694d].client_urls, ["http://10.0.0.1:2379"]);
+        assert_eq!(version, ClusterVersion::parse("3.5"));
         for invalid in [&b""[..], b"{}", &dump[..100]] {
             assert!(decode(invalid).is_err());
         }

@@ -1,7 +1,8 @@
 //! What a member does by itself.
 //!
 //! ```text
-//! publish       writes the attributes of this member and the version of the cluster
+//! publish       writes the attributes of this member
+//! versions      upgrades and downgrades
 //! expiry        revokes expired leases
 //! checkpoints   writes to the log how long leases still live
 //! compaction    removes old history
@@ -17,9 +18,10 @@ mod damage;
 mod expiry;
 mod publish;
 mod tally;
+mod versions;
 
 pub(crate) use checks::{InitialCheckError, check_initially};
-pub(crate) use publish::publish;
+pub(crate) use publish::{publish, publish_again};
 
 use crate::member::{Member, alarms, leadership};
 use crate::peer::Others;
@@ -31,7 +33,7 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 /// Runs all tasks of a member. It never returns.
 pub(crate) async fn run(member: &Member, others: &Others) {
     tokio::join!(
-        publish::run(member, others),
+        versions::run(member, others),
         expiry::run(member),
         checkpoints::run(member),
         compaction::run(member),

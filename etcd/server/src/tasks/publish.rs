@@ -1,99 +1,93 @@
-//! Writes the attributes of this member and the version of the cluster to the log.
-//!
-//! The format of these entries depends on the oldest member.
+//! Writes the attributes of this member or the version of the cluster, in a form that all members understand.
 
 use crate::error::Error;
 use crate::member::{self, Member};
-use crate::peer::Others;
+use crate::peer::{Claim, Others};
 use crate::state::{
-    ClusterMemberAttrSetRequest, ClusterVersion, ClusterVersionSetRequest, ETCD_VERSION,
-    MemberAttributes, Operation, V2Request,
+    ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, V2Request,
 };
 use bytes::BytesMut;
 use prost::Message;
-use raftwire_consensus::Role;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often a leader looks whether the cluster can have a higher version.
-const PERIOD: Duration = Duration::from_secs(3);
+/// How often a member looks whether all others have understood its attributes.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The form of an entry with attributes or a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// That of etcd 3.4 and 3.5.
+    Old,
+    New,
+    /// The new form, changed so that etcd 3.4 skips it. This is for members of an unknown release.
+    Harmless,
+}
+
+impl Form {
+    pub(super) fn of(version: ClusterVersion) -> Self {
+        if version.needs_v2_requests() { Self::Old } else { Self::New }
+    }
+
+    /// Returns the form for a cluster whose version is not decided.
+    pub(super) fn for_members(claims: &[Claim]) -> Self {
+        match claims.iter().filter_map(|claim| claim.version()).min().map_or(Self::New, Self::of) {
+            Self::New if claims.contains(&Claim::Unknown) => Self::Harmless,
+            form => form,
+        }
+    }
+}
 
 /// Tells all members the name and the addresses of this one.
 pub(crate) async fn publish(
     member: &Member,
     others: &Others,
     attributes: MemberAttributes,
-) -> Result<(), Error> {
+) -> Result<Form, Error> {
     // A new member learns the version and the other members from the log.
     member.read().await?;
-    let oldest = match member.cluster().version {
-        None | Some(ClusterVersion::UNDECIDED) => {
-            versions(others).await.into_iter().flatten().min()
-        }
-        decided => decided,
+    let form = match member.cluster().decided_version() {
+        Some(version) => Form::of(version),
+        None => Form::for_members(&others.claims().await),
     };
     let request =
         ClusterMemberAttrSetRequest { member_id: member.id.0, attributes: Some(attributes) };
-    propose(member, Operation::MemberAttributes(request), oldest).await
+    propose(member, Operation::MemberAttributes(request), form).await.map(|()| form)
 }
 
-/// Keeps the version of the cluster up to date while this member leads.
-pub(super) async fn run(member: &Member, others: &Others) {
-    loop {
-        member.server.node.wait_for(|status| status.role == Role::Leader).await;
-        update_cluster_version(member, others).await;
+/// Publishes the attributes again if the cluster turns out to have a member that has skipped the `form`.
+pub(crate) async fn publish_again(
+    member: &Member,
+    others: &Others,
+    attributes: MemberAttributes,
+    mut form: Form,
+) {
+    while form == Form::Harmless {
         sleep(PERIOD).await;
+        match member.cluster().decided_version().map(Form::of) {
+            Some(Form::Old) => {
+                form = publish(member, others, attributes.clone()).await.unwrap_or(form);
+            }
+            Some(_) => return,
+            None => {}
+        }
     }
 }
 
-/// Raises the version of the cluster to the lowest version of all members.
-///
-/// A member of etcd panics if the cluster gets a higher version than its own.
-async fn update_cluster_version(member: &Member, others: &Others) {
-    let current = || member.cluster().version;
-    // A new leader may not have applied the last version yet.
-    if current() >= ClusterVersion::parse(ETCD_VERSION) || member.read().await.is_err() {
-        return;
-    }
-    let versions = versions(others).await;
-    if let Some(version) = next(current(), &versions) {
-        let request = ClusterVersionSetRequest { version: version.to_string() };
-        // If this fails, the next check tries again.
-        let _ = propose(
-            member,
-            Operation::ClusterVersion(request),
-            versions.into_iter().flatten().min(),
-        )
-        .await;
-    }
-}
-
-/// Returns the version of each member, or `None` for a member that does not answer.
-async fn versions(others: &Others) -> Vec<Option<ClusterVersion>> {
-    let mut versions = others.versions().await;
-    versions.push(ClusterVersion::parse(ETCD_VERSION));
-    versions
-}
-
-/// Returns the version to set, if the cluster needs another one.
-fn next(
-    current: Option<ClusterVersion>,
-    members: &[Option<ClusterVersion>],
-) -> Option<ClusterVersion> {
-    let lowest = members.iter().map(|version| version.unwrap_or(ClusterVersion::UNDECIDED)).min();
-    lowest.filter(|_| lowest > current)
-}
-
-/// Proposes an operation in the format that the `oldest` member understands.
-async fn propose(
+pub(super) async fn propose(
     member: &Member,
     operation: Operation,
-    oldest: Option<ClusterVersion>,
+    form: Form,
 ) -> Result<(), Error> {
-    let is_old = oldest.is_some_and(ClusterVersion::needs_v2_requests);
-    let Some(mut request) = V2Request::new(&operation).filter(|_| is_old) else {
-        return member::propose(member, None, operation).await.map(drop);
+    let proposal = match (form, V2Request::new(&operation)) {
+        (Form::Old, Some(request)) => return propose_old(member, request).await,
+        (Form::Harmless, _) => Proposal::harmless_to_3_4(&operation),
+        _ => operation.into(),
     };
+    member::propose(member, None, proposal).await.map(drop)
+}
+
+async fn propose_old(member: &Member, mut request: V2Request) -> Result<(), Error> {
     let bytes = request.encoded_len();
     let encode = move |id, out: &mut BytesMut| {
         request.id = id;
@@ -108,13 +102,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_never_has_a_higher_version_than_a_member() {
-        let [v3_0, v3_6, v3_7] = ["3.0.0", "3.6.14", "3.7.4"].map(ClusterVersion::parse);
-        assert_eq!(next(None, &[None, v3_7]), Some(ClusterVersion::UNDECIDED));
-        assert_eq!(next(None, &[v3_6, v3_7]), v3_6);
-        assert_eq!(next(v3_0, &[None, v3_7]), None);
-        assert_eq!(next(v3_6, &[v3_7, v3_7]), v3_7);
-        assert_eq!(next(v3_7, &[v3_6, v3_7]), None);
-        assert_eq!(ClusterVersion::parse("three"), None);
+    fn a_member_that_does_not_answer_may_run_any_release() {
+        let (etcd, ours) = (|it| Claim::Etcd(ClusterVersion::of_minor(it)), Claim::Raftwire(None));
+        for (claims, form) in [
+            (&[ours, ours][..], Form::New),
+            (&[ours, etcd(6)], Form::New),
+            (&[ours, etcd(5), etcd(6)], Form::Old),
+            (&[ours, etcd(4), Claim::Unknown], Form::Old),
+            (&[ours, ours, Claim::Unknown], Form::Harmless),
+        ] {
+            assert_eq!(Form::for_members(claims), form, "{claims:?}");
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The member refuses a data directory that needs more of etcd, and changes no byte of it.
 
-use super::{DOWNGRADE, Started, member, refused};
+use super::{Started, UNKNOWN, member, refused};
 use raftwire::raftpb::{
     ConfState, Entry, HardState, Message, RaftMessage, Snapshot, SnapshotMetadata,
 };
@@ -88,20 +88,17 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
     let value = |value| Data { value: Some(value), ..Default::default() };
     let entry = |entry, applied| Data { entry, applied, ..Default::default() };
-    let downgrade = ["cluster", "downgrade", r#"{"enabled":true}"#];
+    let newer = ["cluster", "clusterVersion", "3.8.0"];
     let v2_keys = r#"{"Root":{"Children":{"1":{"Children":{"a":{"Value":"v"}}}}}}"#;
     for (data, reason) in [
-        (value(downgrade), "a downgrade is in progress"),
+        (value(newer), "3.8.0"),
         (value(["meta", "storageVersion", "3.8.0"]), "3.8.0"),
-        (entry(DOWNGRADE, 1), "entry 2 of the log: a downgrade"),
+        (entry(UNKNOWN, 1), "entry 2 of the log: its operation is unknown"),
         (entry(b"\xff", 1), "cannot be decoded"),
         // The database never has the keys of the v2 API.
         (entry(V2_PUT, 2), "v2 API"),
         (Data { snapshot: Some(v2_keys), applied: 1, ..Default::default() }, "v2 API"),
-        (
-            Data { snapshot: Some("{}"), is_received: true, ..value(downgrade) },
-            "a downgrade is in progress",
-        ),
+        (Data { snapshot: Some("{}"), is_received: true, ..value(newer) }, "3.8.0"),
     ] {
         let dir = data.write();
         let before = contents(dir.path());

@@ -1,6 +1,6 @@
 //! A member ends at an entry or a snapshot that it cannot honour.
 
-use super::DOWNGRADE;
+use super::UNKNOWN;
 use bytes::BytesMut;
 use raftwire::MemberId;
 use raftwire_consensus::{Founder, MemberChange, NodeConfig, NodeError, ProposeError, Role};
@@ -31,15 +31,15 @@ async fn assert_refuses(server: &Server, reason: &str) {
 }
 
 #[tokio::test]
-async fn ends_before_an_entry_that_begins_a_downgrade() {
+async fn ends_before_an_entry_with_an_unknown_operation() {
     let dirs = [tempfile::tempdir().unwrap()];
     let server = start(&dirs).remove(0);
     server.node.campaign();
     until(|| server.node.status().leader).await;
     let last = server.put("a".into(), "b".into()).await.unwrap().index;
-    let downgrade = |_, out: &mut BytesMut| out.extend_from_slice(DOWNGRADE);
-    assert_eq!(server.node.propose(5, downgrade).await.unwrap_err(), ProposeError::Stopped);
-    assert_refuses(&server, &format!("refused entry {}: a downgrade", last + 1)).await;
+    let unknown = |_, out: &mut BytesMut| out.extend_from_slice(UNKNOWN);
+    assert_eq!(server.node.propose(5, unknown).await.unwrap_err(), ProposeError::Stopped);
+    assert_refuses(&server, &format!("refused entry {}: its operation is unknown", last + 1)).await;
     assert!(server.node.status().applied <= last);
     assert_eq!(server.node.machine().digest().unwrap().applied, last);
 }
@@ -77,10 +77,10 @@ async fn a_new_member_gets_a_snapshot_instead_of_entries_that_only_etcd_could_ap
     server.node.campaign();
     until(|| server.node.status().leader).await;
     let last = server.put("a".into(), "b".into()).await.unwrap().index;
-    let downgrade = |_, out: &mut BytesMut| out.extend_from_slice(DOWNGRADE);
-    server.node.propose(5, downgrade).await.unwrap_err();
-    assert_refuses(&server, "a downgrade").await;
-    // etcd applies the entry, and the downgrade is cancelled later.
+    let unknown = |_, out: &mut BytesMut| out.extend_from_slice(UNKNOWN);
+    server.node.propose(5, unknown).await.unwrap_err();
+    assert_refuses(&server, "its operation is unknown").await;
+    // Another program applies the entry.
     let store = server.node.machine().store();
     drop(store.begin_entry(last + 1, server.node.status().term));
     store.commit().unwrap();

@@ -17,8 +17,8 @@ use std::path::Path;
 use std::process::{Child, Command};
 use tempfile::NamedTempFile;
 
-/// An entry that begins a downgrade.
-const DOWNGRADE: &[u8] = b"\xb2\x51\x02\x08\x01";
+/// An entry with an operation that no release of etcd has.
+const UNKNOWN: &[u8] = b"\x62\x00";
 
 /// Returns the command for a single member with the data directory `dir`.
 fn member(dir: &Path) -> Command {
