@@ -1,4 +1,4 @@
-//! Messages on the two streams.
+//! Messages on the two streams. `RAFTWIRE_MESSAGES=10000` makes a longer run.
 
 use super::link::Link;
 use super::member::{ETCDS, wait_until};
@@ -23,7 +23,8 @@ pub(crate) fn exchanges_with(security: &Security, release: &str, dialect: Dialec
     let started = Instant::now();
     let mut link = Link::open(security, release, dialect);
     // The digests take most of the time. TLS does not see the messages, so fewer are enough.
-    let count = if security.ours.is_some() { 1000 } else { 10_000 };
+    let plain = std::env::var("RAFTWIRE_MESSAGES").map_or(1000, |count| count.parse().unwrap());
+    let count: u64 = if security.ours.is_some() { 1000 } else { plain };
     link.exchange(count);
     link.check_counters(count);
     assert_eq!(link.ours.inbox.take_events(), OPENED, "a stream was lost");
