@@ -69,6 +69,25 @@ impl ClusterVersion {
         !self.is_before_3_5()
     }
 
+    /// Returns the limit of learners, if it is not a setting. `--max-learners` began with etcd 3.6.
+    pub(super) fn fixed_learners_max(self) -> Option<usize> {
+        (self.is_decided() && self < Self(3, 6)).then_some(1)
+    }
+
+    /// Returns whether all releases of this version list a learner as a voter once its addresses change.
+    pub(super) fn forgets_learners(self) -> bool {
+        self.is_before_3_5()
+    }
+
+    /// Returns whether the release with this last number is free of that fault.
+    pub(crate) fn keeps_learners(self, patch: u32) -> bool {
+        match self {
+            Self(3, 5) => patch >= 31,
+            Self(3, 6) => patch >= 12,
+            _ => self > Self(3, 6),
+        }
+    }
+
     /// Returns whether an entry must have a new password itself.
     ///
     /// etcd 3.4 does not know the field for the hash, and would give the user an empty password.
