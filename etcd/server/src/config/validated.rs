@@ -114,7 +114,8 @@ impl Config {
         let ticks = self.election_timeout / self.heartbeat_interval.max(1);
         node.election_ticks = u32::try_from(ticks).unwrap_or(u32::MAX);
         node.pre_vote = self.pre_vote;
-        node.snapshot_entries = self.snapshot_count;
+        // etcd takes a snapshot once it has applied more entries than this.
+        node.snapshot_entries = self.snapshot_count.saturating_add(1);
         node.catch_up_entries = self.snapshot_catchup_entries;
         node.request_bytes_max = self.max_request_bytes;
         // As in etcd: 5 s for the disk, and two elections.
