@@ -26,6 +26,7 @@ use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, WalError};
 use serde::Deserialize;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use thiserror::Error;
@@ -94,8 +95,15 @@ impl ListedMember {
     }
 }
 
-/// Returns the settings of the member.
-pub(super) async fn find(config: &Config, ports: &Ports) -> Result<NodeConfig, ClusterError> {
+/// The names of the founders, by their ids.
+type Names = BTreeMap<u64, String>;
+
+/// Returns the settings of the member, and adds the names of the founders that it knows.
+pub(super) async fn find(
+    config: &Config,
+    ports: &Ports,
+    names: &mut Names,
+) -> Result<NodeConfig, ClusterError> {
     let owner = wal::owner(&OsDisk::default(), &wal_dir(config))?;
     let (id, cluster, members) = match (owner, config.initial_cluster_state) {
         (Some(Metadata { member, cluster }), _) => {
@@ -103,19 +111,21 @@ pub(super) async fn find(config: &Config, ports: &Ports) -> Result<NodeConfig, C
             let this = Founder { id: MemberId(member), urls, is_learner: false };
             (this.id, ClusterId(cluster), vec![this])
         }
-        (None, ClusterState::New) => found(config, ports).await?,
+        (None, ClusterState::New) => found(config, ports, names).await?,
         (None, ClusterState::Existing) => {
             join(config, &PeerClient::new(ports.peer_tls().cloned())).await?
         }
     };
+    names.insert(id.0, config.name.clone());
     Ok(NodeConfig { members, ..config.node(id, cluster) })
 }
 
 type Cluster = (MemberId, ClusterId, Vec<Founder>);
 
-async fn found(config: &Config, ports: &Ports) -> Result<Cluster, ClusterError> {
-    let Founders { own, others } = Founders::find(config).await?;
+async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Cluster, ClusterError> {
+    let Founders { own, others, names: listed } = Founders::find(config).await?;
     let token = founders::token(config);
+    names.extend(others.iter().map(|urls| member_id(urls, token).0).zip(listed));
     let id = member_id(&own, token);
     let founder =
         |urls: Vec<PeerUrl>| Founder { id: member_id(&urls, token), urls, is_learner: false };
@@ -194,7 +204,7 @@ fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Res
 }
 
 async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterError> {
-    let (advertised, Founders { own, others }) =
+    let (advertised, Founders { own, others, .. }) =
         (&config.initial_advertise_peer_urls, Founders::find(config).await?);
     let others = others.iter().flatten().chain(&own).filter(|url| !advertised.contains(url));
     let listed = list(others, client, ANSWER_TIME_MAX).await;

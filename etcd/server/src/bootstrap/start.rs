@@ -122,12 +122,14 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     defrag::at_start(&dir.snap, founding.defrag_threshold_mib);
     let ports = Ports::open(config)?;
     let handler = PeerHandler::default();
-    let mut node = threads.handle.block_on(cluster::find(config, &ports))?;
+    let mut options = StartOptions::default();
+    let found = cluster::find(config, &ports, &mut options.founder_names);
+    let mut node = threads.handle.block_on(found)?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
     let kept = |count| if count == 0 { usize::MAX } else { count };
     node.wal.kept_segments = kept(founding.max_wals);
-    let mut options = StartOptions::default();
+    options.learners_max = config.service.learners_max;
     options.kept_snapshots = kept(founding.max_snapshots);
     options.wal_dir.clone_from(&founding.wal_dir);
     options.force_new_cluster = founding.force_new_cluster;

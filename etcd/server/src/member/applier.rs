@@ -7,7 +7,7 @@ use crate::state::{ClusterVersion, Reply, State, entry, io_error, is_slow, v2_du
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
-use raftwire_consensus::{Answers, Committed, Members, StateMachine, disk_histogram};
+use raftwire_consensus::{Answers, ChangeRules, Committed, Members, StateMachine, disk_histogram};
 use raftwire_mvcc::messages::{PutResponse, RangeRequest};
 use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
 use raftwire_storage::disk::Disk;
@@ -225,6 +225,19 @@ impl StateMachine for Applier {
 
     fn durable_index(&self) -> io::Result<u64> {
         Ok(self.store().saved_index().map_err(io::Error::other)?.0)
+    }
+
+    fn durable_term(&self) -> Option<u64> {
+        let (_, term) = self.store().saved_index().ok()?;
+        (term > 0 && self.state.cluster().has_term()).then_some(term)
+    }
+
+    fn change_rules(&self) -> ChangeRules {
+        self.state.cluster().change_rules()
+    }
+
+    fn saved_members(&self) -> Option<Members> {
+        self.state.cluster().saved_members(self.store()).ok()
     }
 
     fn commit(&self) -> io::Result<()> {

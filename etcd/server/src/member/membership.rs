@@ -5,7 +5,7 @@ use super::leadership::{confirm_term, led_term};
 use super::propose::with_leader;
 use crate::error::Error;
 use raftwire::MemberId;
-use raftwire_consensus::MemberChange;
+use raftwire_consensus::{ChangeRefused, MemberChange, ProposeError};
 use tokio::time::sleep;
 
 /// Promotes a learner if this member is the leader. No other member knows whether it has caught up.
@@ -39,5 +39,10 @@ pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), 
         return Err(Error::MemberNotFound);
     }
     let changed = with_leader(&member.server, || member.server.node.change(change.clone()));
-    Ok(member.in_time(changed).await??)
+    match (member.in_time(changed).await?, &change) {
+        (Err(ProposeError::Refused(ChangeRefused::TooMany)), MemberChange::AddLearner { .. }) => {
+            Err(Error::TooManyLearners)
+        }
+        (changed, _) => Ok(changed?),
+    }
 }

@@ -43,7 +43,11 @@ impl Cluster {
         quorum::check_addition(&self.member, request.is_learner)?;
         if request.is_learner {
             self.member.read().await?;
-            if self.member.status().learners.len() >= self.member.config.learners_max {
+            // Each member checks this again when it applies the entry, but perhaps by another setting.
+            let cluster = self.member.cluster();
+            let max =
+                cluster.change_rules().learners_max.unwrap_or(self.member.config.learners_max);
+            if cluster.members().iter().filter(|member| member.is_learner).count() >= max {
                 return Err(Error::TooManyLearners);
             }
         }
@@ -87,8 +91,8 @@ impl Cluster {
         _: &Caller,
         request: MemberUpdateRequest,
     ) -> Result<MembersResponse, Error> {
-        let urls = parse_urls(&request.peer_urls)?;
-        change(&self.member, MemberChange::Update { id: MemberId(request.id), urls }).await?;
+        let (id, urls) = (MemberId(request.id), parse_urls(&request.peer_urls)?);
+        change(&self.member, MemberChange::Update { id, urls }).await?;
         Ok(self.members())
     }
 
@@ -100,5 +104,8 @@ impl Cluster {
 
 fn parse_urls(urls: &[String]) -> Result<Vec<PeerUrl>, Error> {
     let parsed = urls.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>();
-    parsed.ok().filter(|urls| !urls.is_empty()).ok_or(Error::InvalidUrls)
+    let mut urls = parsed.ok().filter(|urls| !urls.is_empty()).ok_or(Error::InvalidUrls)?;
+    // etcd lists them in this order.
+    urls.sort();
+    Ok(urls)
 }

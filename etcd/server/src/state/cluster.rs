@@ -9,7 +9,7 @@ use crate::messages::ClusterMember;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
-use raftwire_consensus::Members;
+use raftwire_consensus::{ChangeRules, MemberInfo, Members};
 use raftwire_mvcc::{Error, Store};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -98,12 +98,40 @@ impl Cluster {
         json(&self.members.values().collect::<Vec<_>>()) + "\n"
     }
 
+    /// Returns the rules of the release that the cluster runs.
+    pub(crate) fn change_rules(&self) -> ChangeRules {
+        let mut rules = ChangeRules::default();
+        rules.learners_max = self.version.and_then(ClusterVersion::fixed_learners_max);
+        rules.update_forgets_learner = self.version.is_some_and(ClusterVersion::forgets_learners);
+        rules
+    }
+
+    /// Returns the members and the removed ones, for consensus.
+    pub(crate) fn saved_members(&self, store: &Store) -> Result<Members, Error> {
+        let member = |ClusterMember { id, peer_urls, is_learner, .. }| {
+            let urls = peer_urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
+            (MemberId(id), MemberInfo { urls, is_learner, is_leaving: false })
+        };
+        let removed = store.values(REMOVED)?.into_keys();
+        let removed = removed.filter_map(|id| str::from_utf8(&id).ok()?.parse().ok());
+        Ok(Members::new(self.members().into_iter().map(member), removed))
+    }
+
+    /// Returns whether the term in the file is that of its last entry. etcd 3.4 leaves an old one there.
+    pub(crate) fn has_term(&self) -> bool {
+        self.decided_version().is_some_and(ClusterVersion::has_raft_state)
+    }
+
     /// Takes over the members after a change.
     pub(super) fn set_members(&mut self, store: &Store, members: &Members) {
         let mut old = mem::take(&mut self.members);
         for (MemberId(id), info) in members.iter() {
             let peer_urls = Some(info.urls.iter().map(ToString::to_string).collect());
-            let (is_learner, known) = (info.is_learner, old.remove(&id).unwrap_or_default());
+            // The entry that adds a founder has its name.
+            let added =
+                members.context(MemberId(id)).and_then(|it| serde_json::from_slice(it).ok());
+            let (is_learner, known) =
+                (info.is_learner, old.remove(&id).or(added).unwrap_or_default());
             self.set_member(store, StoredMember { id, peer_urls, is_learner, ..known });
         }
         for gone in old.into_keys() {

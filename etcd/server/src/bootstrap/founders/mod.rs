@@ -56,6 +56,8 @@ pub(super) struct Founders {
     /// The addresses of this member, as the others know them. Empty if it is not listed.
     pub(super) own: Vec<PeerUrl>,
     pub(super) others: Vec<Vec<PeerUrl>>,
+    /// The names of the others, in the same order.
+    pub(super) names: Vec<String>,
 }
 
 /// Checks the flags against each other. Uses no network, and writes nothing.
@@ -109,14 +111,15 @@ impl Founders {
     /// Returns the members of `--initial-cluster`.
     fn listed(config: &Config) -> Self {
         if config.initial_cluster.is_empty() {
-            return Self { own: config.initial_advertise_peer_urls.clone(), others: Vec::new() };
+            return Self { own: config.initial_advertise_peer_urls.clone(), ..Self::default() };
         }
         let mut named: BTreeMap<&str, Vec<PeerUrl>> = BTreeMap::new();
         for (name, url) in &config.initial_cluster {
             named.entry(name).or_default().push(url.clone());
         }
         let own = named.remove(&*config.name).unwrap_or_default();
-        Self { own, others: named.into_values().collect() }
+        let names = named.keys().map(ToString::to_string).collect();
+        Self { own, others: named.into_values().collect(), names }
     }
 
     /// Fails unless these members can found a cluster. A member that joins one asks it for its members.

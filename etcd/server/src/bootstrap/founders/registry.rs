@@ -81,7 +81,8 @@ pub(super) async fn register(config: &Config) -> Result<Founders, FoundersError>
             info!("found all needed peers from discovery service");
             let others = members.iter().map(|member| urls(&member.value)).collect::<Option<_>>();
             let others = others.ok_or(FoundersError::Registry(BAD_URL))?;
-            return Ok(Founders { own: own.clone(), others });
+            let names = members.iter().map(|member| name(&member.value)).collect();
+            return Ok(Founders { own: own.clone(), others, names });
         }
         if std::mem::replace(&mut logged, found) != found {
             info!(found, needed = size, "waiting for peers from discovery service");
@@ -98,6 +99,10 @@ async fn read(
     let request = RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() };
     let response: RangeResponse = client.call("KV/Range", &request).await?;
     Ok(response.kvs.into_iter().filter_map(|pair| KeyValue::decode(pair).ok()).collect())
+}
+
+fn name(value: &[u8]) -> String {
+    String::from_utf8_lossy(value).split('=').next().unwrap_or_default().to_owned()
 }
 
 fn urls(value: &[u8]) -> Option<Vec<PeerUrl>> {

@@ -59,6 +59,8 @@ async fn add(
         }
     }
     if same.is_empty() {
+        // A record has no name, so etcd numbers them.
+        founders.names.push(founders.others.len().to_string());
         founders.others.push(vec![url]);
     } else if same.iter().any(|own| own.is_tls() == url.is_tls()) {
         founders.own.push(url);
