@@ -485,8 +485,9 @@ impl<M: TransportMessage> Tasks<M> {
     ) -> Result<(), TransportError> {
         self.state().spawn(|context| {
             let is_peer = is_unix || from.is_some_and(|from| context.peers.have_address(from.ip()));
+            let is_reader = from.is_some_and(|from| context.peers.have_reader_at(from.ip()));
             #[cfg_attr(not(feature = "tls"), expect(unused_mut, reason = "only TLS changes it"))]
-            let mut slot = context.slots.take(from, is_peer);
+            let mut slot = context.slots.take(from, is_peer, is_reader);
             async move {
                 #[cfg(feature = "tls")]
                 let Some(socket) = context.secure(socket, &mut slot, adds_tls).await else {

@@ -10,10 +10,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// How many slots the connections from one address may take.
+/// How many slots the connections from one unknown address may take.
 ///
-/// A peer needs two. Several members may share an address, behind a proxy or on one machine.
+/// A peer needs two for its streams. Several members may share an address, behind a proxy or on one machine.
 const PER_ADDRESS_MAX: usize = 32;
+
+/// The same for the address of a peer.
+///
+/// A follower of etcd needs a connection for each lease that it is renewing, and keeps 1024 idle ones.
+const PER_PEER_ADDRESS_MAX: usize = 2048;
 
 /// The slots of all connections without a stream.
 #[derive(Debug)]
@@ -35,7 +40,8 @@ struct TakenSlots {
 struct Entry {
     number: u64,
     from: Option<IpAddr>,
-    is_peer: bool,
+    /// The connection does not compete with those of strangers.
+    is_known: bool,
     /// The client has shown a valid certificate.
     is_authenticated: bool,
     is_protected: bool,
@@ -68,20 +74,29 @@ impl ConnectionSlots {
     }
 
     /// Takes a slot. If none is free, the oldest connection is evicted.
-    pub(crate) fn take(self: &Arc<Self>, from: Option<SocketAddr>, is_peer: bool) -> Slot {
+    ///
+    /// `is_reader` says that the address reads a stream. Behind NAT, that is the only sign of a peer. Such an address
+    /// gets as many slots as that of a peer, and no other trust.
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        from: Option<SocketAddr>,
+        is_peer: bool,
+        is_reader: bool,
+    ) -> Slot {
+        let is_known = is_peer || is_reader;
         let (evict, evicted) = oneshot::channel();
         let address = from.map(|from| from.ip());
         let mut taken = self.taken();
-        taken.make_room_at(address, false);
-        if !is_peer {
-            taken.make_room(self.unknown_max, |entry| !entry.is_peer);
+        taken.make_room_at(address, is_known, false);
+        if !is_known {
+            taken.make_room(self.unknown_max, |entry| !entry.is_known);
         }
         taken.total += 1;
         let number = taken.total;
         taken.entries.push_back(Entry {
             number,
             from: address,
-            is_peer,
+            is_known,
             is_authenticated: false,
             is_protected: false,
             evict,
@@ -113,11 +128,13 @@ impl TakenSlots {
     ///
     /// Clients with a valid certificate are counted on their own, so that strangers behind the same address cannot
     /// evict them.
-    fn make_room_at(&mut self, address: Option<IpAddr>, is_authenticated: bool) {
-        self.make_room(PER_ADDRESS_MAX, |entry| {
+    fn make_room_at(&mut self, address: Option<IpAddr>, is_known: bool, is_authenticated: bool) {
+        let max = if is_known { PER_PEER_ADDRESS_MAX } else { PER_ADDRESS_MAX };
+        self.make_room(max, |entry| {
             // Peers on Unix sockets have no address, and share one limit.
-            (address.is_some() || entry.is_peer)
+            (address.is_some() || entry.is_known)
                 && entry.from == address
+                && entry.is_known == is_known
                 && entry.is_authenticated == is_authenticated
         });
     }
@@ -147,9 +164,9 @@ impl Slot {
     pub(crate) fn authenticated(&mut self) {
         self.is_peer = true;
         let mut taken = self.slots.taken();
-        taken.make_room_at(self.from.map(|from| from.ip()), true);
+        taken.make_room_at(self.from.map(|from| from.ip()), true, true);
         if let Some(entry) = taken.entries.iter_mut().find(|entry| entry.number == self.number) {
-            (entry.is_peer, entry.is_authenticated) = (true, true);
+            (entry.is_known, entry.is_authenticated) = (true, true);
         }
     }
 }
@@ -168,7 +185,7 @@ mod tests {
     #[test]
     fn strangers_cannot_evict_authenticated_clients_behind_the_same_address() {
         let slots = Arc::new(ConnectionSlots::new(256));
-        let take = || slots.take("10.0.0.1:1".parse().ok(), false);
+        let take = || slots.take("10.0.0.1:1".parse().ok(), false, false);
         let mut member = take();
         member.authenticated();
         let mut strangers: Vec<_> = (0..2 * PER_ADDRESS_MAX).map(|_| take()).collect();
@@ -181,7 +198,7 @@ mod tests {
             other.authenticated();
         }
         assert!(member.evicted.try_recv().is_err(), "the others have left");
-        let others: Vec<_> = (0..PER_ADDRESS_MAX)
+        let others: Vec<_> = (0..PER_PEER_ADDRESS_MAX)
             .map(|_| {
                 let mut other = take();
                 other.authenticated();
@@ -190,5 +207,21 @@ mod tests {
             .collect();
         assert!(member.evicted.try_recv().is_ok());
         drop(others);
+    }
+
+    #[test]
+    fn only_the_address_of_a_peer_or_of_a_reader_gets_many_slots() {
+        for (is_peer, is_reader, max) in
+            [(false, false, 32), (true, false, 2048), (false, true, 2048)]
+        {
+            let slots = Arc::new(ConnectionSlots::new(256));
+            let take = |_| slots.take("10.0.0.1:1".parse().ok(), is_peer, is_reader);
+            let mut taken: Vec<_> = (0..max + 10).map(take).collect();
+            assert!(taken.iter().all(|slot| slot.is_peer == is_peer));
+            assert_eq!(
+                taken.iter_mut().filter_map(|slot| slot.evicted.try_recv().ok()).count(),
+                10
+            );
+        }
     }
 }

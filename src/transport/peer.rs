@@ -274,11 +274,16 @@ impl Peer {
 
     /// Whether the peer reads a stream from this member at one of its own addresses.
     pub(crate) fn is_connected(&self) -> bool {
+        self.has_reader(|reader| self.urls().has_address(reader))
+    }
+
+    /// Whether a stream from this member is read at an address that matches.
+    pub(crate) fn has_reader(&self, matches: impl Fn(IpAddr) -> bool) -> bool {
         let readers = *self.readers();
-        StreamKind::ALL.into_iter().zip(readers).any(|(kind, reader)| {
-            let is_own = reader.is_some_and(|reader| self.urls().has_address(reader));
-            is_own && self.queue(kind).is_open()
-        })
+        StreamKind::ALL
+            .into_iter()
+            .zip(readers)
+            .any(|(kind, reader)| reader.is_some_and(&matches) && self.queue(kind).is_open())
     }
 
     pub(crate) fn update_urls(&self, urls: &[PeerUrl]) {

@@ -237,6 +237,11 @@ impl Peers {
         self.find(id).is_some_and(|peer| peer.is_connected())
     }
 
+    /// Whether a stream to any peer is read at this address.
+    pub(crate) fn have_reader_at(&self, address: IpAddr) -> bool {
+        self.read().peers.iter().any(|peer| peer.has_reader(|reader| reader == address))
+    }
+
     /// Whether any peer has this address, or any remote that the embedder has added.
     pub(crate) fn have_address(&self, address: IpAddr) -> bool {
         let members = self.read();
