@@ -13,10 +13,15 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-/// The maximum size of a response. The keys of a lease may be many.
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The maximum size of a response, as in etcd. The keys of a lease may be many.
+const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// How long connecting may take. After that, another address of the member gets its turn.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long the other host may acknowledge nothing. After that, a new connection gets the request.
+///
+/// A partition or a firewall can leave connections hanging for longer than a lease lives. A member that is only
+/// slow keeps its connections, because its kernel acknowledges.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 type Connection = SendRequest<Full<Bytes>>;
 
@@ -31,7 +36,9 @@ pub(crate) struct PeerClient {
 
 impl PeerClient {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
-        let dial = TcpDial::new(SocketOptions::default(), CONNECT_TIME_MAX).with_tls(tls);
+        let mut options = SocketOptions::default();
+        (options.user_timeout, options.keepalive) = (Some(SILENCE_MAX), Some(SILENCE_MAX / 2));
+        let dial = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls);
         Self { dial, logged: Mutex::default(), idle: Mutex::default() }
     }
 
