@@ -1,24 +1,20 @@
-//! Answers the HTTP requests of other members.
+//! Answers the HTTP requests of other members, with the statuses, headers and texts of etcd.
 
 use super::protocol::{
-    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTE, PROTOBUF, RENEW_MANY,
-    REVISION, RUNNING_HASH, Renewals, TIME_TO_LIVE, VERSION,
+    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTE, RENEW_MANY, REVISION,
+    RUNNING_HASH, TIME_TO_LIVE, VERSION, in_time, malformed,
 };
-use super::versions;
+use super::{LeaderClient, PeerClient, lease_answers, versions};
 use crate::auth::{Connection, Permission};
 use crate::error::Error;
-use crate::member::{Member, leases, membership};
-use crate::messages::{
-    HashKvRequest, LeaseInternalRequest, LeaseInternalResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse,
-};
-use bytes::Bytes;
-use prost::Message;
+use crate::member::Member;
+use crate::messages::HashKvRequest;
 use raftwire::MemberId;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire_mvcc::Error as StoreError;
 use serde_json::json;
 use std::sync::{Arc, OnceLock, Weak};
+use tracing::debug;
 
 /// Answers other members.
 ///
@@ -45,52 +41,54 @@ impl HttpHandler for PeerHandler {
     }
 }
 
-async fn answer(member: &Member, request: &HttpRequest) -> HttpResponse {
-    let cluster_id = format!("{:x}", member.cluster_id);
+async fn answer(member: &Arc<Member>, request: &HttpRequest) -> HttpResponse {
     let HttpRequest { head, body, .. } = request;
     let path = head.target.split('?').next().unwrap_or_default();
-    let response = match (head.method.as_str(), path) {
-        ("GET", VERSION) => json_response(versions::answer(member)),
-        ("GET", MEMBERS) => json_response(member.cluster().members_json()),
-        ("GET", DOWNGRADE) => answer_downgrade(member).await,
-        ("GET", HASH) => match head.headers.get(CLUSTER_ID).filter(|id| !id.is_empty()) {
-            Some(other) if other != cluster_id.as_bytes() => {
-                HttpResponse::error(412, "cluster ID mismatch")
-            }
-            _ => answer_hash(member, body).await,
-        },
-        ("POST", KEEP_ALIVE) => answer_keep_alive(member, body).await,
-        ("POST", RENEW_MANY) => answer_renewals(member, body).await,
-        ("POST", TIME_TO_LIVE) => answer_time_to_live(member, body).await,
-        (_, VERSION | MEMBERS | DOWNGRADE | HASH) => only("GET"),
-        (_, KEEP_ALIVE | RENEW_MANY | TIME_TO_LIVE) => only("POST"),
-        (method, _) => {
-            match (method, path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH)) {
-                ("POST", Some(id), _) => {
-                    answer_promotion(member, id, head.headers.get("Authorization")).await
-                }
-                (_, Some(_), _) => only("POST"),
-                ("GET", _, Some(revision)) => answer_running_hash(member, revision).await,
-                _ => HttpResponse::error(404, "404 page not found"),
-            }
+    let ids = (path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH));
+    match (head.method.as_str(), path, ids) {
+        ("GET", VERSION, _) => json_response(versions::answer(member)),
+        ("GET", MEMBERS, _) => with_cluster(member, json_response(member.cluster().members_json())),
+        ("GET", DOWNGRADE, _) => with_cluster(member, answer_downgrade(member).await),
+        ("GET", HASH, _) => answer_hash(member, head.headers.get(CLUSTER_ID), body).await,
+        ("GET", _, (_, Some(revision))) => {
+            with_cluster(member, answer_running_hash(member, revision).await)
         }
-    };
-    response.with(CLUSTER_ID, &cluster_id)
+        ("POST", KEEP_ALIVE, _) => lease_answers::keep_alive(member, body).await,
+        ("POST", RENEW_MANY, _) => lease_answers::renew_many(member, body).await,
+        ("POST", TIME_TO_LIVE, _) => lease_answers::time_to_live(member, body).await,
+        ("POST", _, (Some(id), _)) => {
+            let token = head.headers.get("Authorization").filter(|token| !token.is_empty());
+            with_cluster(member, answer_promotion(member, id, token).await)
+        }
+        (_, VERSION | MEMBERS | DOWNGRADE | HASH, _) => wrong_method().with("Allow", "GET"),
+        (_, KEEP_ALIVE | RENEW_MANY | TIME_TO_LIVE, _) => wrong_method(),
+        (_, _, (Some(_), _)) => wrong_method().with("Allow", "POST"),
+        _ if PROMOTE.strip_suffix('/') == Some(path) => {
+            HttpResponse::new(307, "").with("Location", PROMOTE)
+        }
+        _ => HttpResponse::error(404, "404 page not found"),
+    }
 }
 
 /// Tells a joining member of etcd whether a downgrade is in progress.
 async fn answer_downgrade(member: &Member) -> HttpResponse {
-    match member.read().await {
+    match in_time(member.read()).await {
         // etcd cannot parse a line break after the word.
         Ok(()) => HttpResponse::new(200, member.cluster().downgrade.is_some().to_string())
             .with("Content-Type", "text/plain"),
-        Err(error) => HttpResponse::error(500, &error.to_string()),
+        Err(error) => HttpResponse::error(500, &format!("failed linearized read: {error}")),
     }
 }
 
-async fn answer_hash(member: &Member, body: &[u8]) -> HttpResponse {
-    let Ok(request) = serde_json::from_slice::<HashKvRequest>(body) else {
-        return HttpResponse::error(400, "error unmarshalling request");
+async fn answer_hash(member: &Member, cluster: Option<&[u8]>, body: &[u8]) -> HttpResponse {
+    let own = format!("{:x}", member.cluster_id);
+    if cluster.is_some_and(|id| !id.is_empty() && id != own.as_bytes()) {
+        return HttpResponse::error(412, "cluster ID mismatch");
+    }
+    // serde would take an array for the fields, and etcd does not.
+    let is_object = body.trim_ascii_start().starts_with(b"{");
+    let (true, Ok(request)) = (is_object, serde_json::from_slice::<HashKvRequest>(body)) else {
+        return malformed();
     };
     match member.hash_kv(request.revision).await {
         Ok(hash) => {
@@ -100,7 +98,8 @@ async fn answer_hash(member: &Member, body: &[u8]) -> HttpResponse {
                 "compact_revision": hash.compact_revision,
                 "hash_revision": hash.hash_revision,
             });
-            json_response(hash.to_string()).with(MEMBER_ID, &format!("{:x}", member.id.0))
+            let response = with_cluster(member, json_response(hash.to_string()));
+            response.with(MEMBER_ID, &format!("{:x}", member.id.0))
         }
         // A member of etcd recognises these errors by their text.
         Err(Error::Compacted) => HttpResponse::error(400, &StoreError::Compacted.to_string()),
@@ -130,68 +129,41 @@ async fn answer_running_hash(member: &Member, revision: &str) -> HttpResponse {
     response.with(MEMBER_ID, &format!("{:x}", member.id.0)).with(REVISION, &current.to_string())
 }
 
-async fn answer_keep_alive(member: &Member, body: &Bytes) -> HttpResponse {
-    let Ok(LeaseKeepAliveRequest { id }) = LeaseKeepAliveRequest::decode(body.clone()) else {
-        return HttpResponse::error(400, "error unmarshalling request");
+/// As in etcd, the other member passes on the token of its client, and a follower forwards the request.
+async fn answer_promotion(member: &Arc<Member>, id: &str, token: Option<&[u8]>) -> HttpResponse {
+    let Some(id) = id.parse().ok().filter(|_| !id.starts_with('+')) else {
+        return HttpResponse::error(404, &format!("member {id} not found in cluster"));
     };
-    match leases::renew(member, &[id]).await.as_deref() {
-        Ok([0]) => HttpResponse::error(404, "lease not found"),
-        Ok(&[ttl]) if ttl > 0 => protobuf(&LeaseKeepAliveResponse { header: None, id, ttl }),
-        Ok(_) => HttpResponse::error(400, "the lease has expired, and is not revoked yet"),
-        Err(error) => HttpResponse::error(400, &error.to_string()),
-    }
-}
-
-async fn answer_renewals(member: &Member, body: &Bytes) -> HttpResponse {
-    let Ok(Renewals { numbers: ids }) = Renewals::decode(body.clone()) else {
-        return HttpResponse::error(400, "error unmarshalling request");
-    };
-    match leases::renew(member, &ids).await {
-        Ok(ttls) => protobuf(&Renewals { numbers: ttls }),
-        Err(error) => HttpResponse::error(400, &error.to_string()),
-    }
-}
-
-async fn answer_time_to_live(member: &Member, body: &Bytes) -> HttpResponse {
-    let request = LeaseInternalRequest::decode(body.clone()).ok();
-    let Some(request) = request.and_then(|request| request.time_to_live) else {
-        return HttpResponse::error(400, "error unmarshalling request");
-    };
-    match leases::time_to_live(member, request).await {
-        Ok(None) => HttpResponse::error(404, "lease not found"),
-        Ok(time_to_live) => protobuf(&LeaseInternalResponse { time_to_live }),
-        Err(error) => HttpResponse::error(400, &error.to_string()),
-    }
-}
-
-/// As in etcd, the other member passes on the token of its client.
-async fn answer_promotion(member: &Member, id: &str, token: Option<&[u8]>) -> HttpResponse {
-    let caller = Connection::new(member, None).caller(token.filter(|token| !token.is_empty()));
     let promoted = async {
-        caller.admit(member, Permission::Root).await?;
-        // No member has the id 0.
-        membership::promote(member, MemberId(id.parse().unwrap_or(0))).await
+        Connection::new(member, None).caller(token).admit(member, Permission::Root).await?;
+        let client = Arc::new(PeerClient::new(member.server.node.config().tls.clone()));
+        Arc::new(LeaderClient::new(member.clone(), client)).promote(MemberId(id), token).await?;
+        // The leader may have applied the change before this member.
+        member.read().await
     };
-    match promoted.await {
+    match in_time(promoted).await {
         Ok(()) => json_response(member.cluster().members_json()),
         Err(Error::MemberNotFound) => HttpResponse::error(404, "membership: ID not found"),
         Err(Error::NotLearner) => {
             HttpResponse::error(412, "membership: can only promote a learner member")
         }
         Err(error @ Error::LearnerBehind) => HttpResponse::error(412, &error.to_string()),
-        Err(error) => HttpResponse::error(500, &error.to_string()),
+        Err(error) => {
+            debug!(member = %MemberId(id), %error, "failed to promote a member");
+            let hidden = json!({ "message": "Internal Server Error" });
+            HttpResponse { status: 500, ..json_response(hidden.to_string()) }
+        }
     }
 }
 
-/// Refuses a request with another method than this one.
-fn only(method: &str) -> HttpResponse {
-    HttpResponse::error(405, "Method Not Allowed").with("Allow", method)
+fn with_cluster(member: &Member, response: HttpResponse) -> HttpResponse {
+    response.with(CLUSTER_ID, &format!("{:x}", member.cluster_id))
+}
+
+fn wrong_method() -> HttpResponse {
+    HttpResponse::error(405, "Method Not Allowed")
 }
 
 fn json_response(text: String) -> HttpResponse {
     HttpResponse::new(200, text).with("Content-Type", "application/json")
-}
-
-fn protobuf(message: &impl Message) -> HttpResponse {
-    HttpResponse::new(200, message.encode_to_vec()).with("Content-Type", PROTOBUF)
 }

@@ -21,15 +21,12 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 /// How often a member asks again for the answer of a leader, as in etcd.
-const LEADER_POLL: Duration = Duration::from_millis(50);
+pub(super) const LEADER_POLL: Duration = Duration::from_millis(50);
 
 /// How many requests are forwarded at a time.
 ///
-/// The leader keeps 32 connections from one address, and several members may share an address.
+/// A leader of raftwire 0.1.0 keeps 32 connections from one address, and several members may share an address.
 const FORWARDED_MAX: usize = 8;
-
-/// What a leader says about a promotion without a token.
-const USER_EMPTY: &[u8] = b"user name is empty";
 
 /// Gets answers from the leader, whether that is this member or another one.
 #[derive(Debug)]
@@ -85,7 +82,7 @@ impl LeaderClient {
                 Some(Err(if is_behind { Error::LearnerBehind } else { Error::NotLearner }))
             }
             // The leader cannot check a certificate that a client has shown to this member.
-            _ if response.body().windows(USER_EMPTY.len()).any(|text| text == USER_EMPTY) => {
+            _ if token.is_none() && self.member.state().auth_revision().is_some() => {
                 Some(Err(Error::UserEmpty))
             }
             _ => None,

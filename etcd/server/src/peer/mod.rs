@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! protocol        the paths, headers and messages
-//! answers         answers other members
 //! client          sends requests, and keeps connections
 //! others          asks all other members at once
 //! versions        tells and asks the releases of the members
@@ -10,12 +9,15 @@
 //! leader          forwards the requests that only the leader can answer
 //! renewal_queue   collects renewals of leases into batches
 //! renewals        forwards those batches
+//! lease_answers   answers the requests about leases
+//! answers         answers other members
 //! ```
 
 mod answers;
 mod client;
 mod hashes;
 mod leader;
+mod lease_answers;
 mod others;
 mod protocol;
 mod renewal_queue;

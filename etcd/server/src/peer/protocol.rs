@@ -1,8 +1,12 @@
 //! The paths, headers and messages between members. Members of etcd lack the paths below `/raftwire`.
 
+use crate::error::Error;
 use bytes::Bytes;
 use hyper::{Request, header};
 use prost::Message;
+use raftwire::transport::HttpResponse;
+use std::time::Duration;
+use tokio::time::timeout;
 
 pub(super) const VERSION: &str = "/version";
 pub(super) const MEMBERS: &str = "/members";
@@ -25,6 +29,9 @@ pub(super) const MEMBER_ID: &str = "X-Raftwire-Member-ID";
 pub(super) const REVISION: &str = "X-Raftwire-Revision";
 pub(super) const PROTOBUF: &str = "application/protobuf";
 
+/// How long an answer may wait for a quorum. After 5 s the transport would answer 503, which etcd never does.
+const WAIT_MAX: Duration = Duration::from_secs(4);
+
 /// The body of a request to [`RENEW_MANY`], and of its response.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Renewals {
@@ -36,4 +43,14 @@ pub(super) struct Renewals {
 /// Returns a request with a protobuf message.
 pub(super) fn post(path: &str, body: Bytes) -> Option<Request<Bytes>> {
     Request::post(path).header(header::CONTENT_TYPE, PROTOBUF).body(body).ok()
+}
+
+/// Returns the response to a body that cannot be decoded.
+pub(super) fn malformed() -> HttpResponse {
+    HttpResponse::error(400, "error unmarshalling request")
+}
+
+/// Limits how long another member waits for an answer.
+pub(super) async fn in_time<T>(answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(WAIT_MAX, answer).await.map_err(|_| Error::Timeout)?
 }

@@ -164,7 +164,7 @@ fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
     let asked =
         client.call::<_, LeaseTimeToLiveResponse>("/etcdserverpb.Lease/LeaseTimeToLive", request);
     assert!(cluster.local.wait(asked).is_err());
-    assert_eq!((cluster.ask_renewal(1).0, cluster.ask_time_to_live(1).0), (400, 400));
+    assert_eq!((cluster.ask_renewal(1).0, cluster.ask_time_to_live(1).0), (408, 408));
     assert_eq!(cluster.ask("POST /raftwire/leases", b"\x09\x01\0\0\0\0\0\0\0").0, 400);
     assert_eq!(cluster.local.status(1).role, Role::Leader, "the member has noticed nothing");
 }

@@ -1,0 +1,113 @@
+//! The followers of each release forward requests to our leader, and our followers to its leader.
+
+use super::http::{connect, request};
+use super::mixed::{Member, Mixed, OURS, Place};
+use crate::support::process::wait;
+use crate::support::until;
+use futures_util::future::join_all;
+use prost::Message as _;
+use raftwire::MemberId;
+use raftwire::raftpb::{Dialect, Entry, Message, MessageType, Wire};
+use raftwire_etcd::kv::{InternalRaftRequest, Operation, RequestHeader};
+use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::PutRequest;
+
+const TTL: i64 = 9000;
+
+fn time_to_live(member: &Member, id: i64) -> LeaseTimeToLiveResponse {
+    let request = LeaseTimeToLiveRequest { id, keys: true };
+    until("a time to live", || member.call("Lease/LeaseTimeToLive", request).ok())
+}
+
+fn renew(member: &Member, id: i64) -> i64 {
+    until("a renewal", || wait(member.client.renew(id)).ok())
+}
+
+/// Makes `leader` commit a checkpoint that leaves 1000 s. By itself, etcd does that only after 5 minutes.
+fn checkpoint(leader: &Member, follower: &Member, ids: [i64; 2]) {
+    let checkpoints = ids.map(|id| LeaseCheckpoint { id, remaining_ttl: 1000 }).into();
+    let operation = Some(Operation::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints }));
+    let header = Some(RequestHeader { id: 1 });
+    let data = Some(InternalRaftRequest { operation, header }.encode_to_vec().into());
+    let (from, to) = (follower.id(), leader.id());
+    let proposal = Message {
+        message_type: MessageType::PROP,
+        from: MemberId(from),
+        to: MemberId(to),
+        entries: vec![Entry { data, ..Entry::default() }].into(),
+        ..Message::default()
+    };
+    let post =
+        request("POST /raft").of_member(leader.status().header.unwrap().cluster_id, from, to);
+    assert_eq!(post.body(proposal.encode(Dialect::V3_6)).send(leader).status, 204);
+    // This entry comes after the checkpoint.
+    leader.change("KV/Put", PutRequest { key: "b".into(), ..Default::default() });
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn both_sides_understand_the_answers_of_the_other() {
+    for release in ["3.4", "3.5", "3.6", "3.7"] {
+        let cluster = Mixed::on_loopback(&[release, OURS]);
+        let ([etcd, ours], absent) = (&cluster.members[..], Place::on_loopback()) else { panic!() };
+        for id in [1, 2] {
+            etcd.change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl: TTL });
+        }
+        etcd.change("KV/Put", PutRequest { key: "a".into(), lease: 1, ..Default::default() });
+        let peer_urls = vec![absent.peer_url()];
+        etcd.change("Cluster/MemberAdd", MemberAddRequest { peer_urls, is_learner: true });
+        let listed = || etcd.call("Cluster/MemberList", MemberListRequest::default()).ok();
+        let MembersResponse { members, .. } = until("the members", listed);
+        let learner = members.iter().find(|member| member.is_learner).unwrap().id;
+
+        for (leader, follower) in [(0, ours), (1, etcd)] {
+            let ids = [learner, cluster.members[leader].id(), 7];
+            let promote = |id| follower.call::<()>("Cluster/MemberPromote", MemberIdRequest { id });
+            let refusals = cluster.while_leading(leader, || ids.map(promote));
+            let texts = [
+                "can only promote a learner member which is in sync with leader",
+                "can only promote a learner member",
+                "member not found",
+            ];
+            assert_eq!(refusals, texts.map(|text| Err(format!("etcdserver: {text}"))), "{release}");
+            assert_eq!([1, 3].map(|id| renew(follower, id)), [TTL, 0], "{release}");
+            let (known, unknown) = (time_to_live(follower, 1), time_to_live(follower, 3));
+            assert_eq!((known.granted_ttl, known.keys, unknown.ttl), (TTL, vec!["a".into()], -1));
+        }
+
+        // Our member writes no checkpoints, but a renewal removes those of etcd.
+        cluster.while_leading(0, || checkpoint(etcd, ours, [1, 2]));
+        cluster.lead(1);
+        assert_eq!(renew(etcd, 1), TTL);
+        for leader in [0, 1] {
+            cluster.lead(leader);
+            let left = [1, 2].map(|id| {
+                // A new leader of etcd 3.4 reports an endless time at first.
+                until("a time", || Some(time_to_live(ours, id).ttl).filter(|ttl| *ttl < 2 * TTL))
+            });
+            assert!(left[0] > TTL - 100 && left[1] < 1100, "{release}: {left:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn a_follower_may_forward_500_renewals_at_once() {
+    let cluster = Mixed::on_loopback(&[OURS, "3.7"]);
+    let [ours, etcd] = &cluster.members[..] else { panic!() };
+    ours.change("Lease/LeaseGrant", LeaseGrantRequest { id: 1, ttl: TTL });
+    let renewal = request("POST /leases").body(LeaseKeepAliveRequest { id: 1 }.encode_to_vec());
+    // A busy machine can make a request time out. So a round may fail, but not for a lack of connections.
+    until("each connection gets its answer", || {
+        cluster.lead(0);
+        renew(ours, 1);
+        let connections = wait(join_all((0..500).map(|_| connect(ours))));
+        let answers = wait(join_all(connections.into_iter().map(|it| renewal.send_on(it))));
+        answers.iter().all(|answer| answer.status == 200).then_some(())
+    });
+    until("etcd has renewed all", || {
+        let ttls = wait(join_all((0..500).map(|_| etcd.client.renew(1))));
+        ttls.iter().all(|ttl| matches!(ttl, Ok(TTL))).then_some(())
+    });
+    assert!(!ours.log().contains("too many connections"));
+}
