@@ -1,0 +1,191 @@
+//! Mixed clusters with a network namespace for each member, with partitions and a delay of 20 ms.
+//!
+//! No acknowledged write may be lost, and no lease that is renewed through a follower. With the variable
+//! `RAFTWIRE_PARTITIONS=full`, there are 10,000 leases, and more and longer partitions.
+
+#![cfg(target_os = "linux")]
+
+mod clients;
+mod network;
+
+use crate::peer_port::mixed::{Mixed, OURS};
+use crate::support::process::wait;
+use crate::support::until;
+use clients::Clients;
+use futures_util::{StreamExt, stream};
+use network::{Network, in_private_network};
+use prost::Message;
+use raftwire_etcd::messages::{
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+};
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
+use std::collections::BTreeMap;
+use std::env;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const LEADER: usize = 0;
+/// The follower through which the leases are renewed.
+const FOLLOWER: usize = 1;
+const THIRD: usize = 2;
+
+/// The senders and receivers between which packets are lost.
+type Partition = (&'static str, &'static [(usize, usize)]);
+
+const PARTITIONS: [Partition; 6] = [
+    ("the leader cannot reach the follower", &[(LEADER, FOLLOWER)]),
+    (
+        "the leader is alone",
+        &[(LEADER, FOLLOWER), (LEADER, THIRD), (FOLLOWER, LEADER), (THIRD, LEADER)],
+    ),
+    ("the follower cannot reach the leader", &[(FOLLOWER, LEADER)]),
+    ("the leader receives nothing", &[(FOLLOWER, LEADER), (THIRD, LEADER)]),
+    ("the leader sends nothing", &[(LEADER, FOLLOWER), (LEADER, THIRD)]),
+    (
+        "the follower is alone",
+        &[(FOLLOWER, LEADER), (FOLLOWER, THIRD), (LEADER, FOLLOWER), (THIRD, FOLLOWER)],
+    ),
+];
+
+struct Plan {
+    leases: i64,
+    ttl: i64,
+    /// The time between two renewals of a lease.
+    period: Duration,
+    partitions: &'static [Partition],
+    /// How long each partition lasts.
+    length: Duration,
+    /// By how many seconds the leases must outlive one that nobody renews.
+    outlive: i64,
+}
+
+impl Plan {
+    fn from_variable() -> Self {
+        let (leases, ttl, period, partitions, length, outlive) =
+            match env::var("RAFTWIRE_PARTITIONS") {
+                // These partitions outlast all timeouts of connections and requests.
+                Ok(form) if form == "full" => (10_000, 30, 5, &PARTITIONS[..], 12, 30),
+                Ok(form) => {
+                    panic!("RAFTWIRE_PARTITIONS is {form:?}: set it to \"full\", or unset it")
+                }
+                Err(_) => (100, 40, 1, &PARTITIONS[..2], 2, 3),
+            };
+        let [period, length] = [period, length].map(Duration::from_secs);
+        Self { leases, ttl, period, partitions, length, outlive }
+    }
+}
+
+fn grant(cluster: &Mixed, ids: &[i64], ttl: i64) {
+    let client = &cluster.members[LEADER].client;
+    let grant = |&id: &i64| async move {
+        let request = LeaseGrantRequest { id, ttl };
+        (id, client.call::<_, ()>("/etcdserverpb.Lease/LeaseGrant", request).await)
+    };
+    let answers: Vec<_> = wait(stream::iter(ids).map(grant).buffer_unordered(500).collect());
+    for (id, _) in answers.into_iter().filter(|(_, answer)| answer.is_err()) {
+        cluster.members[LEADER].change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl });
+    }
+}
+
+fn leases(cluster: &Mixed, member: usize) -> Vec<i64> {
+    let list = || cluster.members[member].call("Lease/LeaseLeases", LeaseLeasesRequest {}).ok();
+    let LeaseLeasesResponse { leases, .. } = until("the leases", list);
+    leases.into_iter().map(|lease| lease.id).collect()
+}
+
+/// Returns the keys of a member, with the revisions that created them.
+fn keys(cluster: &Mixed, member: usize) -> BTreeMap<String, i64> {
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+    let found: RangeResponse =
+        until("the keys", || cluster.members[member].call("KV/Range", all.clone()).ok());
+    let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
+    pairs.map(|it| (String::from_utf8(it.key.into()).unwrap(), it.create_revision)).collect()
+}
+
+fn run(releases: [&'static str; 3]) {
+    let (plan, network) = (Plan::from_variable(), Network::new(3));
+    let members = releases.into_iter().enumerate().map(|(at, it)| (it, network.place(at)));
+    let cluster = Mixed::start(members.collect(), &[]);
+    let (ids, mut clients) = (Vec::from_iter(1..=plan.leases), Clients::default());
+    grant(&cluster, &ids, plan.ttl);
+    // etcd renews the leases of a stream one after the other, so it needs many streams.
+    let is_ours = releases[FOLLOWER] == OURS;
+    let groups = ids.chunks(if is_ours { 2500 } else { 10 });
+    clients.renew(&cluster.members[FOLLOWER], groups, plan.period);
+    cluster.members.iter().for_each(|member| clients.write(member));
+    clients.await_progress();
+
+    for (name, cuts) in plan.partitions {
+        cluster.lead(LEADER);
+        network.cut(cuts);
+        wait(async { sleep(plan.length).await });
+        network.cut(&[]);
+        let healed = clients.await_progress();
+        eprintln!("{releases:?}, {name}: all clients have succeeded {healed:.1?} after the end");
+    }
+
+    // A new leader gives each lease its full time. So only a lease without renewals shows that the renewals work.
+    cluster.lead(LEADER);
+    let unrenewed = plan.leases + 1;
+    grant(&cluster, &[unrenewed], plan.ttl);
+    if is_ours {
+        clients.await_progress();
+        let failed = clients.seen().failed_streams;
+        network.hang_renewals();
+        let replaced = clients.await_progress();
+        eprintln!(
+            "{releases:?}, connections hang: all clients have succeeded after {replaced:.1?}"
+        );
+        let failed = clients.seen().failed_streams - failed;
+        assert_eq!(failed, 0, "a renewal has timed out");
+    }
+    let left = |id| {
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let ask = || cluster.members[LEADER].call("Lease/LeaseTimeToLive", request).ok();
+        let LeaseTimeToLiveResponse { ttl, .. } = until("a time to live", ask);
+        ttl
+    };
+    until("the renewed leases outlive the other one", || {
+        wait(async { sleep(plan.period / 4).await });
+        if left(unrenewed) >= plan.ttl - plan.outlive {
+            return None;
+        }
+        clients.await_progress();
+        let other = left(unrenewed);
+        ids.iter().step_by(ids.len() / 5).all(|&id| left(id) > other).then_some(())
+    });
+    for member in [LEADER, FOLLOWER, THIRD] {
+        let alive = leases(&cluster, member).into_iter().filter(|id| *id != unrenewed).count();
+        assert_eq!(alive, ids.len(), "the leases of member {member}");
+    }
+    clients.stop();
+
+    let seen = clients.seen();
+    assert_eq!(seen.lost_leases, 0);
+    for member in [LEADER, FOLLOWER, THIRD] {
+        let keys = keys(&cluster, member);
+        let lost: Vec<_> = seen.keys.iter().filter(|(key, at)| keys.get(key) != Some(at)).collect();
+        assert!(lost.is_empty(), "member {member} has lost {lost:?}");
+    }
+    eprintln!("{releases:?}: all members have {} keys and {} leases", seen.keys.len(), ids.len());
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs, and network namespaces"]
+fn etcd_renews_at_our_leader() {
+    in_private_network(|| run([OURS, "3.7", "3.7"]));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs, and network namespaces"]
+fn we_renew_at_a_leader_of_etcd() {
+    in_private_network(|| run(["3.7", OURS, OURS]));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs, and network namespaces"]
+fn we_renew_at_our_leader() {
+    in_private_network(|| run([OURS, OURS, "3.7"]));
+}
