@@ -121,6 +121,11 @@ impl Method {
         Ok(answer)
     }
 
+    /// Returns whether the connection still takes calls.
+    pub(crate) async fn is_open(&mut self) -> bool {
+        std::future::poll_fn(|context| self.requests.poll_ready(context)).await.is_ok()
+    }
+
     /// Starts a call with its first message.
     pub(crate) async fn open(&mut self, first: Bytes, is_last: bool) -> Result<Call, String> {
         let sent = async {

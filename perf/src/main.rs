@@ -6,6 +6,7 @@ mod cluster;
 mod grpc;
 mod member;
 mod ports;
+mod replace;
 mod streams;
 
 use clap::{Parser, Subcommand};
@@ -35,7 +36,8 @@ enum Command {
     Craft(streams::CraftArgs),
     Tap(streams::TapArgs),
     Cluster(cluster::Args),
-    /// One member of a cluster, started by `cluster` and `bench client`
+    Replace(replace::Args),
+    /// One member of a cluster, started by `cluster`, `replace` and `bench client`
     #[command(hide = true)]
     Member(Box<raftwire_etcd::program::Flags>),
 }
@@ -51,6 +53,7 @@ fn main() -> ExitCode {
         Command::Craft(args) => streams::craft(&args),
         Command::Tap(args) => streams::tap(args),
         Command::Cluster(args) => cluster::run(&args),
+        Command::Replace(args) => replace::run(&args),
         Command::Member(flags) => member::run(&flags),
     }
 }

@@ -1,4 +1,4 @@
-//! A member of a cluster, as a process that `cluster` and `bench client` start.
+//! A member of a cluster, as a process that `cluster`, `replace` and `bench client` start.
 
 use crate::allocator::{self, Allocator};
 use crate::ports;

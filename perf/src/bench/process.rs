@@ -32,22 +32,29 @@ pub(crate) struct Contender {
 
 impl Contender {
     /// Returns the command that starts this contender, with its standard error in `log`.
-    ///
-    /// The process has a process group of its own, so that ctrl-c reaches only this command. The
-    /// kernel kills it when the calling thread ends.
     pub(crate) fn command(&self, log: Option<&Path>) -> Result<Command, String> {
-        let mut command = Command::new(&self.program);
-        command.args(&self.arguments).process_group(0);
+        let mut command = supervised(&self.program);
+        command.args(&self.arguments);
         if let Some(log) = log {
             let file = File::create(log).map_err(|error| format!("{}: {error}", log.display()))?;
             command.stderr(file);
         }
-        // SAFETY: the closure makes one system call. It takes no lock and allocates nothing.
-        unsafe {
-            command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
-        }
         Ok(command)
     }
+}
+
+/// Returns a command for a process that cannot outlive this one.
+///
+/// The process has a process group of its own, so that ctrl-c reaches only this command. The
+/// kernel kills it when the calling thread ends.
+pub(crate) fn supervised(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.process_group(0);
+    // SAFETY: the closure makes one system call. It takes no lock and allocates nothing.
+    unsafe {
+        command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
+    }
+    command
 }
 
 /// A process that does not stop within this time is killed.

@@ -73,11 +73,20 @@ pub(crate) fn expect_room(
     members: u64,
     value_bytes: usize,
 ) -> Result<(), BenchError> {
+    let large = if value_bytes < LARGE_VALUE_BYTES { 1 } else { 4 };
+    expect_room_for_data(folder, members, members * (large - 1) * MEMBER_BYTES)
+}
+
+/// Returns an error if `folder` has no room for so many members, and for `data_bytes` more.
+pub(crate) fn expect_room_for_data(
+    folder: &Path,
+    members: u64,
+    data_bytes: u64,
+) -> Result<(), BenchError> {
     let stat = stat(folder)?;
     #[allow(clippy::cast_sign_loss, reason = "the size of a block")]
     let free = stat.f_bavail.saturating_mul(stat.f_bsize as u64) >> 20;
-    let large = if value_bytes < LARGE_VALUE_BYTES { 1 } else { 4 };
-    let needed = members * large * (MEMBER_BYTES >> 20);
+    let needed = (members * MEMBER_BYTES + data_bytes) >> 20;
     if free >= needed {
         return Ok(());
     }
@@ -202,27 +211,34 @@ fn remove(path: &Path) {
     eprintln!("raftwire bench: cannot remove {}", path.display());
 }
 
+/// Catches SIGINT, SIGTERM and SIGHUP from now on, and waits for one of them.
+///
+/// The result is the exit status that a shell reports for a command that the signal ended.
+pub(crate) fn interruption() -> io::Result<impl Future<Output = u8>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = hangup.recv() => 129,
+            _ = interrupt.recv() => 130,
+            _ = terminate.recv() => 143,
+        }
+    })
+}
+
 /// Makes SIGINT, SIGTERM and SIGHUP remove all folders before they end the command.
 pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
     let install = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let entered = runtime.enter();
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut hangup = signal(SignalKind::hangup())?;
+        let interruption = interruption()?;
         drop(entered);
         thread::spawn(move || {
-            let received = runtime.block_on(async {
-                tokio::select! {
-                    _ = interrupt.recv() => SignalKind::interrupt(),
-                    _ = terminate.recv() => SignalKind::terminate(),
-                    _ = hangup.recv() => SignalKind::hangup(),
-                }
-            });
+            let status = runtime.block_on(interruption);
             eprintln!("raftwire bench: interrupted, removing the members' data");
             folders().iter().for_each(|path| remove(path));
-            // The exit status that a shell gives a command that a signal ended.
-            std::process::exit(128 + received.as_raw_value());
+            std::process::exit(status.into());
         });
         Ok(())
     };

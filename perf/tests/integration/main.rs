@@ -9,6 +9,7 @@ mod exchange;
 mod inspect;
 mod inspect_wal;
 mod released;
+mod replace;
 mod support;
 mod tap;
 mod usage;

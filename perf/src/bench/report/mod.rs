@@ -23,6 +23,7 @@ use super::error::BenchError;
 use super::machine::{Machine, Versions};
 pub(crate) use compare::{Comparison, compare};
 use row::{Part, Row};
+pub(crate) use table::escape;
 use verdict::Verdict;
 
 /// A change of meaning changes this number.

@@ -1,0 +1,178 @@
+//! `raftwire replace`: replaces the members of a real etcd cluster under load, and puts etcd back.
+//!
+//! One thread runs the steps, the clients and the screen. Each member is a process.
+//!
+//! | file | content |
+//! |---|---|
+//! | `error.rs` | the errors, and their exit status |
+//! | `process.rs` | a process, and its processor time |
+//! | `programs.rs` | finds etcd, and checks its version |
+//! | `member.rs` | a member whose program can change |
+//! | `timeline.rs` | all that is measured |
+//! | `load.rs` | the clients |
+//! | `check.rs` | checks the writes and the hashes |
+//! | `screen.rs` | prints the figures while they are measured |
+//! | `steps.rs` | the order of the replacements |
+//! | `goals.rs` | compares the figures with the goals |
+//! | `plot.rs` | the plot |
+//! | `join.rs` | `replace join`: a new member receives a snapshot |
+
+mod check;
+mod error;
+mod goals;
+mod join;
+mod load;
+mod member;
+mod plot;
+mod process;
+mod programs;
+mod screen;
+mod steps;
+mod timeline;
+
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::value_parser;
+
+use crate::bench::machine::Machine;
+use crate::bench::scratch::{self, Scratch};
+use error::ReplaceError;
+use load::Load;
+use member::Member;
+use plot::PlotFile;
+use programs::Programs;
+use screen::Screen;
+use steps::Steps;
+use timeline::{MEMBERS, Timeline};
+
+/// Replaces the members of an etcd cluster with raftwire under load, and puts etcd back
+///
+/// Starts three members of the real etcd on this machine, and clients that put keys. Replaces the
+/// members one after another on their own data directories, and then does the same with etcd.
+/// Checks every acknowledged write and the hash of each member, and writes a plot. It touches no
+/// other cluster, and ignores ETCD_* variables.
+///
+/// Exit codes: 0 all checks passed. 1 a check or a member failed. 2 usage or I/O.
+#[derive(Debug, clap::Args)]
+#[command(disable_help_subcommand = true, args_conflicts_with_subcommands = true)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    part: Option<Part>,
+
+    /// The program etcd, 3.4 to 3.7 [default: etcd on the PATH]
+    #[arg(long, global = true, value_name = "PATH")]
+    etcd: Option<PathBuf>,
+
+    /// The program raftwire-etcd [default: the member that is built into this command]
+    #[arg(long, global = true, value_name = "PATH")]
+    raftwire: Option<PathBuf>,
+
+    /// A folder on a disk for the members' data, which is removed at the end [default: the folder
+    /// of this program; if that is in memory, the one for temporary files, or the current one]
+    #[arg(long, global = true, value_name = "DIR")]
+    disk: Option<PathBuf>,
+
+    /// Also exit with 1 if a figure misses its goal
+    #[arg(long, global = true)]
+    strict: bool,
+
+    /// Write the plot into this file
+    #[arg(long, value_name = "FILE", default_value = "replace.svg")]
+    out: PathBuf,
+
+    /// How long to measure after each of the 8 steps
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = value_parser!(u32).range(1..=60))]
+    seconds: u32,
+
+    /// Clients of each member
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u16).range(1..=100))]
+    clients: u16,
+
+    /// Puts per second of all clients together, as far as the cluster keeps up
+    #[arg(long, value_name = "N", default_value_t = 600, value_parser = value_parser!(u32).range(100..=10_000))]
+    rate: u32,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Part {
+    /// Measures how long a new member takes to join by a snapshot, with etcd and with raftwire
+    Join(join::Options),
+}
+
+/// Runs the command, and returns its exit status.
+pub(crate) fn run(args: &Args) -> ExitCode {
+    let work = async {
+        // The handlers exist before any process. Dropping the work ends all processes.
+        let interruption = scratch::interruption().map_err(ReplaceError::system)?;
+        let work = async {
+            let programs = Programs::find(args.etcd.as_deref(), args.raftwire.as_deref()).await?;
+            let folder = scratch::folder_on_disk(args.disk.as_deref())?;
+            match &args.part {
+                Some(Part::Join(options)) => join::measure(options, &programs, &folder).await,
+                None => replace(args, &programs, &folder).await,
+            }
+        };
+        tokio::select! {
+            status = interruption => Err(ReplaceError::Interrupted(status)),
+            are_goals_met = work => are_goals_met,
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    match runtime.map_err(ReplaceError::system).and_then(|runtime| runtime.block_on(work)) {
+        Ok(are_goals_met) => ExitCode::from(u8::from(args.strict && !are_goals_met)),
+        Err(error) => {
+            screen::complain(&error);
+            ExitCode::from(error.exit_status())
+        }
+    }
+}
+
+/// Replaces all members there and back. Returns whether all figures meet their goals.
+async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool, ReplaceError> {
+    let plot_file = PlotFile::reserve(&args.out)?;
+    let puts = u64::from(args.rate * args.seconds) * steps::COUNT;
+    let data_bytes = puts * load::STORED_BYTES * MEMBERS as u64;
+    scratch::expect_room_for_data(folder, MEMBERS as u64, data_bytes)?;
+    let scratch = Scratch::inside(folder)?;
+    let members = Member::founders(MEMBERS as u64, &scratch)?;
+    let load = Load::new(args.clients.into(), args.rate);
+    let about = [
+        format!("{} and {}. {load}", programs.etcd.label, programs.raftwire.label),
+        Machine::here().to_string(),
+    ];
+    let screen = Screen::new();
+    screen.introduce(programs, &scratch);
+    screen.say(&format!("{load}\n{}", about[1]));
+
+    members.iter().try_for_each(|member| member.start(&programs.etcd))?;
+    member::while_alive(&members, member::make_leader(&members, 0)).await?;
+    let timeline = RefCell::new(Timeline::new(load.clients()));
+    let phase = Duration::from_secs(args.seconds.into());
+    let steps = Steps { members: &members, programs, timeline: &timeline, screen: &screen, phase };
+    let measure = async {
+        let steps = async {
+            steps.run().await?;
+            load.stop();
+            Ok(())
+        };
+        tokio::select! {
+            done = async { tokio::try_join!(steps, load.run(&members, &timeline)) } => done,
+            never = screen.follow(&members, &timeline) => match never {},
+        }
+    };
+    member::while_alive(&members, measure).await?;
+    screen.clear();
+
+    let timeline = timeline.into_inner();
+    let checked = member::while_alive(&members, check::all(&members, &timeline, &screen)).await;
+    let (goals, are_goals_met) = goals::report(&timeline);
+    screen.say(&goals);
+    let written = plot_file.write(&plot::draw(&timeline, &about));
+    if written.is_ok() {
+        screen.say(&format!("\nWritten: {}", error::quoted(&args.out)));
+    }
+    checked.and(written).map(|()| are_goals_met)
+}

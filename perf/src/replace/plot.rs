@@ -1,0 +1,293 @@
+//! The plot of a run over time, as SVG.
+//!
+//! The plot has its own background. So it is legible on any page, whichever colours the reader prefers.
+
+use std::fs::{self, OpenOptions};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::error::{ReplaceError, quoted};
+use super::programs::Kind;
+use super::timeline::{MEMBERS, Sample, Timeline};
+use crate::bench::report::escape;
+
+const WIDTH: f64 = 900.0;
+const HEIGHT: f64 = 690.0;
+/// Where the time axis begins and ends.
+const LEFT: f64 = 84.0;
+const RIGHT: f64 = WIDTH - 20.0;
+/// The top of the rows that show the programs, and the height of a row.
+const ROWS_TOP: f64 = 84.0;
+const ROW_HEIGHT: f64 = 22.0;
+/// The bottom of the last panel.
+const BOTTOM: f64 = 634.0;
+
+/// People who confuse red and green can tell these colours apart.
+const COLOURS: [&str; MEMBERS] = ["#2f81f7", "#d98a00", "#b765c9"];
+const FAILED_COLOUR: &str = "#e5484d";
+
+const STYLE: &str = "text{font-family:system-ui,Helvetica,Arial,sans-serif;fill:#1f2328}\
+    .page{fill:#fff}.step{fill:#eff2f5}.grid{stroke:#d1d9e0}.note{fill:#59636e}\
+    .etcd{fill:#656d76}.raftwire{fill:#13795b}.name{fill:#fff}\
+    @media(prefers-color-scheme:dark){text{fill:#f0f6fc}\
+    .page{fill:#0d1117}.step{fill:#1c222b}.grid{stroke:#3d444d}.note{fill:#9198a1}}";
+
+/// The file for the plot. A run that fails leaves an old plot as it is, and no empty file.
+pub(super) struct PlotFile {
+    path: PathBuf,
+    is_placeholder: bool,
+}
+
+impl PlotFile {
+    /// Checks that the file can be written, so that no run is in vain.
+    pub(super) fn reserve(path: &Path) -> Result<Self, ReplaceError> {
+        let is_placeholder = path.symlink_metadata().is_err();
+        let opened = OpenOptions::new().write(true).create(true).truncate(false).open(path);
+        opened.map_err(|error| Self::failed(path, &error))?;
+        Ok(Self { path: path.to_owned(), is_placeholder })
+    }
+
+    pub(super) fn write(mut self, plot: &str) -> Result<(), ReplaceError> {
+        fs::write(&self.path, plot).map_err(|error| Self::failed(&self.path, &error))?;
+        self.is_placeholder = false;
+        Ok(())
+    }
+
+    fn failed(path: &Path, error: &std::io::Error) -> ReplaceError {
+        let path = quoted(path);
+        ReplaceError::Setup(format!(
+            "cannot write the plot to {path}: {error}; name another file with --out"
+        ))
+    }
+}
+
+impl Drop for PlotFile {
+    fn drop(&mut self) {
+        if self.is_placeholder {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Returns the plot. `about` has the two lines that describe the run.
+pub(super) fn draw(timeline: &Timeline, about: &[String; 2]) -> String {
+    let end = timeline.stages.last().map_or(Duration::from_secs(1), |stage| stage.phase.end);
+    let mut plot = Plot { timeline, end, elements: Vec::new() };
+    plot.rect("page", 0.0..WIDTH, 0.0..HEIGHT);
+    let title = "Replacing each member of an etcd cluster under load, and putting etcd back";
+    plot.text(16.0, 26.0, r#"font-size="17" font-weight="600""#, title);
+    plot.text(16.0, 46.0, r#"class="note""#, &about[0]);
+    plot.text(16.0, 63.0, r#"class="note""#, &about[1]);
+    plot.programs();
+    plot.panel("p50 of a put, ms", 184.0..344.0, Scale::Linear, |sample, at| {
+        sample.figures[at].p50_ms
+    });
+    plot.panel("p99 of a put, ms", 378.0..488.0, Scale::Logarithmic, |sample, at| {
+        sample.figures[at].p99_ms
+    });
+    plot.panel("CPU, % of a core", 524.0..BOTTOM, Scale::Linear, |sample, at| {
+        Some(sample.cpu_percent(at))
+    });
+    plot.footer();
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" width=\"{WIDTH}\" \
+         height=\"{HEIGHT}\" font-size=\"12\" role=\"img\">\n<title>{title}</title>\n<style>{STYLE}</style>\n{}\n</svg>\n",
+        plot.elements.join("\n")
+    )
+}
+
+#[derive(Clone, Copy)]
+enum Scale {
+    Linear,
+    Logarithmic,
+}
+
+impl Scale {
+    /// Returns the values of the grid lines, from the bottom to the top. `values` are sorted.
+    fn ticks(self, values: &[f64]) -> Vec<f64> {
+        let (Some(least), Some(most)) = (values.first(), values.last()) else {
+            return vec![1.0, 10.0];
+        };
+        match self {
+            Self::Linear => {
+                // A few peaks during the steps must not flatten the phases.
+                let top = (values[values.len() * 97 / 100] * 1.1).max(0.01);
+                let step = round_up(top / 5.0);
+                (0..=5)
+                    .map(|at| f64::from(at) * step)
+                    .take_while(|tick| *tick < top + step)
+                    .collect()
+            }
+            Self::Logarithmic => {
+                let powers = (-3..=6).map(|power| 10_f64.powi(power));
+                powers.filter(|tick| tick * 10.0 > *least && tick / 10.0 <= *most).collect()
+            }
+        }
+    }
+
+    fn position(self, value: f64) -> f64 {
+        match self {
+            Self::Linear => value,
+            Self::Logarithmic => value.log10(),
+        }
+    }
+}
+
+/// Rounds up to 1, 2 or 5 times a power of ten.
+fn round_up(value: f64) -> f64 {
+    let power = 10_f64.powf(value.log10().floor());
+    [1.0, 2.0, 5.0].into_iter().find(|factor| factor * power >= value).unwrap_or(10.0) * power
+}
+
+type Span = std::ops::Range<f64>;
+
+struct Plot<'a> {
+    timeline: &'a Timeline,
+    end: Duration,
+    elements: Vec<String>,
+}
+
+impl Plot<'_> {
+    fn x(&self, time: Duration) -> f64 {
+        LEFT + (RIGHT - LEFT) * time.div_duration_f64(self.end).min(1.0)
+    }
+
+    fn text(&mut self, x: f64, y: f64, attributes: &str, text: &str) {
+        let text = escape(text);
+        self.elements.push(format!(r#"<text x="{x:.1}" y="{y:.1}" {attributes}>{text}</text>"#));
+    }
+
+    fn rect(&mut self, class: &str, x: Span, y: Span) {
+        let (width, height) = ((x.end - x.start).max(1.0), y.end - y.start);
+        self.elements.push(format!(
+            r#"<rect class="{class}" x="{:.1}" y="{:.1}" width="{width:.1}" height="{height:.1}"/>"#,
+            x.start, y.start
+        ));
+    }
+
+    fn line(&mut self, colour: &str, path: &str) {
+        self.elements.push(format!(
+            r#"<path d="{path}" fill="none" stroke="{colour}" stroke-width="1.8" stroke-linejoin="round" stroke-linecap="round"/>"#
+        ));
+    }
+
+    fn cross(&mut self, x: f64, y: f64) {
+        self.line(FAILED_COLOUR, &format!("M{:.1} {:.1}l7 7m0 -7l-7 7", x - 3.5, y - 3.5));
+    }
+
+    /// Draws the steps, and a row for each member with its program and its failed puts.
+    fn programs(&mut self) {
+        let timeline = self.timeline;
+        let middle_of = |member: usize| ROWS_TOP + ROW_HEIGHT * (member as f64 + 0.5);
+        for (at, stage) in timeline.stages.iter().enumerate() {
+            let phase = self.x(stage.phase.start)..self.x(stage.phase.end);
+            if at > 0 {
+                self.rect("step", self.x(stage.began)..phase.start, ROWS_TOP..BOTTOM);
+            }
+            for (member, kind) in stage.kinds.into_iter().enumerate() {
+                let y = middle_of(member);
+                let class = if kind == Kind::Etcd { "etcd" } else { "raftwire" };
+                self.rect(class, phase.start..phase.end - 1.0, y - 9.5..y + 9.5);
+                let name =
+                    format!("{kind}{}", if stage.leader == Some(member) { " ★" } else { "" });
+                let middle = phase.start.midpoint(phase.end);
+                // The longest name is about 6 times as wide as its font is high.
+                let size = ((phase.end - phase.start) / 6.2).min(12.0);
+                let attributes =
+                    format!(r#"class="name" font-size="{size:.1}" text-anchor="middle""#);
+                self.text(middle, y + size / 3.0, &attributes, &name);
+            }
+        }
+        for (member, colour) in COLOURS.into_iter().enumerate() {
+            let attributes =
+                format!(r#"style="fill:{colour}" font-weight="600" text-anchor="end""#);
+            self.text(
+                LEFT - 8.0,
+                middle_of(member) + 4.0,
+                &attributes,
+                &format!("member {}", member + 1),
+            );
+        }
+        for put in timeline.puts.iter().filter(|put| put.outcome.is_err()) {
+            // Halfway to the failure, so that the cross is not hidden in the phase before.
+            self.cross(self.x((put.time.start + put.time.end) / 2), middle_of(put.member()));
+        }
+    }
+
+    /// Draws a line for each member. A line has a gap where the member has no value.
+    fn panel(
+        &mut self,
+        title: &str,
+        y: Span,
+        scale: Scale,
+        value: fn(&Sample, usize) -> Option<f64>,
+    ) {
+        let samples = &self.timeline.samples;
+        let values =
+            samples.iter().flat_map(|sample| (0..MEMBERS).filter_map(move |at| value(sample, at)));
+        let mut values: Vec<_> = values.collect();
+        values.sort_by(f64::total_cmp);
+        let ticks = scale.ticks(&values);
+        let [low, high] =
+            [ticks.first(), ticks.last()].map(|tick| scale.position(*tick.unwrap_or(&1.0)));
+        let y_of = |value| {
+            y.end
+                - (y.end - y.start)
+                    * ((scale.position(value) - low) / (high - low)).clamp(0.0, 1.03)
+        };
+        self.text(LEFT, y.start - 9.0, r#"font-weight="600""#, title);
+        for tick in ticks {
+            let y = y_of(tick);
+            self.elements.push(format!(r#"<path class="grid" d="M{LEFT} {y:.1}H{RIGHT}"/>"#));
+            let label = ((tick * 1e3).round() / 1e3).to_string();
+            self.text(LEFT - 8.0, y + 4.0, r#"class="note" text-anchor="end""#, &label);
+        }
+        for (member, colour) in COLOURS.into_iter().enumerate() {
+            let (mut path, mut pen) = (String::new(), 'M');
+            for sample in samples {
+                let x = self.x((sample.time.start + sample.time.end) / 2);
+                let point =
+                    value(sample, member).map(|value| format!("{pen}{x:.1} {:.1}", y_of(value)));
+                pen = if point.is_some() { 'L' } else { 'M' };
+                path.extend(point);
+            }
+            self.line(colour, &path);
+        }
+    }
+
+    /// Draws the time axis and the legend.
+    fn footer(&mut self) {
+        let step = Duration::from_secs_f64(round_up(self.end.as_secs_f64() / 12.0).max(1.0));
+        let end = self.end;
+        for time in (0..).map(|at| step * at).take_while(|time| *time <= end) {
+            let label = format!("{} s", time.as_secs());
+            self.text(self.x(time), BOTTOM + 17.0, r#"class="note" text-anchor="middle""#, &label);
+        }
+        let (all, y) = (self.timeline.puts.len(), HEIGHT - 14.0);
+        let failed = self.timeline.puts.iter().filter(|put| put.outcome.is_err()).count();
+        self.text(LEFT, y, "", "★ leader");
+        self.rect("step", LEFT + 90.0..LEFT + 110.0, y - 11.0..y + 3.0);
+        self.text(LEFT + 116.0, y, "", "a member is replaced, or the leader changes");
+        self.cross(LEFT + 420.0, y - 4.0);
+        self.text(LEFT + 430.0, y, "", &format!("failed put: {failed} of {all}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_text_and_needs_no_samples() {
+        let plot = draw(&Timeline::new(MEMBERS), &["etcd 3.7.<b>&".to_owned(), String::new()]);
+        assert!(plot.contains(">etcd 3.7.&lt;b&gt;&amp;</text>"), "{plot}");
+        assert!(!plot.contains("NaN"), "{plot}");
+    }
+
+    #[test]
+    fn the_grid_covers_the_values() {
+        assert_eq!(Scale::Linear.ticks(&[3.0, 30.0]), [0.0, 10.0, 20.0, 30.0, 40.0]);
+        assert_eq!(Scale::Logarithmic.ticks(&[2.0, 300.0]), [1.0, 10.0, 100.0, 1000.0]);
+        assert_eq!(Scale::Logarithmic.ticks(&[1.0]), [1.0, 10.0]);
+    }
+}

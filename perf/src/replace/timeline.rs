@@ -1,0 +1,165 @@
+//! All that a run measures. Times count from the start of the load.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use super::programs::Kind;
+
+pub(super) const MEMBERS: usize = 3;
+
+/// A request of a client.
+#[derive(Clone, Debug)]
+pub(super) struct Put {
+    /// The client, from 0. Clients are assigned to the members in turn.
+    pub(super) client: usize,
+    pub(super) time: Range<Duration>,
+    /// The revision in the answer, or the reason for the failure.
+    pub(super) outcome: Result<i64, Box<str>>,
+}
+
+impl Put {
+    pub(super) fn member(&self) -> usize {
+        self.client % MEMBERS
+    }
+}
+
+/// A step, and the phase after it in which nothing changes.
+#[derive(Clone, Debug)]
+pub(super) struct Stage {
+    /// What the step did.
+    pub(super) title: String,
+    /// The member whose program the step changed.
+    pub(super) replaced: Option<usize>,
+    pub(super) began: Duration,
+    pub(super) phase: Range<Duration>,
+    pub(super) kinds: [Kind; MEMBERS],
+    /// The leader in the phase, unless it changed meanwhile.
+    pub(super) leader: Option<usize>,
+    /// Whether there was an election in the step or in the phase.
+    pub(super) has_new_leader: bool,
+}
+
+/// The figures of each member in a short interval.
+#[derive(Clone, Debug)]
+pub(super) struct Sample {
+    pub(super) time: Range<Duration>,
+    pub(super) figures: [Figures; MEMBERS],
+    /// The processor time of each member in the interval.
+    pub(super) cpu: [Duration; MEMBERS],
+}
+
+impl Sample {
+    /// Returns how much of one core a member used.
+    pub(super) fn cpu_percent(&self, member: usize) -> f64 {
+        100.0 * self.cpu[member].div_duration_f64(self.time.end - self.time.start)
+    }
+}
+
+/// A summary of some puts. The latencies are those of the acknowledged ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Figures {
+    pub(super) acknowledged: usize,
+    pub(super) failed: usize,
+    pub(super) p50_ms: Option<f64>,
+    pub(super) p99_ms: Option<f64>,
+}
+
+impl Figures {
+    pub(super) fn of<'a>(puts: impl IntoIterator<Item = &'a Put>) -> Self {
+        let (mut latencies, mut failed) = (Vec::new(), 0);
+        for put in puts {
+            match put.outcome {
+                Ok(_) => latencies.push(put.time.end - put.time.start),
+                Err(_) => failed += 1,
+            }
+        }
+        latencies.sort_unstable();
+        let percentile = |percent: usize| {
+            let rank = (latencies.len() * percent).div_ceil(100).checked_sub(1)?;
+            Some(latencies[rank].as_secs_f64() * 1e3)
+        };
+        Self {
+            acknowledged: latencies.len(),
+            failed,
+            p50_ms: percentile(50),
+            p99_ms: percentile(99),
+        }
+    }
+}
+
+pub(super) struct Timeline {
+    began: Instant,
+    /// All puts, in the order in which they ended.
+    pub(super) puts: Vec<Put>,
+    /// For each client, when its last acknowledged put began.
+    pub(super) served: Vec<Option<Duration>>,
+    pub(super) stages: Vec<Stage>,
+    pub(super) samples: Vec<Sample>,
+    /// The leader, unless a step may be changing it.
+    pub(super) leader: Option<usize>,
+}
+
+impl Timeline {
+    pub(super) fn new(clients: usize) -> Self {
+        Self {
+            began: Instant::now(),
+            puts: Vec::new(),
+            served: vec![None; clients],
+            stages: Vec::new(),
+            samples: Vec::new(),
+            leader: None,
+        }
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    pub(super) fn clients(&self) -> usize {
+        self.served.len()
+    }
+
+    pub(super) fn record(&mut self, put: Put) {
+        if put.outcome.is_ok() {
+            self.served[put.client] = Some(put.time.start);
+        }
+        self.puts.push(put);
+    }
+
+    /// Returns the highest revision that was acknowledged.
+    pub(super) fn last_revision(&self) -> i64 {
+        self.puts.iter().filter_map(|put| put.outcome.as_ref().ok().copied()).max().unwrap_or(1)
+    }
+
+    /// Returns the puts that ended in an interval.
+    pub(super) fn ended_in(&self, time: &Range<Duration>) -> &[Put] {
+        let before = |time| self.puts.partition_point(|put| put.time.end < time);
+        &self.puts[before(time.start)..before(time.end)]
+    }
+
+    /// Returns the puts that ended in a stage. A step can make a put fail that began before it.
+    pub(super) fn of_stage(&self, stage: usize) -> &[Put] {
+        let end = self.stages.get(stage + 1).map_or(Duration::MAX, |next| next.began);
+        self.ended_in(&(self.stages[stage].began..end))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_puts_have_no_latency() {
+        let put = |ms, outcome| Put {
+            client: 0,
+            time: Duration::ZERO..Duration::from_millis(ms),
+            outcome,
+        };
+        let failed = [put(2000, Err("timeout".into()))];
+        assert_eq!(Figures::of(&failed), Figures { failed: 1, ..Figures::default() });
+        let puts: Vec<_> = (1..=200).rev().map(|ms| put(ms, Ok(1))).chain(failed).collect();
+        let expected =
+            Figures { acknowledged: 200, failed: 1, p50_ms: Some(100.0), p99_ms: Some(198.0) };
+        assert_eq!(Figures::of(&puts), expected);
+    }
+}
