@@ -186,8 +186,10 @@ async fn a_peer_connects_at_once_despite_300_unknown_clients() {
         for _ in 0..300 {
             clients.spawn(send_useless_requests(std::net::Ipv4Addr::new(127, 0, 0, last), address));
         }
+        // The address of a peer may have more connections than these.
+        let refusal = if last == 1 { "refused Some(404)" } else { "too many connections" };
         let crowding = async {
-            while one.recorder.events("too many connections").len() < 300 {
+            while one.recorder.events(refusal).len() < 300 {
                 sleep(ms(1)).await;
             }
         };
