@@ -66,7 +66,7 @@ impl Plan {
         let (leases, ttl, period, partitions, length, outlive) =
             match env::var("RAFTWIRE_PARTITIONS") {
                 // These partitions outlast all timeouts of connections and requests.
-                Ok(form) if form == "full" => (10_000, 30, 5, &PARTITIONS[..], 12, 30),
+                Ok(form) if form == "full" => (10_000, 45, 10, &PARTITIONS[..], 12, 45),
                 Ok(form) => {
                     panic!("RAFTWIRE_PARTITIONS is {form:?}: set it to \"full\", or unset it")
                 }
@@ -109,11 +109,13 @@ fn run(releases: [&'static str; 3]) {
     let members = releases.into_iter().enumerate().map(|(at, it)| (it, network.place(at)));
     let cluster = Mixed::start(members.collect(), &[]);
     let (ids, mut clients) = (Vec::from_iter(1..=plan.leases), Clients::default());
-    grant(&cluster, &ids, plan.ttl);
     // etcd renews the leases of a stream one after the other, so it needs many streams.
     let is_ours = releases[FOLLOWER] == OURS;
-    let groups = ids.chunks(if is_ours { 2500 } else { 10 });
-    clients.renew(&cluster.members[FOLLOWER], groups, plan.period);
+    for ids in ids.chunks(2500) {
+        grant(&cluster, ids, plan.ttl);
+        let streams = ids.chunks(if is_ours { ids.len() } else { 10 });
+        clients.renew(&cluster.members[FOLLOWER], streams, plan.period);
+    }
     cluster.members.iter().for_each(|member| clients.write(member));
     clients.await_progress();
 
