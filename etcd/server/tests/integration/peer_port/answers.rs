@@ -1,14 +1,17 @@
 //! Sends the same requests to etcd 3.7 and to our member, in the same role, and compares the answers.
 
 use super::cases::{self, Case, DIFFERENCES, Ids};
-use super::http::{Request, Response, request};
+use super::http::{Request, Response, connect, request};
 use super::mixed::{Member, Mixed, OURS, Place};
+use crate::support::process::wait;
 use crate::support::until;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use prost::Message as _;
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::PutRequest;
 use serde_json::Value;
+use tokio::sync::Semaphore;
 
 fn add_learner(cluster: &Mixed, url: String) -> u64 {
     let (peer_urls, member) = (vec![url], &cluster.members[0]);
@@ -54,6 +57,21 @@ fn normalize(request: &Request, mut response: Response) -> Response {
     response
 }
 
+/// Sends the requests together, because etcd keeps a connection silent for 5 s after a panic of its handler.
+fn ask_all(member: &Member, cases: &[Case]) -> Vec<(Case, Response)> {
+    // Our member refuses a fifth snapshot at a time.
+    let snapshots = Semaphore::new(3);
+    let ask = async |case: &Case| {
+        let request = &case.2;
+        let _permit = match request.line.ends_with("/raft/snapshot") {
+            true => snapshots.acquire().await.ok(),
+            false => None,
+        };
+        (case.clone(), normalize(request, request.send_on(connect(member).await).await))
+    };
+    wait(join_all(cases.iter().map(&ask)))
+}
+
 /// Compares the answers of both members as leaders, and then as followers. `cases` gets the id of the member that is
 /// asked, and that of the leader.
 fn compare(cluster: &Mixed, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Case>) {
@@ -65,8 +83,7 @@ fn compare(cluster: &Mixed, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Case
             let cases = cases(member.id(), cluster.members[leader].id());
             cluster.while_leading(leader, || {
                 settle(cluster, &cluster.members[leader]);
-                let ask = |case: &Case| (case.clone(), normalize(&case.2, case.2.send(member)));
-                cases.iter().map(ask).collect::<Vec<_>>()
+                ask_all(member, &cases)
             })
         });
         for (((name, status, request), ours), (_, etcd)) in ours.into_iter().zip(etcd) {
