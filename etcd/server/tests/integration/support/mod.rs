@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cluster.rs` | a cluster, with a process for each member |
 //! | `process.rs` | the process of one member |
+//! | `site.rs` | a member at which raftwire and etcd take turns |
 //! | `local.rs` | a cluster in the process of the test |
 //! | `links.rs` | the network between members |
 //! | `load.rs` | clients that write and read |
@@ -20,6 +21,7 @@ pub(crate) mod links;
 pub(crate) mod load;
 pub(crate) mod local;
 pub(crate) mod process;
+pub(crate) mod site;
 
 use std::thread;
 use std::time::{Duration, Instant};
