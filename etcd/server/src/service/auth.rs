@@ -1,8 +1,9 @@
 //! The service `Auth`.
 //!
-//! Changes go through the log, where each member checks them. Reads are linearizable, and write no entry.
+//! Changes go through the log, where each member checks them. Some releases of etcd apply an invalid change or end at
+//! it, so the service checks changes too. Reads are linearizable, and write no entry.
 
-use crate::auth::{Caller, login};
+use crate::auth::{Caller, Permission, login};
 use crate::error::Error;
 use crate::member::{Member, propose};
 use crate::messages::{
@@ -14,8 +15,8 @@ use crate::messages::{
     AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse, HeaderResponse,
     KeyPermission, PermissionType,
 };
-use crate::state::auth::{ROOT, tags};
-use crate::state::{Cluster, ClusterVersion, Proposal};
+use crate::state::auth::{ROOT, check_name, check_permission, tags};
+use crate::state::{Cluster, Proposal};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ pub(super) struct Auth {
 macro_rules! changes {
     ($($name:ident($request:ty) = $tag:ident;)*) => {$(
         pub(super) async fn $name(&self, caller: &Caller, request: $request) -> Result<HeaderResponse, Error> {
-            self.propose(caller, Proposal::control(tags::$tag, &request)).await
+            self.propose(caller, Ok(()), Proposal::control(tags::$tag, &request)).await
         }
     )*};
 }
@@ -40,10 +41,26 @@ impl Auth {
         delete_user(AuthUserDeleteRequest) = DELETE_USER;
         grant_role(AuthUserGrantRoleRequest) = GRANT_ROLE;
         revoke_role(AuthUserRevokeRoleRequest) = REVOKE_ROLE;
-        add_role(AuthRoleAddRequest) = ADD_ROLE;
         delete_role(AuthRoleDeleteRequest) = DELETE_ROLE;
-        grant_permission(AuthRoleGrantPermissionRequest) = GRANT_PERMISSION;
         revoke_permission(AuthRoleRevokePermissionRequest) = REVOKE_PERMISSION;
+    }
+
+    pub(super) async fn add_role(
+        &self,
+        caller: &Caller,
+        request: AuthRoleAddRequest,
+    ) -> Result<HeaderResponse, Error> {
+        let valid = check_name(request.name.as_bytes());
+        self.propose(caller, valid, Proposal::control(tags::ADD_ROLE, &request)).await
+    }
+
+    pub(super) async fn grant_permission(
+        &self,
+        caller: &Caller,
+        request: AuthRoleGrantPermissionRequest,
+    ) -> Result<HeaderResponse, Error> {
+        let valid = request.perm.as_ref().map_or(Err(Error::PermissionNotGiven), check_permission);
+        self.propose(caller, valid, Proposal::control(tags::GRANT_PERMISSION, &request)).await
     }
 
     pub(super) async fn add_user(
@@ -56,7 +73,8 @@ impl Auth {
         } else {
             request.hashed_password = self.hash(&mut request.password).await?;
         }
-        self.propose(caller, Proposal::control(tags::ADD_USER, &request)).await
+        let valid = check_name(request.name.as_bytes());
+        self.propose(caller, valid, Proposal::control(tags::ADD_USER, &request)).await
     }
 
     pub(super) async fn change_password(
@@ -64,10 +82,13 @@ impl Auth {
         caller: &Caller,
         mut request: AuthUserChangePasswordRequest,
     ) -> Result<HeaderResponse, Error> {
+        let mut valid = Ok(());
         if !request.password.is_empty() {
             request.hashed_password = self.hash(&mut request.password).await?;
+        } else if !request.hashed_password.is_empty() && self.needs_plain_passwords() {
+            valid = Err(Error::InvalidAuthChange);
         }
-        self.propose(caller, Proposal::control(tags::CHANGE_PASSWORD, &request)).await
+        self.propose(caller, valid, Proposal::control(tags::CHANGE_PASSWORD, &request)).await
     }
 
     pub(super) async fn authenticate(
@@ -152,7 +173,14 @@ impl Auth {
         Ok(cluster)
     }
 
-    async fn propose(&self, caller: &Caller, proposal: Proposal) -> Result<HeaderResponse, Error> {
+    /// Proposes a change if the caller is root, and if the request is `valid`.
+    async fn propose(
+        &self,
+        caller: &Caller,
+        valid: Result<(), Error>,
+        proposal: Proposal,
+    ) -> Result<HeaderResponse, Error> {
+        caller.admit(&self.member, Permission::Root).await.and(valid)?;
         propose(&self.member, caller.user(&self.member)?.as_ref(), proposal).await?;
         Ok(HeaderResponse { header: self.member.current_header() })
     }
@@ -160,10 +188,14 @@ impl Auth {
     /// Returns the hash of a password, and clears the password unless the entry needs it.
     async fn hash(&self, password: &mut String) -> Result<String, Error> {
         let hash = login::hash(&self.member, password.clone()).await?;
-        if !self.member.cluster().version.is_some_and(ClusterVersion::needs_plain_passwords) {
+        if !self.needs_plain_passwords() {
             password.clear();
         }
         Ok(hash)
+    }
+
+    fn needs_plain_passwords(&self) -> bool {
+        self.member.state().rules().needs_plain_passwords()
     }
 }
 

@@ -9,6 +9,7 @@ use crate::member::alarms::check_quota;
 use crate::member::{Member, propose};
 use crate::messages::{CompactionRequest, CompactionResponse, RangeStreamResponse};
 use crate::state::auth::Right;
+use crate::state::txn::guard_revisions;
 use crate::state::{Operation, Reply};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire_mvcc::is_read_only;
@@ -127,11 +128,16 @@ impl Kv {
     pub(super) async fn write_txn(
         &self,
         caller: &Caller,
-        request: TxnRequest,
+        mut request: TxnRequest,
     ) -> Result<TxnResponse, Error> {
         request.check(self.member.config.txn_ops_max)?;
+        let (successes, failures) = (request.success.len(), request.failure.len());
+        if self.member.state().rules().ignores_failed_ranges() {
+            guard_revisions(&mut request);
+        }
         let reply = self.write(caller, request.cost(), Operation::Txn(request)).await?;
         let Reply::Txn(mut response) = reply else { return Err(Error::UnexpectedReply) };
+        response.responses.truncate(if response.succeeded { successes } else { failures });
         self.member.complete(&mut response.header);
         Ok(response)
     }
@@ -161,7 +167,14 @@ impl Kv {
         let member = &self.member;
         member.check_sound()?;
         check_quota(member, cost).await?;
-        propose(member, caller.user(member)?.as_ref(), operation).await
+        let mut user = caller.user(member)?;
+        if member.state().check_proposal(&operation, user.as_ref()).is_err() {
+            // This member may lag behind a grant or a disarming. The box keeps the future of each put small.
+            Box::pin(member.read()).await?;
+            user = caller.user(member)?;
+            member.state().check_proposal(&operation, user.as_ref())?;
+        }
+        propose(member, user.as_ref(), operation).await
     }
 
     /// Catches up if the range is linearizable. Then the caller's rights are the newest too, and are checked.

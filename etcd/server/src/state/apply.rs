@@ -1,11 +1,11 @@
 //! Applies the entries of the log to the state.
 
-use super::auth::{AuthChange, Tokens};
+use super::auth::{Access, AuthChange, Tokens};
 use super::cluster::Cluster;
 use super::cluster_version::ClusterVersion;
 use super::entry::{self, Control, LEVELS_MAX, Meaning};
 use super::file::{io_error, open};
-use super::request::Operation;
+use super::request::{Operation, User};
 use super::txn::{LEVELS_USUAL, without_reads};
 use super::unsupported::Unsupported;
 use super::v2_dump;
@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{io, thread};
+use tracing::warn;
 
 /// The stack that one level of a transaction may take.
 const LEVEL_STACK_BYTES: usize = 16 << 10;
@@ -42,6 +43,8 @@ pub(crate) struct State {
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.
     bcrypt_cost: AtomicU32,
+    /// Whether the database gets the checkpoints of leases in any version.
+    stores_checkpoints: AtomicBool,
 }
 
 /// The id of a request, and its reply.
@@ -82,6 +85,7 @@ impl State {
             saves_term: AtomicBool::default(),
             tokens: Mutex::default(),
             bcrypt_cost: AtomicU32::new(BCRYPT_COST),
+            stores_checkpoints: AtomicBool::default(),
         };
         state.change_cluster(|_| ());
         Ok(state)
@@ -114,6 +118,34 @@ impl State {
 
     pub(crate) fn set_bcrypt_cost(&self, cost: u32) {
         self.bcrypt_cost.store(cost, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_stores_checkpoints(&self, is_on: bool) {
+        self.stores_checkpoints.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Returns the release by whose rules the member applies entries. It is the newest until the cluster has a version.
+    pub(crate) fn rules(&self) -> ClusterVersion {
+        let cluster = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
+        cluster.decided_version().unwrap_or(ClusterVersion::NEWEST)
+    }
+
+    /// Returns whether users or alarms may refuse an operation. It takes no lock.
+    fn may_refuse(&self) -> bool {
+        self.auth_revision().is_some() || self.has_alarm.load(Ordering::Acquire)
+    }
+
+    /// Refuses an operation that the newest etcd refuses, if another member might apply it.
+    pub(crate) fn check_proposal(
+        &self,
+        operation: &Operation,
+        user: Option<&User>,
+    ) -> Result<(), Refusal> {
+        if !self.may_refuse() || !self.rules().may_overlook_refusals() {
+            return Ok(());
+        }
+        let user = user.map_or((&[][..], 0), |it| (it.name.as_bytes(), it.auth_revision));
+        self.check(operation, user, ClusterVersion::NEWEST)
     }
 
     fn change_cluster<T>(&self, change: impl FnOnce(&mut Cluster) -> T) -> T {
@@ -212,7 +244,9 @@ impl State {
         };
         let is_awaited = is_awaited(id);
         // This comes before the reads are taken out, because they need rights too.
-        if let Err(refusal) = self.check(&operation, data) {
+        if self.may_refuse()
+            && let Err(refusal) = self.check(&operation, entry::user(data), self.rules())
+        {
             return Ok(is_awaited.then(|| (id, Err(refusal.into_reply()))));
         }
         match &mut operation {
@@ -243,21 +277,25 @@ impl State {
         })
     }
 
-    /// Checks an operation against the alarms, and then against the rights of the user in its entry.
-    fn check(&self, operation: &Operation, entry: &[u8]) -> Result<(), Refusal> {
-        if self.auth_revision().is_none() && !self.has_alarm.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let (cluster, (name, revision)) = (self.cluster(), entry::user(entry));
-        cluster.alarms.check(operation)?;
-        let access = cluster.auth.access(name, revision);
-        access.map_or(Ok(()), |access| access.check_operation(&self.store, operation))
+    /// Checks an operation against the alarms, and then against the rights of its user.
+    fn check(
+        &self,
+        operation: &Operation,
+        user: (&[u8], u64),
+        version: ClusterVersion,
+    ) -> Result<(), Refusal> {
+        let cluster = self.cluster();
+        cluster.alarms.check(operation, version)?;
+        check_rights(&cluster, user, version, |access| {
+            access.check_operation(&self.store, operation)
+        })
     }
 
     fn control(&self, control: Control, entry: &[u8], now: Duration) -> Result<(), Refusal> {
         match control {
             Control::Alarm(request) => {
-                self.change_cluster(|cluster| cluster.alarms.apply(&self.store, request))
+                let version = self.rules();
+                self.change_cluster(|cluster| cluster.alarms.apply(&self.store, request, version))
             }
             Control::LogIn { user, random } => {
                 self.cluster().auth.user_with_password(&user).map_err(|error| match error {
@@ -276,11 +314,11 @@ impl State {
     }
 
     fn change_auth(&self, mut change: AuthChange, entry: &[u8]) -> Result<(), Refusal> {
-        let (name, revision) = entry::user(entry);
-        self.cluster().auth.access(name, revision).map_or(Ok(()), |access| access.check_root())?;
-        change.hash_password(self.bcrypt_cost.load(Ordering::Relaxed))?;
+        let version = self.rules();
+        check_rights(&self.cluster(), entry::user(entry), version, |access| access.check_root())?;
+        change.hash_password(self.bcrypt_cost.load(Ordering::Relaxed), version)?;
         self.change_cluster(|cluster| {
-            change.apply(&mut cluster.auth, &self.store)?;
+            change.apply(&mut cluster.auth, &self.store, version)?;
             // The tokens end before any other thread sees the new revision.
             match &change {
                 AuthChange::Disable => self.tokens().log_out_all(),
@@ -311,8 +349,10 @@ impl State {
                 return Ok(Reply::Done { revision });
             }
             Operation::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints }) => {
+                let is_stored = self.stores_checkpoints.load(Ordering::Relaxed)
+                    || self.rules().stores_checkpoints();
                 for LeaseCheckpoint { id, remaining_ttl } in checkpoints {
-                    store.checkpoint_lease(id, remaining_ttl, true);
+                    store.checkpoint_lease(id, remaining_ttl, is_stored);
                 }
             }
             Operation::ClusterVersion(version) => {
@@ -330,7 +370,7 @@ impl State {
     fn txn(&self, mut txn: TxnRequest) -> Result<TxnResponse, Error> {
         let response = self.store.txn(&txn);
         if matches!(response, Err(Error::Compacted | Error::FutureRevision))
-            && self.cluster().version.is_some_and(ClusterVersion::ignores_failed_ranges)
+            && self.rules().ignores_failed_ranges()
         {
             // The client gets the error, but this member must have the same data as the others.
             for branch in [&mut txn.success, &mut txn.failure] {
@@ -340,4 +380,26 @@ impl State {
         }
         response
     }
+}
+
+/// Runs a check of a user's rights as this release does. Warns if only a gap in that release lets the entry pass.
+fn check_rights(
+    cluster: &Cluster,
+    (name, revision): (&[u8], u64),
+    version: ClusterVersion,
+    check: impl Fn(Access<'_>) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    let Some(access) = cluster.auth.access(name, revision) else { return Ok(()) };
+    let is_suspended = cluster.alarms.suspend_rights(version);
+    if !is_suspended {
+        check(access.in_version(version))?;
+    }
+    if (is_suspended || version.checks_only_outer_keys()) && check(access).is_err() {
+        let user = String::from_utf8_lossy(name);
+        warn!(
+            "user-name" = &*user,
+            "applied a request without the rights for it, as etcd 3.4.23 does. Upgrade etcd"
+        );
+    }
+    Ok(())
 }

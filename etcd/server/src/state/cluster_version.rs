@@ -1,4 +1,7 @@
 //! What depends on the version of the cluster.
+//!
+//! The log does not name patch releases. Where they apply an entry differently, the member follows etcd 3.4.23, which
+//! Debian has, and the newest patch releases of 3.5, 3.6 and 3.7.
 
 use std::fmt;
 
@@ -109,8 +112,58 @@ impl ClusterVersion {
     /// Returns whether a transaction takes effect although one of its ranges has an invalid revision.
     ///
     /// Up to etcd 3.6, only the member with the client executes the ranges.
-    pub(super) fn ignores_failed_ranges(self) -> bool {
+    pub(crate) fn ignores_failed_ranges(self) -> bool {
         self > Self::UNDECIDED && self < Self(3, 7)
+    }
+
+    /// Returns whether some patch releases apply a write that their user's rights or an alarm forbid.
+    ///
+    /// The member must not propose such a write.
+    pub(super) fn may_overlook_refusals(self) -> bool {
+        self < Self(3, 7)
+    }
+
+    /// Returns whether rights and alarms apply only to the keys at the top level of a transaction.
+    ///
+    /// Nested transactions pass, and so do the lease and the previous value of a put.
+    pub(super) fn checks_only_outer_keys(self) -> bool {
+        self.is_before_3_5()
+    }
+
+    /// Returns whether root needs the newest revision of the users to revoke a lease with keys.
+    pub(super) fn checks_leases_of_root(self) -> bool {
+        self.is_before_3_5()
+    }
+
+    /// Returns whether no rights are checked once an alarm is raised, until it is disarmed or the member restarts.
+    pub(super) fn forgets_rights_at_alarm(self) -> bool {
+        self.is_before_3_5()
+    }
+
+    /// Returns whether a new type of alarm replaces the other type, and the end of either type lifts both.
+    pub(super) fn obeys_only_last_alarm(self) -> bool {
+        self < Self(3, 6)
+    }
+
+    /// Returns whether the database gets an alarm without a type, a permission without keys, and a password for a user
+    /// who cannot log in with one.
+    pub(super) fn stores_useless_records(self) -> bool {
+        self.is_before_3_5()
+    }
+
+    /// Returns whether the database gets the checkpoints of leases without the gate `LeaseCheckpointPersist`.
+    pub(super) fn stores_checkpoints(self) -> bool {
+        self >= Self(3, 6)
+    }
+
+    /// Returns whether etcd's tree of a user's permissions orders those with the same first key by their end.
+    pub(super) fn orders_permissions_by_end(self) -> bool {
+        self >= Self(3, 7)
+    }
+
+    /// Returns the shifts of the random generator in Go's sort. They changed after Go 1.19, which builds etcd 3.4.
+    pub(super) const fn shifts_of_go(self) -> [u32; 3] {
+        if matches!(self, Self(3, 4)) { [13, 17, 5] } else { [13, 7, 17] }
     }
 }
 

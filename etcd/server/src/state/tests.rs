@@ -1,7 +1,7 @@
 use super::apply::Answer;
 use super::entry::LEVELS_MAX;
-use super::txn::LEVELS_USUAL;
 use super::txn::tests::{field, nested};
+use super::txn::{LEVELS_USUAL, guard_revisions};
 use super::{ClusterVersion, State};
 use bytes::Bytes;
 use prost::Message;
@@ -43,7 +43,7 @@ fn set_members(state: &State, index: u64, ids: &[u64], removed: &[u64]) {
     state.apply(committed, Duration::ZERO, &|_| false).unwrap();
 }
 
-fn version(text: &str) -> Vec<u8> {
+pub(super) fn version(text: &str) -> Vec<u8> {
     field(1300, &field(1, text.as_bytes()))
 }
 
@@ -106,12 +106,89 @@ fn a_transaction_with_a_failed_range_writes_in_older_clusters() {
         Request::Put(PutRequest { key: "a".into(), ..Default::default() }),
     ];
     let success = success.map(|request| RequestOp { request: Some(request) }).to_vec();
-    let txn = TxnRequest { success, ..Default::default() };
+    let mut txn = TxnRequest { success, ..Default::default() };
     for (index, text, revision) in [(1, "3.0.0", 1), (3, "3.6.0", 2), (5, "3.7.0", 2)] {
         apply(&state, index, &version(text), false).unwrap();
         let answer = apply(&state, index + 1, &field(6, &txn.encode_to_vec()), true).unwrap();
         assert!(matches!(answer, Some((_, Err(Error::FutureRevision)))));
         assert_eq!(state.store.revision(), revision, "{text}");
+    }
+
+    // The member proposes the transaction in a form that fails on all members.
+    guard_revisions(&mut txn);
+    apply(&state, 7, &version("3.6.0"), false).unwrap();
+    apply(&state, 8, &field(6, &txn.encode_to_vec()), false).unwrap();
+    assert_eq!(state.store.revision(), 2);
+}
+
+/// Returns an entry that raises (1) or disarms (2) an alarm with the type NOSPACE (1) or CORRUPT (2).
+fn alarm(action: u8, member: u8, kind: u8) -> Vec<u8> {
+    field(10, &[1 << 3, action, 2 << 3, member, 3 << 3, kind])
+}
+
+#[test]
+fn before_3_6_only_the_last_change_of_the_alarms_counts() {
+    let (put, delete) = (field(4, &field(1, b"a")), field(5, &field(1, b"a")));
+    for text in ["3.5.0", "3.6.0"] {
+        let dir = tempfile::tempdir().unwrap();
+        let state = open(dir.path());
+        apply(&state, 1, &version(text), false).unwrap();
+        // Each change, and how many of the put and the deletion then succeed in etcd 3.5 and in etcd 3.6.
+        let changes = [
+            (alarm(1, 7, 2), [0, 0]),
+            (alarm(1, 7, 1), [1, 0]),
+            (alarm(1, 8, 2), [1, 0]),
+            (alarm(2, 8, 2), [1, 0]),
+            (alarm(2, 7, 2), [2, 1]),
+            (alarm(2, 7, 1), [2, 2]),
+        ];
+        for (index, (change, expected)) in (2..).step_by(3).zip(changes) {
+            apply(&state, index, &change, false).unwrap();
+            let answers =
+                (index + 1..).zip([&put, &delete]).map(|(at, it)| apply(&state, at, it, true));
+            let successes = answers.filter(|it| matches!(it, Ok(Some((_, Ok(_)))))).count();
+            assert_eq!(successes, expected[usize::from(text == "3.6.0")], "{text}, {index}");
+        }
+    }
+}
+
+#[test]
+fn etcd_3_4_overlooks_a_nested_put_and_stores_an_alarm_without_a_type() {
+    for (text, revision, alarms) in [("3.4.0", 2, 2), ("3.5.0", 1, 1)] {
+        let dir = tempfile::tempdir().unwrap();
+        let state = open(dir.path());
+        let txns = [field(6, &nested(1)), field(6, &nested(2))];
+        for (index, entry) in
+            (1..).zip([version(text), alarm(1, 7, 1), alarm(1, 7, 0)].iter().chain(&txns))
+        {
+            apply(&state, index, entry, false).unwrap();
+        }
+        assert_eq!(state.store.revision(), revision, "{text}");
+        assert_eq!(state.cluster().alarms.list().count(), alarms, "{text}");
+    }
+}
+
+#[test]
+fn before_3_6_a_checkpoint_is_stored_only_on_request() {
+    for (text, is_requested, is_stored) in
+        [("3.5.0", false, false), ("3.5.0", true, true), ("3.6.0", false, true)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let state = open(dir.path());
+        state.set_stores_checkpoints(is_requested);
+        let (grant, checkpoint) =
+            (field(8, b"\x08\x64\x10\x07"), field(11, &field(1, b"\x08\x07\x10\x09")));
+        for (index, entry) in (1..).zip([version(text), grant, checkpoint]) {
+            apply(&state, index, &entry, false).unwrap();
+        }
+        assert_eq!(state.store.checkpointed_leases(&[7]), [7]);
+        state.store.commit().unwrap();
+        drop(state);
+        assert_eq!(
+            open(dir.path()).store.checkpointed_leases(&[7]).len(),
+            usize::from(is_stored),
+            "{text}"
+        );
     }
 }
 

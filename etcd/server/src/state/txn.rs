@@ -2,7 +2,7 @@
 
 use super::wire::{Malformed, decode_flat, fields, has_bytes};
 use bytes::Bytes;
-use raftwire_mvcc::messages::{Request, RequestOp, TxnRequest};
+use raftwire_mvcc::messages::{RangeRequest, Request, RequestOp, TxnRequest};
 
 /// The tags of a transaction.
 const COMPARE: u64 = 1;
@@ -116,6 +116,28 @@ pub(super) fn without_reads(txn: &mut TxnRequest) {
             Some(Request::DeleteRange(range)) => range.prev_kv = false,
             Some(Request::Txn(txn)) => without_reads(txn),
             None => {}
+        }
+    }
+}
+
+/// Ends each branch with a nested transaction that fails if one of the branch's ranges has an invalid revision.
+///
+/// Up to etcd 3.6, a member without the client skips the outer ranges, but not nested ones. Without this addition, a
+/// transaction could fail for its client and still take effect.
+pub(crate) fn guard_revisions(txn: &mut TxnRequest) {
+    let op = |request| RequestOp { request: Some(request) };
+    let guard = |it: &RequestOp| match &it.request {
+        Some(Request::Range(RangeRequest { key, revision, .. })) if *revision != 0 => {
+            let (key, revision) = (key.clone(), *revision);
+            let count = RangeRequest { key, revision, count_only: true, ..Default::default() };
+            Some(op(Request::Range(count)))
+        }
+        _ => None,
+    };
+    for branch in [&mut txn.success, &mut txn.failure] {
+        let success: Vec<_> = branch.iter().filter_map(guard).collect();
+        if !success.is_empty() {
+            branch.push(op(Request::Txn(TxnRequest { success, ..Default::default() })));
         }
     }
 }

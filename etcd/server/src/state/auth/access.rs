@@ -3,8 +3,10 @@
 //! All members must come to the same result for an entry. So each check is exactly that of etcd.
 
 use super::records::{Account, Auth};
-use super::rights::Right;
+use super::rights::{Right, is_backwards, ranges_with};
+use super::tree::Tree;
 use crate::error::Error;
+use crate::state::cluster_version::ClusterVersion;
 use crate::state::request::Operation;
 use raftwire_mvcc::Store;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
@@ -12,26 +14,34 @@ use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, TxnReques
 /// What one user may do while the authentication is on.
 #[derive(Clone, Copy)]
 pub(crate) struct Access<'a> {
+    auth: &'a Auth,
     account: Option<&'a Account>,
     has_name: bool,
     /// The revision of the users at which a member has recognised this one. It is 0 without a user.
     recognised_at: u64,
-    revision: u64,
+    /// The release whose checks these are.
+    version: ClusterVersion,
 }
 
 impl Auth {
     /// Returns the rights of a user. Returns `None` if the authentication is off, so that anyone may do anything.
     pub(crate) fn access(&self, name: &[u8], recognised_at: u64) -> Option<Access<'_>> {
         self.is_enabled.then(|| Access {
+            auth: self,
             account: self.find_account(name),
             has_name: !name.is_empty(),
             recognised_at,
-            revision: self.revision,
+            version: ClusterVersion::NEWEST,
         })
     }
 }
 
 impl Access<'_> {
+    /// Returns the rights that this release gives the user in an entry. Older releases omit some checks.
+    pub(in crate::state) const fn in_version(self, version: ClusterVersion) -> Self {
+        Self { version, ..self }
+    }
+
     /// Fails unless the user has the role `root`.
     pub(crate) fn check_root(&self) -> Result<(), Error> {
         match self.account {
@@ -45,15 +55,22 @@ impl Access<'_> {
     pub(crate) fn check(&self, right: Right, key: &[u8], range_end: &[u8]) -> Result<(), Error> {
         match self.account {
             _ if self.recognised_at == 0 => Err(Error::UserEmpty),
-            _ if self.recognised_at < self.revision => Err(Error::OldAuthRevision),
-            Some(it) if it.is_root || it.ranges(right).contain(key, range_end) => Ok(()),
+            _ if self.recognised_at < self.auth.revision => Err(Error::OldAuthRevision),
+            Some(it) if it.is_root || self.is_permitted(it, right, key, range_end) => Ok(()),
             _ => Err(Error::PermissionDenied),
         }
     }
 
+    fn is_permitted(&self, account: &Account, right: Right, key: &[u8], range_end: &[u8]) -> bool {
+        let tree =
+            || Tree::new(ranges_with(right, self.auth.permissions(&account.user)), self.version);
+        account.ranges(right).contain(key, range_end)
+            && (!is_backwards(key, range_end) || tree().finds(key, range_end))
+    }
+
     /// Fails unless the user has a right to all keys of a lease.
     pub(crate) fn check_lease(&self, store: &Store, right: Right, id: i64) -> Result<(), Error> {
-        if self.check_root().is_ok() {
+        if self.check_root().is_ok() && !self.version.checks_leases_of_root() {
             return Ok(());
         }
         store.check_lease_keys(id, |key| self.check(right, key, &[]))
@@ -62,7 +79,10 @@ impl Access<'_> {
     /// Checks the conditions and both branches.
     pub(crate) fn check_txn(&self, store: &Store, txn: &TxnRequest) -> Result<(), Error> {
         txn.compare.iter().try_for_each(|it| self.check(Right::Read, &it.key, &it.range_end))?;
+        let is_shallow = self.version.checks_only_outer_keys();
         txn.success.iter().chain(&txn.failure).try_for_each(|op| match &op.request {
+            Some(Request::Put(put)) if is_shallow => self.check(Right::Write, &put.key, &[]),
+            Some(Request::Txn(_)) if is_shallow => Ok(()),
             Some(Request::Range(range)) => self.check(Right::Read, &range.key, &range.range_end),
             Some(Request::Put(put)) => self.check_put(store, put),
             Some(Request::DeleteRange(range)) => self.check_delete(range),

@@ -1,9 +1,11 @@
 //! The entries that change users and roles.
 
+use super::order;
 use super::records::{Auth, ROOT, StoredRole, StoredUser};
 use super::rights::has_keys;
 use crate::error::Error;
 use crate::messages::{KeyPermission, UserAddOptions};
+use crate::state::cluster_version::ClusterVersion;
 use crate::state::wire::{Malformed, decode_flat, find_bytes, last_bytes};
 use base64::Engine;
 use base64::alphabet::STANDARD;
@@ -67,8 +69,7 @@ impl AuthChange {
         let field = |tag| last_bytes(request, tag).map(Bytes::copy_from_slice);
         let password = |hashed_tag| -> Result<_, Malformed> {
             let (plain, hashed) = (field(2)?, field(hashed_tag)?);
-            let is_plain = hashed.is_empty() && !plain.is_empty();
-            Ok(if is_plain { Password::Plain(plain) } else { Password::Hashed(hashed) })
+            Ok(if hashed.is_empty() { Password::Plain(plain) } else { Password::Hashed(hashed) })
         };
         Ok(Some(match u32::try_from(tag).unwrap_or(0) {
             tags::ENABLE => Self::Enable,
@@ -99,17 +100,28 @@ impl AuthChange {
     }
 
     /// Hashes a plain password. Call it before you lock the state, because it takes long.
-    pub(in crate::state) fn hash_password(&mut self, cost: u32) -> Result<(), Error> {
+    pub(in crate::state) fn hash_password(
+        &mut self,
+        cost: u32,
+        version: ClusterVersion,
+    ) -> Result<(), Error> {
         if let Self::AddUser { password, .. } | Self::ChangePassword { password, .. } = self
             && let Password::Plain(plain) = password
         {
-            *password = Password::Hashed(hash_password(plain, cost)?.into());
+            let is_missing = plain.is_empty() && !version.needs_plain_passwords();
+            let hash = if is_missing { String::new() } else { hash_password(plain, cost)? };
+            *password = Password::Hashed(hash.into());
         }
         Ok(())
     }
 
     /// Executes the change, and logs it. After an error nothing has changed.
-    pub(in crate::state) fn apply(&self, auth: &mut Auth, store: &Store) -> Result<(), Error> {
+    pub(in crate::state) fn apply(
+        &self,
+        auth: &mut Auth,
+        store: &Store,
+        version: ClusterVersion,
+    ) -> Result<(), Error> {
         let (event, user, role) = match self {
             Self::Enable if auth.is_enabled => return Ok(()),
             Self::Enable => return enable(auth, store),
@@ -125,7 +137,8 @@ impl AuthChange {
                     options: Some(*options),
                     ..Default::default()
                 };
-                auth.put_user(store, with_password(new, password)?);
+                let is_stored = new.may_have_password();
+                auth.put_user(store, with_password(new, is_stored.then_some(password))?);
                 ("added a user", Some(user), None)
             }
             Self::DeleteUser { user } => {
@@ -135,7 +148,9 @@ impl AuthChange {
                 ("deleted a user", Some(user), None)
             }
             Self::ChangePassword { user, password } => {
-                auth.put_user(store, with_password(find_user(auth, user)?, password)?);
+                let old = find_user(auth, user)?;
+                let is_stored = old.may_have_password() || version.stores_useless_records();
+                auth.put_user(store, with_password(old, is_stored.then_some(password))?);
                 ("changed a password of a user", Some(user), None)
             }
             Self::GrantRole { user, role } => {
@@ -168,10 +183,10 @@ impl AuthChange {
             }
             Self::GrantPermission { role, permission } => {
                 let permission = permission.clone().ok_or(Error::PermissionNotGiven)?;
-                if !has_keys(&permission) {
-                    return Err(Error::InvalidAuthChange);
+                if !version.stores_useless_records() {
+                    check_permission(&permission)?;
                 }
-                auth.put_role(store, with_permission(find_role(auth, role)?, permission));
+                auth.put_role(store, with_permission(find_role(auth, role)?, permission, version));
                 ("granted a permission to a role", None, Some(role))
             }
             Self::RevokePermission { role, key, range_end } => {
@@ -204,6 +219,20 @@ pub(crate) fn hash_password(password: &[u8], cost: u32) -> Result<String, Error>
     Ok(BASE64_STANDARD.encode(hash.format_for_version(bcrypt::Version::TwoA)))
 }
 
+/// Refuses a name that the database cannot store. etcd would end at the entry.
+pub(crate) const fn check_name(name: &[u8]) -> Result<(), Error> {
+    if name.len() > NAME_BYTES_MAX {
+        Err(Error::NameTooLong { max: NAME_BYTES_MAX })
+    } else {
+        Ok(())
+    }
+}
+
+/// Refuses a permission that covers no key.
+pub(crate) fn check_permission(permission: &KeyPermission) -> Result<(), Error> {
+    if has_keys(permission) { Ok(()) } else { Err(Error::InvalidAuthChange) }
+}
+
 /// As in etcd, this is the only change that leaves the revision as it is.
 fn enable(auth: &mut Auth, store: &Store) -> Result<(), Error> {
     if !auth.user(ROOT.as_bytes()).ok_or(Error::NoRootUser)?.has_role(ROOT.as_bytes()) {
@@ -224,8 +253,7 @@ fn check_new(name: &[u8], is_taken: bool, [empty, taken]: [Error; 2]) -> Result<
     match name.len() {
         0 => Err(empty),
         _ if is_taken => Err(taken),
-        1..=NAME_BYTES_MAX => Ok(()),
-        _ => Err(Error::NameTooLong { max: NAME_BYTES_MAX }),
+        _ => check_name(name),
     }
 }
 
@@ -237,11 +265,11 @@ fn find_role(auth: &Auth, name: &[u8]) -> Result<StoredRole, Error> {
     auth.role(name).cloned().ok_or(Error::RoleNotFound)
 }
 
-fn with_password(user: StoredUser, password: &Password) -> Result<StoredUser, Error> {
+fn with_password(user: StoredUser, password: Option<&Password>) -> Result<StoredUser, Error> {
     let hash = match password {
-        _ if !user.may_have_password() => Some(Vec::new()),
-        Password::Hashed(text) => decode_like_go(text),
-        Password::Plain(_) => None,
+        None => Some(Vec::new()),
+        Some(Password::Hashed(text)) => decode_like_go(text),
+        Some(Password::Plain(_)) => None,
     };
     Ok(StoredUser { password: hash.ok_or(Error::NoPasswordUser)?.into(), ..user })
 }
@@ -253,10 +281,17 @@ fn decode_like_go(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// As in etcd, a permission can replace only the first one that has its key.
-fn with_permission(mut role: StoredRole, new: KeyPermission) -> StoredRole {
+fn with_permission(
+    mut role: StoredRole,
+    new: KeyPermission,
+    version: ClusterVersion,
+) -> StoredRole {
     match role.permissions.iter_mut().find(|it| it.key == new.key) {
         Some(old) if old.range_end == new.range_end => *old = new,
-        _ => role.permissions.insert(role.permissions.partition_point(|it| it.key <= new.key), new),
+        _ => {
+            role.permissions.push(new);
+            order::sort(&mut role.permissions, version.shifts_of_go());
+        }
     }
     role
 }

@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! rights    the keys that a user may read or write
+//! tree      etcd's answer for a range that ends before it begins
 //! records   Auth: users and roles in memory and in the database
 //! access    checks a request against the rights of its user
+//! order     sorts permissions as Go does
 //! change    the entries that change users and roles
 //! tokens    the simple tokens of those who have logged in
 //! ```
@@ -12,14 +14,16 @@
 
 mod access;
 mod change;
+mod order;
 mod records;
 mod rights;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod tree;
 
 pub(crate) use access::Access;
-pub(crate) use change::{AuthChange, hash_password, tags};
+pub(crate) use change::{AuthChange, check_name, check_permission, hash_password, tags};
 pub(crate) use records::{Auth, ROOT};
 pub(crate) use rights::Right;
 pub(crate) use tokens::Tokens;

@@ -184,11 +184,17 @@ impl Auth {
         users.filter(|user| user.has_role(role)).cloned().collect()
     }
 
+    /// Returns the permissions of all roles of a user, in the order of the records.
+    pub(super) fn permissions<'a>(
+        &'a self,
+        user: &'a StoredUser,
+    ) -> impl Iterator<Item = &'a KeyPermission> {
+        user.roles.iter().filter_map(|name| self.roles.get(name)).flat_map(|role| &role.permissions)
+    }
+
     fn account(&self, user: StoredUser) -> Account {
-        let [read, write] = [Right::Read, Right::Write].map(|right| {
-            let roles = user.roles.iter().filter_map(|name| self.roles.get(name));
-            Ranges::new(right, roles.flat_map(|role| &role.permissions))
-        });
+        let [read, write] =
+            [Right::Read, Right::Write].map(|right| Ranges::new(right, self.permissions(&user)));
         Account { is_root: user.has_role(ROOT.as_bytes()), user, read, write }
     }
 }

@@ -17,17 +17,17 @@ pub(crate) enum Right {
 pub(super) struct Ranges(Vec<(Bytes, End)>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum End {
+pub(super) enum End {
     Before(Bytes),
     Never,
 }
 
 impl End {
-    fn reaches(&self, key: &[u8]) -> bool {
+    pub(super) fn reaches(&self, key: &[u8]) -> bool {
         !matches!(self, Self::Before(end) if **end < *key)
     }
 
-    fn is_after(&self, key: &[u8]) -> bool {
+    pub(super) fn is_after(&self, key: &[u8]) -> bool {
         !matches!(self, Self::Before(end) if **end <= *key)
     }
 }
@@ -35,21 +35,7 @@ impl End {
 impl Ranges {
     /// Merges the permissions that give a right.
     pub(super) fn new<'a>(right: Right, all: impl Iterator<Item = &'a KeyPermission>) -> Self {
-        let alone = match right {
-            Right::Read => PermissionType::Read,
-            Right::Write => PermissionType::Write,
-        };
-        let gives = [alone as i32, PermissionType::ReadWrite as i32];
-        let range = |KeyPermission { key, range_end, .. }: &KeyPermission| {
-            let end = match &**range_end {
-                [] => End::Before([key, &[0][..]].concat().into()),
-                NO_END => End::Never,
-                _ => End::Before(range_end.clone()),
-            };
-            (key.clone(), end)
-        };
-        let mut ranges: Vec<_> =
-            all.filter(|it| gives.contains(&it.perm_type) && has_keys(it)).map(range).collect();
+        let mut ranges: Vec<_> = ranges_with(right, all.filter(|it| has_keys(it))).collect();
         ranges.sort();
         ranges.dedup_by(|(begin, end), (_, earlier_end)| {
             let touches = earlier_end.reaches(begin);
@@ -70,6 +56,32 @@ impl Ranges {
             _ => end.is_after(key) && end.reaches(range_end),
         })
     }
+}
+
+/// Returns the first key and the end of each permission that gives a right.
+pub(super) fn ranges_with<'a>(
+    right: Right,
+    all: impl Iterator<Item = &'a KeyPermission>,
+) -> impl Iterator<Item = (Bytes, End)> {
+    let alone = match right {
+        Right::Read => PermissionType::Read,
+        Right::Write => PermissionType::Write,
+    };
+    let gives = [alone as i32, PermissionType::ReadWrite as i32];
+    let range = |KeyPermission { key, range_end, .. }: &KeyPermission| {
+        let end = match &**range_end {
+            [] => End::Before([key, &[0][..]].concat().into()),
+            NO_END => End::Never,
+            _ => End::Before(range_end.clone()),
+        };
+        (key.clone(), end)
+    };
+    all.filter(move |it| gives.contains(&it.perm_type)).map(range)
+}
+
+/// Returns whether the end of a range lies before its first key.
+pub(super) fn is_backwards(key: &[u8], range_end: &[u8]) -> bool {
+    !range_end.is_empty() && range_end != NO_END && range_end < key
 }
 
 /// Returns whether a permission covers any key. Old releases of etcd have stored permissions that do not.

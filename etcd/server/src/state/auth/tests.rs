@@ -1,10 +1,12 @@
 use super::tags::*;
 use crate::error::Error;
-use crate::state::State;
-use crate::state::tests::{apply, open};
+use crate::state::tests::{apply, open, version};
 use crate::state::txn::tests::field;
+use crate::state::{Operation, State, User};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use prost::Message;
+use raftwire_mvcc::messages::TxnRequest;
 use std::cell::Cell;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -41,6 +43,13 @@ impl Log {
         log.by("", GRANT_PERMISSION, &[b"ann", &permission(1, "a", "c")]).unwrap();
         log.by("", GRANT_PERMISSION, &[b"ann", &permission(0, "b", "d")]).unwrap();
         log.by("", ENABLE, &[]).unwrap();
+        log
+    }
+
+    fn of_version(text: &str) -> Self {
+        let log = Self::new();
+        log.state.set_bcrypt_cost(4);
+        log.at("", 0, &version(text), true).unwrap();
         log
     }
 
@@ -192,4 +201,64 @@ fn a_hash_may_have_each_form_of_base64_that_go_reads() {
         assert_eq!(log.state.cluster().auth.user(b"ann").unwrap().password, hash);
     }
     assert_eq!(log.by("root", CHANGE_PASSWORD, &[b"ann", b"", b"YQ"]), Err(Error::NoPasswordUser));
+}
+
+#[test]
+fn etcd_3_4_checks_only_the_outer_keys_of_an_entry_and_the_member_proposes_no_such_entry() {
+    let put = |key: &[u8], more: &[u8]| field(2, &field(2, &[&field(1, key), more].concat()));
+    let (previous, leased) = (b"\x20\x01", b"\x18\x07");
+    let ann = User { name: "ann".into(), auth_revision: 9 };
+    for (text, applied) in [("3.4.0", Ok(())), ("3.5.0", Err(Error::PermissionDenied))] {
+        let log = Log::of_version(text);
+        log.at("root", 9, &field(8, b"\x08\x64\x10\x07"), true).unwrap();
+        log.at("root", 9, &field(6, &put(b"z", leased)), true).unwrap();
+        for txn in [field(2, &field(4, &put(b"y", b""))), put(b"a", previous), put(b"a", leased)] {
+            assert_eq!(log.at("ann", 9, &field(6, &txn), true), applied, "{text}: {txn:?}");
+            let operation = Operation::Txn(TxnRequest::decode(&*txn).unwrap());
+            let proposed = log.state.check_proposal(&operation, Some(&ann));
+            assert_eq!(proposed, Err(Error::PermissionDenied), "{text}: {txn:?}");
+        }
+        let outer = log.at("ann", 9, &field(6, &put(b"y", b"")), true);
+        assert_eq!(outer, Err(Error::PermissionDenied), "{text}");
+        // The revision of the users has changed since this entry was proposed.
+        let revoked = log.at("root", 8, &field(9, b"\x08\x07"), true);
+        assert_eq!(revoked.is_err(), text == "3.4.0");
+    }
+}
+
+#[test]
+fn etcd_3_4_checks_no_rights_under_an_alarm() {
+    for (text, expected) in [("3.4.0", Ok(())), ("3.5.0", Err(Error::PermissionDenied))] {
+        let log = Log::of_version(text);
+        log.at("root", 9, &field(10, b"\x08\x01\x18\x01"), true).unwrap();
+        assert_eq!(log.by("ann", 5, &[b"z"]), expected, "{text}");
+        assert_eq!(log.by("ann", ADD_ROLE, &[b"new"]), expected, "{text}");
+        log.at("root", 9, &field(10, b"\x08\x02\x18\x01"), true).unwrap();
+        assert_eq!(log.by("ann", 5, &[b"z"]), Err(Error::PermissionDenied), "{text}");
+    }
+}
+
+#[test]
+fn etcd_3_4_stores_each_password_and_each_permission() {
+    for (text, is_stored) in [("3.4.0", true), ("3.5.0", false)] {
+        let log = Log::of_version(text);
+        log.by("root", CHANGE_PASSWORD, &[b"ann", b""]).unwrap();
+        log.by("root", ADD_USER, &[b"certified", b"", b"\x08\x01"]).unwrap();
+        log.by("root", CHANGE_PASSWORD, &[b"certified", b"secret"]).unwrap();
+        for name in [&b"ann"[..], b"certified"] {
+            let hash = log.state.cluster().auth.user(name).unwrap().password.clone();
+            assert_eq!(hash.starts_with(b"$2a$04$"), is_stored, "{text}");
+        }
+        let granted = log.by("root", GRANT_PERMISSION, &[b"ann", &permission(2, "z", "y")]);
+        assert_eq!(granted.is_ok(), is_stored, "{text}");
+        assert_eq!(log.by("ann", 4, &[b"z"]), Err(Error::PermissionDenied), "{text}");
+    }
+}
+
+#[test]
+fn a_range_that_runs_backwards_needs_a_permission_that_etcd_finds() {
+    let log = Log::new();
+    log.by("root", GRANT_PERMISSION, &[b"ann", &permission(1, "x", "z")]).unwrap();
+    assert_eq!(log.by("ann", 5, &[b"y", b"b"]), Ok(()));
+    assert_eq!(log.by("ann", 5, &[b"y", b"a"]), Err(Error::PermissionDenied));
 }
