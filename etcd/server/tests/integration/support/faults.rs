@@ -148,7 +148,7 @@ pub(crate) fn members(default: u64) -> u64 {
     number("RAFTWIRE_MEMBERS").unwrap_or(default)
 }
 
-fn number(variable: &str) -> Option<u64> {
+pub(crate) fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
 }

@@ -1,0 +1,176 @@
+//! Compares the members: each record of their databases, and their members, voters and versions.
+
+use super::cluster::Cluster;
+use super::events::LIST;
+use super::member::Member;
+use super::users::{PASSWORDS, ROOT};
+use crate::support::process::wait;
+use crate::support::until;
+use bytes::Bytes;
+use prost::Message;
+use raftwire::raftpb::SnapshotMetadata;
+use raftwire_bolt::{Database, Options};
+use raftwire_etcd::messages::{
+    LeaseRevokeRequest, MemberListRequest, MembersResponse, SnapshotRequest, SnapshotResponse,
+};
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::snap;
+use std::collections::BTreeMap;
+use std::io::Write;
+
+/// The value for each bucket and key. What is not in the database has a bucket whose name is in brackets.
+type Records = BTreeMap<(Bytes, Bytes), Bytes>;
+
+/// etcd's `authpb.User`.
+#[derive(Message)]
+struct User {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(string, tag = "2")]
+    password: String,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    roles: Vec<Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    options: Option<Bytes>,
+}
+
+impl Cluster {
+    /// Panics unless all members are equal.
+    pub(super) fn compare(&mut self) {
+        self.wait_for_snapshots_from(self.changed_at);
+        let all =
+            until("the members are at one index, and have finished their compactions", || {
+                let (_, index) = self.agreement()?;
+                let all = self.running().into_iter().map(|at| self.records(at));
+                let all = all.collect::<Option<Vec<_>>>()?;
+                // A lease may have expired meanwhile.
+                (self.agreement()?.1 == index).then_some(all)
+            });
+        let name = |at: usize| format!("{} ({})", self.members[at].name, self.members[at].program);
+        let mut differences = Vec::new();
+        for (at, records) in all.iter().enumerate() {
+            for key in all[0].keys().chain(records.keys().filter(|key| !all[0].contains_key(key))) {
+                let (first, other) = (all[0].get(key), records.get(key));
+                if first != other {
+                    let (left, right) = (name(0), name(at));
+                    differences.push(format!("{key:?}\n  {left}: {first:?}\n  {right}: {other:?}"));
+                }
+            }
+        }
+        let shown = differences[..differences.len().min(8)].join("\n");
+        assert!(differences.is_empty(), "{} records differ:\n{shown}", differences.len());
+        let version = format!("{}.0", self.release);
+        assert_eq!(all[0][&key("(version)", "")], version);
+    }
+
+    /// Waits until each running member has a raft snapshot with all entries so far.
+    pub(super) fn wait_for_snapshots(&mut self) {
+        let (_, index) = until("the members agree", || self.agreement());
+        self.wait_for_snapshots_from(index);
+    }
+
+    fn wait_for_snapshots_from(&mut self, index: u64) {
+        until("each member takes a snapshot", || {
+            let has_one =
+                |at: &usize| snapshot(&self.members[*at]).is_some_and(|it| it.index >= index);
+            let running = self.running();
+            if running.iter().all(has_one) {
+                return Some(());
+            }
+            // These entries change nothing, because the lease never exists.
+            for _ in 0..8 {
+                let (path, request) =
+                    ("/etcdserverpb.Lease/LeaseRevoke", LeaseRevokeRequest { id: 99 });
+                let _: Result<(), _> = self.ask(running[0], ROOT, path, &request);
+            }
+            None
+        });
+    }
+
+    /// Returns all that a member has. Returns `None` while it removes compacted records, or if it does not answer.
+    fn records(&mut self, at: usize) -> Option<Records> {
+        // The request for the database must not fail, so this renews the token first.
+        let MembersResponse { members, .. } =
+            self.ask(at, ROOT, LIST, &MemberListRequest::default()).ok()?;
+        let mut records = self.database(at)?;
+        let compaction = |name| records.get(&key("meta", name)).cloned();
+        let compacted = compaction("finishedCompactRev");
+        if compaction("scheduledCompactRev") != compacted {
+            return None;
+        }
+        if self.release == "3.4" {
+            normalize_3_4(&mut records, compacted.as_deref().unwrap_or_default());
+        }
+        let voters = snapshot(&self.members[at])?.conf_state;
+        for (name, mut ids) in [("voters", voters.voters), ("learners", voters.learners)] {
+            ids.sort();
+            records.insert(key("(raft)", name), format!("{ids:?}").into());
+        }
+        for member in members {
+            records.insert(
+                key("(members)", &format!("{:x}", member.id)),
+                format!("{member:?}").into(),
+            );
+        }
+        records.insert(key("(version)", ""), self.version(at).into());
+        Some(records)
+    }
+
+    fn database(&mut self, at: usize) -> Option<Records> {
+        let (client, mut file) = (self.client(at, ROOT).ok()?, tempfile::tempfile().unwrap());
+        wait(async {
+            let path = "/etcdserverpb.Maintenance/Snapshot";
+            let mut parts = client.open_with_one(path, SnapshotRequest {}).await;
+            while let Some(SnapshotResponse { blob, .. }) = parts.message().await.unwrap() {
+                file.write_all(&blob).unwrap();
+            }
+        });
+        let database = Database::read_only(Box::new(file), &Options::default()).unwrap().unwrap();
+        let mut records = Records::new();
+        for name in database.buckets().unwrap() {
+            records.insert(("(buckets)".into(), name.clone()), Bytes::new());
+            for record in database.bucket(&name).unwrap().unwrap().range(..) {
+                let (key, value) = record.unwrap();
+                records.insert((name.clone(), key), value);
+            }
+        }
+        Some(records)
+    }
+}
+
+fn key(bucket: &'static str, key: &str) -> (Bytes, Bytes) {
+    (bucket.into(), key.to_owned().into())
+}
+
+/// Returns the newest raft snapshot of a member. It is the only place where each release shows raft's voters.
+fn snapshot(member: &Member) -> Option<SnapshotMetadata> {
+    let paths = std::fs::read_dir(member.snap_dir()).ok()?.flatten().map(|entry| entry.path());
+    let newest = paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max()?;
+    Some(snap::read(&OsDisk::default(), &newest).ok()?.metadata)
+}
+
+/// Takes out the differences that members of etcd 3.4 have among themselves.
+fn normalize_3_4(records: &mut Records, compacted: &[u8]) {
+    records.retain(|(bucket, key), value| match &bucket[..] {
+        // The index is that of the last change of keys or users, or that of a later snapshot.
+        b"meta" => key != "consistent_index",
+        // A promotion or a publication does not reach this bucket. The members in memory are compared.
+        b"members" => {
+            value.clear();
+            true
+        }
+        // A deletion at the compacted revision stays only from 3.4.34 on.
+        b"key" => !(key.len() == 18 && compacted.get(..8) == key.get(..8)),
+        // Each member hashes a password with a salt of its own.
+        b"authUsers" => {
+            let mut user = User::decode(&**value).unwrap();
+            let is_right = |it: &&str| bcrypt::verify(it, &user.password).unwrap_or(false);
+            if let Some(password) = PASSWORDS.into_iter().find(is_right) {
+                user.password = format!("the hash of {password:?}");
+            }
+            *value = user.encode_to_vec().into();
+            true
+        }
+        _ => true,
+    });
+}

@@ -1,0 +1,203 @@
+//! Restarts, swaps of the program, snapshots, and changes of members.
+
+use super::History;
+use super::member::{Member, Program, SNAPSHOT_ENTRIES};
+use super::users::ROOT;
+use crate::support::until;
+use prost::Message;
+use raftwire_etcd::messages::{
+    MemberAddRequest, MemberIdRequest, MemberListRequest, MemberUpdateRequest, MembersResponse,
+};
+use raftwire_testkit::port::ReservedPort;
+use rustix::process::Signal;
+use std::fmt::Debug;
+
+pub(super) const LIST: &str = "/etcdserverpb.Cluster/MemberList";
+const ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
+const UPDATE: &str = "/etcdserverpb.Cluster/MemberUpdate";
+const PROMOTE: &str = "/etcdserverpb.Cluster/MemberPromote";
+const REMOVE: &str = "/etcdserverpb.Cluster/MemberRemove";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Event {
+    /// A member with this program gets a signal, and starts again.
+    Restart(Program, Signal),
+    /// The other program starts on the directory of a member.
+    Swap,
+    /// A member with this program gets a snapshot from the other program.
+    SnapshotTo(Program),
+    /// Members that never start are added, changed and removed.
+    ChangeMembers,
+    /// A new member joins as a learner, and takes the place of an old one.
+    Replace,
+}
+
+impl Event {
+    pub(super) const ALL: [Self; 10] = [
+        Self::Restart(Program::Etcd, Signal::TERM),
+        Self::Restart(Program::Etcd, Signal::KILL),
+        Self::Restart(Program::Raftwire, Signal::TERM),
+        Self::Restart(Program::Raftwire, Signal::KILL),
+        Self::Swap,
+        Self::Swap,
+        Self::SnapshotTo(Program::Etcd),
+        Self::SnapshotTo(Program::Raftwire),
+        Self::ChangeMembers,
+        Self::Replace,
+    ];
+}
+
+impl History {
+    pub(super) fn cause(&mut self, event: Event) {
+        // Under an alarm etcd 3.4 checks rights only if it has restarted, so its members would differ.
+        if self.cluster.release == "3.4" {
+            self.disarm_alarms();
+        }
+        match event {
+            Event::Restart(program, signal) => {
+                let at = self.member_with(program);
+                self.restart(at, signal, program);
+            }
+            Event::Swap => {
+                // Two of the three members have this program, so the cluster stays mixed.
+                let is_etcd = |member: &&Member| member.program == Program::Etcd;
+                let is_most = self.cluster.members.iter().filter(is_etcd).count() > 1;
+                let old = if is_most { Program::Etcd } else { Program::Raftwire };
+                let (at, signal) =
+                    (self.member_with(old), self.pick(&[Signal::TERM, Signal::KILL]));
+                self.restart(at, signal, old.other());
+                self.count(format!("swap to {}", old.other()));
+            }
+            Event::SnapshotTo(program) => self.send_snapshot(program),
+            Event::ChangeMembers => self.change_members(),
+            Event::Replace => self.replace_member(),
+        }
+        self.cluster.settle();
+    }
+
+    fn member_with(&mut self, program: Program) -> usize {
+        let mut found = self.cluster.running();
+        found.retain(|at| self.cluster.members[*at].program == program);
+        self.pick(&found)
+    }
+
+    fn end(&mut self, at: usize, signal: Signal) {
+        let member = &mut self.cluster.members[at];
+        let how = if signal == Signal::KILL { "kill" } else { "stop" };
+        let (what, name) = (format!("{how} of {}", member.program), format!("    {}", member.name));
+        member.end(signal);
+        self.count(what);
+        self.journal.push(name);
+    }
+
+    fn restart(&mut self, at: usize, signal: Signal, next: Program) {
+        // These requests may not be in the database yet. For etcd 3.4, see `end_round`.
+        if self.cluster.release != "3.4" {
+            self.send_requests(6);
+        }
+        self.end(at, signal);
+        self.cluster.settle();
+        self.send_requests(6);
+        self.cluster.members[at].program = next;
+        self.cluster.start_member(at);
+    }
+
+    fn send_snapshot(&mut self, program: Program) {
+        let (receiver, sender) = (self.member_with(program), self.member_with(program.other()));
+        self.cluster.lead(sender);
+        self.end(receiver, Signal::TERM);
+        self.send_requests(SNAPSHOT_ENTRIES);
+        self.end_round();
+        if self.cluster.release == "3.4" {
+            self.disarm_alarms();
+        }
+        self.cluster.wait_for_snapshots();
+        // After a restart the log in memory begins at the snapshot. No flag makes etcd 3.4 drop entries that early.
+        self.end(sender, Signal::TERM);
+        self.cluster.start_member(sender);
+        self.cluster.lead(sender);
+        self.cluster.start_member(receiver);
+        self.cluster.settle();
+        let log = self.cluster.members[receiver].log();
+        if log.contains("applied snapshot") || log.contains("installed a snapshot") {
+            self.count(format!("snapshot from {} to {program}", program.other()));
+        }
+    }
+
+    fn change_members(&mut self) {
+        let ports = [(); 3].map(|()| ReservedPort::new());
+        let [first, second, third] = ports.each_ref().map(|it| format!("http://{}", it.address()));
+        let (taken, is_learner) = (self.cluster.members[0].peer_url(), true);
+        for url in [&taken, &first, &second] {
+            self.change_member(ADD, &MemberAddRequest { peer_urls: vec![url.clone()], is_learner });
+        }
+        let (id, voter) = (self.id_of(&first).unwrap_or(7), self.cluster.id(0));
+        for id in [id, voter, 7] {
+            self.change_member(PROMOTE, &MemberIdRequest { id });
+        }
+        // Three of four voters run, which is still a quorum.
+        let peer_urls = vec![second.clone()];
+        self.change_member(ADD, &MemberAddRequest { peer_urls, is_learner: false });
+        let absent = self.id_of(&second).unwrap_or(7);
+        for (id, url) in [(absent, &taken), (7, &third), (self.pick(&[id, absent]), &third)] {
+            self.change_member(UPDATE, &MemberUpdateRequest { id, peer_urls: vec![url.clone()] });
+        }
+        self.cluster.compare();
+        [first, second, third].iter().for_each(|url| self.remove_member(url));
+        self.change_member(REMOVE, &MemberIdRequest { id });
+    }
+
+    fn replace_member(&mut self) {
+        let old = self.any_member();
+        let new = Member::new(self.round + 2, self.cluster.members[old].program);
+        let (url, old_url) = (new.peer_url(), self.cluster.members[old].peer_url());
+        let id = until("a learner is added", || {
+            let request = MemberAddRequest { peer_urls: vec![url.clone()], is_learner: true };
+            self.change_member(ADD, &request);
+            self.id_of(&url)
+        });
+        let (leader, next) = (self.cluster.settle(), (old + 1) % 3);
+        self.cluster.members.push(new);
+        self.cluster.start_member(3);
+        until("the learner is promoted", || {
+            self.cluster.members[3].assert_alive();
+            self.send(leader, ROOT, PROMOTE, &MemberIdRequest { id });
+            let listed = self.cluster.ask(leader, ROOT, LIST, &MemberListRequest::default());
+            let MembersResponse { members, .. } = listed.ok()?;
+            members.iter().all(|member| !member.is_learner).then_some(())
+        });
+        self.cluster.lead(next);
+        // The old member runs until the others have removed it.
+        let _old = self.cluster.members.remove(old);
+        self.remove_member(&old_url);
+    }
+
+    fn remove_member(&mut self, url: &str) {
+        until("a member is removed", || {
+            let Some(id) = self.id_of(url) else { return Some(()) };
+            self.change_member(REMOVE, &MemberIdRequest { id });
+            None
+        });
+    }
+
+    fn id_of(&mut self, url: &str) -> Option<u64> {
+        let MembersResponse { members, .. } = until("the leader lists the members", || {
+            let leader = self.cluster.settle();
+            self.cluster.ask(leader, ROOT, LIST, &MemberListRequest::default()).ok()
+        });
+        members.iter().find(|member| member.peer_urls == [url]).map(|member| member.id)
+    }
+
+    fn change_member<Q: Message + Clone + Debug + 'static>(
+        &mut self,
+        path: &'static str,
+        request: &Q,
+    ) {
+        // The leader drops a change while it has not applied the one before.
+        let (leader, any) = (self.cluster.settle(), self.any_member());
+        // etcd 3.4 passes a promotion to the leader without the token, and then tries again until its timeout.
+        let at = if path == PROMOTE && self.cluster.release == "3.4" { leader } else { any };
+        self.send(at, ROOT, path, request);
+        self.cluster.changed_at = until("the members agree", || self.cluster.agreement()).1;
+    }
+}

@@ -1,0 +1,235 @@
+//! Random histories go through a live cluster of raftwire and etcd. After each round all members must be equal.
+//!
+//! | variable | effect |
+//! |---|---|
+//! | `RAFTWIRE_PEERS` | the folder with etcd's programs |
+//! | `RAFTWIRE_ROUNDS` | the number of rounds for each release. By default a run ends when everything has happened once |
+//! | `RAFTWIRE_SEED` | repeats the random choices of a run, but not its timing |
+//!
+//! | file | holds |
+//! |---|---|
+//! | `member.rs` | the process of a member, with either program |
+//! | `cluster.rs` | the members, their leader, and calls to them |
+//! | `keys.rs` | random puts, deletions and transactions |
+//! | `requests.rs` | requests about keys, leases and alarms |
+//! | `users.rs` | requests about users and roles |
+//! | `events.rs` | restarts, snapshots and changes of members |
+//! | `compare.rs` | the comparison |
+
+#![cfg(unix)]
+#![allow(clippy::disallowed_methods, reason = "tests use the clock, threads and sleep")]
+
+mod cluster;
+mod compare;
+mod events;
+mod keys;
+mod member;
+mod requests;
+mod users;
+
+use crate::support::faults::{number, seed};
+use cluster::Cluster;
+use events::Event;
+use fastrand::Rng;
+use prost::Message;
+use raftwire_etcd::messages::HeaderResponse;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Instant;
+
+/// The requests of a round, without those of its event.
+const REQUESTS: usize = 20;
+/// After the first rounds, which have each event once, one of so many rounds has an event.
+const ROUNDS_PER_EVENT: usize = 10;
+/// How many rounds a run may add until everything has happened.
+const MORE_ROUNDS_MAX: u64 = 300;
+/// How much of a request a failed test prints.
+const PRINTED_CHARS_MAX: usize = 1500;
+
+/// The requests that must succeed through both programs.
+const SUCCESSES: &str =
+    "Put DeleteRange Txn Compact LeaseGrant LeaseRevoke Alarm RoleGrantPermission";
+/// What else must happen. Each text is a part of a line in [`History::counts`].
+const EXPECTED: &[&str] = &[
+    "led by etcd",
+    "led by raftwire",
+    "snapshot from etcd to raftwire",
+    "snapshot from raftwire to etcd",
+    "swap to etcd",
+    "swap to raftwire",
+    "stop of etcd",
+    "stop of raftwire",
+    "kill of etcd",
+    "kill of raftwire",
+    "checkpoint",
+    "both alarms",
+    "many permissions",
+    "ok AuthEnable",
+    "ok AuthDisable",
+    "ok UserAdd",
+    "ok UserChangePassword",
+    "ok MemberAdd",
+    "ok MemberUpdate",
+    "ok MemberPromote",
+    "ok MemberRemove",
+    "too many learner",
+    "already exists MemberAdd",
+    "member not found",
+    "has been compacted Txn",
+    "future revision Txn",
+    "key not found",
+    "lease not found",
+    "permission denied Txn",
+    "space exceeded",
+    "corrupt cluster",
+    "too many operations",
+    "request is too large",
+];
+
+/// A run against one release of etcd.
+struct History {
+    cluster: Cluster,
+    seed: u64,
+    round: u64,
+    random: Rng,
+    /// The newest revision that a response had.
+    revision: i64,
+    /// How often each thing has happened.
+    counts: BTreeMap<String, u64>,
+    /// What has happened in this round.
+    journal: Vec<String>,
+    began: Instant,
+}
+
+impl History {
+    fn run(release: &'static str) {
+        let rounds = number("RAFTWIRE_ROUNDS").unwrap_or(0);
+        // The short run always has the same seed, so that it takes the same time.
+        let seed = if rounds > 0 { seed() } else { number("RAFTWIRE_SEED").unwrap_or(1) };
+        let mut history = Self {
+            cluster: Cluster::start(release),
+            seed,
+            round: 0,
+            random: Rng::with_seed(seed),
+            revision: 1,
+            counts: BTreeMap::new(),
+            journal: Vec::new(),
+            began: Instant::now(),
+        };
+        let mut first_events = Event::ALL.to_vec();
+        history.random.shuffle(&mut first_events);
+        history.add_users();
+        while history.round < rounds || !history.missing().is_empty() {
+            let is_late = history.round >= rounds + MORE_ROUNDS_MAX;
+            assert!(!is_late, "these never happened: {:?}", history.missing());
+            history.round += 1;
+            // A request that times out in one round does not change the choices of the next one.
+            history.random = Rng::with_seed(seed << 24 ^ history.round);
+            let event = history.random.usize(..Event::ALL.len() * ROUNDS_PER_EVENT);
+            history.play_round(first_events.pop().or_else(|| Event::ALL.get(event).copied()));
+        }
+        let lines = history.counts.iter().map(|(what, count)| format!("{count:8} {what}\n"));
+        let lines: String = lines.filter(|_| rounds > 0).collect();
+        eprintln!("{lines}etcd {release}: the members were equal after {} rounds", history.round);
+    }
+
+    fn play_round(&mut self, event: Option<Event>) {
+        self.journal.clear();
+        if let Some(event) = event {
+            self.cause(event);
+        }
+        self.disarm_alarms();
+        if self.random.u8(..4) == 0 {
+            let next = self.any_member();
+            self.cluster.lead(next);
+        }
+        let leader = self.cluster.settle();
+        self.count(format!("led by {}", self.cluster.members[leader].program));
+        // The short run must not wait for rare requests.
+        if event.is_some() {
+            self.send_rare();
+        }
+        self.send_requests(if event.is_some() { REQUESTS / 2 } else { REQUESTS });
+        self.end_round();
+        self.cluster.compare();
+    }
+
+    /// Returns what should happen in each run, and has not happened yet.
+    fn missing(&self) -> Vec<String> {
+        let through_both = |name| ["etcd", "raftwire"].map(|it| format!("ok {name} through {it}"));
+        let successes = SUCCESSES.split(' ').flat_map(through_both);
+        let all = successes.chain(EXPECTED.iter().map(ToString::to_string));
+        all.filter(|part| !self.counts.keys().any(|line| line.contains(part))).collect()
+    }
+
+    fn count(&mut self, what: String) {
+        self.journal.push(format!("{:.3?} {what}", self.began.elapsed()));
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    /// Returns a running member.
+    fn any_member(&mut self) -> usize {
+        self.random.choice(self.cluster.running()).unwrap()
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.random.usize(..all.len())]
+    }
+
+    /// Sends a request once, and returns whether it succeeded. Any answer is right if the members stay equal.
+    fn send<Q>(&mut self, at: usize, user: &'static str, path: &'static str, request: &Q) -> bool
+    where
+        Q: Message + Clone + Debug + 'static,
+    {
+        let answer = self.cluster.ask::<_, HeaderResponse>(at, user, path, request);
+        let header = answer.as_ref().ok().and_then(|response| response.header);
+        self.revision = self.revision.max(header.map_or(0, |header| header.revision));
+        let outcome = answer.as_ref().map_or_else(|status| status.message(), |_| "ok");
+        let outcome: String = outcome.chars().filter(|it| !it.is_ascii_digit()).collect();
+        let (method, member) = (path.rsplit('/').next().unwrap(), &self.cluster.members[at]);
+        let request = format!("    {user:?} at {}: {request:?}", member.name);
+        self.count(format!("{outcome} {method} through {}", member.program));
+        self.journal.push(request.chars().take(PRINTED_CHARS_MAX).collect());
+        answer.is_ok()
+    }
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let (Self { seed, round, .. }, release) = (&*self, self.cluster.release);
+            let logs: String = self.cluster.members.iter().map(member::Member::log_end).collect();
+            eprintln!(
+                "{logs}{}\netcd {release} failed in round {round}. To repeat it:\n\
+                RAFTWIRE_SEED={seed} RAFTWIRE_ROUNDS={round} cargo test -p raftwire-etcd --test integration -- \
+                --ignored histories::beside_etcd_{}",
+                self.journal.join("\n"),
+                release.replace('.', "_"),
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn beside_etcd_3_4() {
+    History::run("3.4");
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn beside_etcd_3_5() {
+    History::run("3.5");
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn beside_etcd_3_6() {
+    History::run("3.6");
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn beside_etcd_3_7() {
+    History::run("3.7");
+}

@@ -1,0 +1,185 @@
+//! Requests about keys, leases and alarms.
+
+use super::History;
+use super::keys::op;
+use super::member::{Program, REQUEST_BYTES_MAX};
+use super::users::ROOT;
+use crate::support::until;
+use raftwire_etcd::kv::Operation;
+use raftwire_etcd::messages::{
+    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, LeaseCheckpoint,
+    LeaseCheckpointRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
+};
+use raftwire_mvcc::TXN_OPS_MAX;
+use raftwire_mvcc::messages::{PutRequest, Request, TxnRequest};
+
+pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
+const TXN: &str = "/etcdserverpb.KV/Txn";
+const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
+
+impl History {
+    pub(super) fn send_requests(&mut self, count: usize) {
+        for _ in 0..count {
+            match self.random.u8(..100) {
+                0..2 => self.send_under_alarms(),
+                2..5 => self.send_at_limit(),
+                5..8 => self.propose_without_client(),
+                _ => self.send_usual(),
+            }
+        }
+    }
+
+    /// Sends each kind of rare request.
+    pub(super) fn send_rare(&mut self) {
+        self.send_under_alarms();
+        self.send_at_limit();
+        self.propose_without_client();
+    }
+
+    fn send_usual(&mut self) {
+        let (at, user) = (self.any_member(), self.any_user());
+        match self.random.u8(..100) {
+            0..16 => {
+                let put = self.put();
+                self.send(at, user, PUT, &put)
+            }
+            16..22 => {
+                let deletion = self.deletion();
+                self.send(at, user, "/etcdserverpb.KV/DeleteRange", &deletion)
+            }
+            22..62 => self.send_txn(at, user),
+            62..67 => {
+                let request = CompactionRequest { revision: self.any_revision(), physical: false };
+                self.send(at, user, "/etcdserverpb.KV/Compact", &request)
+            }
+            67..75 => {
+                // The first two get the shortest time, and so expire during a run.
+                let ttl = self.pick(&[-1, 1, 600, 600, 9_000_000_000, 9_000_000_001]);
+                let request = LeaseGrantRequest { id: self.lease(), ttl };
+                self.send(at, user, "/etcdserverpb.Lease/LeaseGrant", &request)
+            }
+            75..79 => {
+                let request = LeaseRevokeRequest { id: self.lease() };
+                self.send(at, user, "/etcdserverpb.Lease/LeaseRevoke", &request)
+            }
+            79..82 => {
+                let request = LeaseKeepAliveRequest { id: self.lease() };
+                self.send(at, user, "/etcdserverpb.Lease/LeaseKeepAlive", &request)
+            }
+            _ => self.change_users(at),
+        };
+    }
+
+    fn send_txn(&mut self, at: usize, user: &'static str) -> bool {
+        let mut txn = self.txn();
+        // Up to etcd 3.6 only the member with the client checks the outermost ranges. If that member is etcd and a
+        // range fails, it differs from all other members of etcd.
+        if self.cluster.release != "3.7" && self.cluster.members[at].program == Program::Etcd {
+            for op in txn.success.iter_mut().chain(&mut txn.failure) {
+                if let Some(Request::Range(range)) = &mut op.request {
+                    range.revision = 0;
+                }
+            }
+        }
+        self.send(at, user, TXN, &txn)
+    }
+
+    /// Sends a request that is just within a limit, or just beyond it.
+    fn send_at_limit(&mut self) {
+        let (at, ops) = (self.any_member(), TXN_OPS_MAX + self.random.usize(..2));
+        let txn = match self.random.u8(..3) {
+            0 => self.deep_txn(ops),
+            1 => {
+                let put = |key| PutRequest { key: format!("i{key}").into(), ..Default::default() };
+                let success = (0..ops).map(|key| op(Request::Put(put(key)))).collect();
+                TxnRequest { success, ..Default::default() }
+            }
+            _ => {
+                for room in [0, self.random.usize(..64)] {
+                    let value = vec![7; REQUEST_BYTES_MAX - room].into();
+                    let put = PutRequest { key: self.key(), value, ..Default::default() };
+                    self.send(at, ROOT, PUT, &put);
+                }
+                return;
+            }
+        };
+        self.send(at, ROOT, TXN, &txn);
+    }
+
+    /// Logs an entry for which no member has a client.
+    fn propose_without_client(&mut self) {
+        let (what, operation) = match self.random.u8(..5) {
+            // A leader writes checkpoints only every 5 minutes.
+            0..3 => {
+                let checkpoints = [500, 0, 100]
+                    .map(|remaining_ttl| LeaseCheckpoint { id: self.lease(), remaining_ttl });
+                let request = LeaseCheckpointRequest { checkpoints: checkpoints.into() };
+                ("checkpoint", Operation::LeaseCheckpoint(request))
+            }
+            3 => ("transaction whose client has left", Operation::Txn(self.txn())),
+            _ => ("transaction beyond the usual depth", Operation::Txn(self.deep_txn(150))),
+        };
+        self.count(what.into());
+        self.journal.push(format!("    {:.1500}", format!("{operation:?}")));
+        self.cluster.propose(operation);
+    }
+
+    /// Raises some alarms, and disarms them in another order. Other requests come in between.
+    fn send_under_alarms(&mut self) {
+        self.disarm_alarms();
+        let mut alarms: Vec<_> = (0..self.random.u8(1..4)).map(|_| self.any_alarm()).collect();
+        for action in [AlarmAction::Activate, AlarmAction::Deactivate] {
+            self.random.shuffle(&mut alarms);
+            for alarm in &alarms {
+                let at = self.any_member();
+                self.send(at, ROOT, ALARM, &AlarmRequest { action: action.into(), ..*alarm });
+                (0..3).for_each(|_| self.send_usual());
+            }
+        }
+        let has = |kind: AlarmType| alarms.iter().any(|it| it.alarm == kind as i32);
+        if has(AlarmType::NoSpace) && has(AlarmType::Corrupt) {
+            self.count("both alarms".into());
+        }
+        self.disarm_alarms();
+    }
+
+    fn any_alarm(&mut self) -> AlarmRequest {
+        let (action, at) = (AlarmAction::Activate.into(), self.any_member());
+        let member_id = if self.one_in(4) { 7 } else { self.cluster.id(at) };
+        AlarmRequest { action, member_id, alarm: self.pick(&[0, 1, 1, 1, 2, 2]) }
+    }
+
+    pub(super) fn disarm_alarms(&mut self) {
+        let at = self.any_member();
+        until("all alarms are disarmed", || {
+            let listed = self.cluster.ask(at, ROOT, ALARM, &AlarmRequest::default());
+            let AlarmResponse { alarms, .. } = listed.ok()?;
+            for it in &alarms {
+                let action = AlarmAction::Deactivate.into();
+                let request = AlarmRequest { action, member_id: it.member_id, alarm: it.alarm };
+                self.send(at, ROOT, ALARM, &request);
+            }
+            alarms.is_empty().then_some(())
+        });
+    }
+
+    /// Ends a round with a put, and sometimes leaves an alarm for the comparison and the next event.
+    ///
+    /// etcd 3.4 stores the index of an entry only if it changes keys or users. After a restart it applies the later
+    /// entries a second time, and one that has failed may then succeed.
+    pub(super) fn end_round(&mut self) {
+        let put = PutRequest { key: "round".into(), ..Default::default() };
+        until("a put succeeds", || {
+            let leader = self.cluster.settle();
+            if self.send(leader, ROOT, PUT, &put) {
+                return Some(());
+            }
+            self.disarm_alarms();
+            None
+        });
+        if self.one_in(6) {
+            let (at, alarm) = (self.any_member(), self.any_alarm());
+            self.send(at, ROOT, ALARM, &alarm);
+        }
+    }
+}
