@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// The start of a script that claims to be etcd.
-const LIKE_ETCD: &str = r#"[ "$1" = --version ] && exec echo 'etcd Version: 3.6.0'"#;
+const LIKE_ETCD: &str = r#"[ "$1" = --version ] && echo 'etcd Version: 3.6.0' && exit"#;
 
 /// A folder with the program `etcd`, and with the folder `data`.
 struct Place(TempDir);
