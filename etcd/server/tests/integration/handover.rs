@@ -1,1 +1,0 @@
-//! Tests beside the real etcd.

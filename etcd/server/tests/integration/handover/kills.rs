@@ -1,0 +1,123 @@
+//! Kills members under load, and starts the other program on their directories.
+//!
+//! `RAFTWIRE_HANDOVERS=100` makes a longer run. `RAFTWIRE_SEED=N` repeats the random choices of a run,
+//! but not its timing.
+
+use super::{Program, Site, put};
+use crate::support::faults::seed;
+use crate::support::until;
+use fastrand::Rng;
+use rustix::process::Signal;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+/// The writes that were acknowledged, with their revisions.
+#[derive(Default)]
+struct Ledger {
+    written: Mutex<BTreeMap<String, i64>>,
+    is_closed: AtomicBool,
+}
+
+/// Writes new keys through each member until it is dropped.
+struct Writers(Arc<Ledger>);
+
+impl Writers {
+    fn start(sites: &[Site]) -> Self {
+        let ledger = Arc::<Ledger>::default();
+        for (writer, site) in sites.iter().enumerate() {
+            let (client, ledger) = (site.client(), ledger.clone());
+            thread::spawn(move || {
+                for number in (0_u64..).take_while(|_| !ledger.is_closed.load(Ordering::Relaxed)) {
+                    let key = format!("{writer}-{number}");
+                    if let Some(revision) = put(&client, &key) {
+                        ledger.written.lock().unwrap().insert(key, revision);
+                    }
+                    // This bounds the load, and the number of keys.
+                    thread::sleep(Duration::from_millis(3));
+                }
+            });
+        }
+        Self(ledger)
+    }
+
+    fn await_writes(&self, count: usize) {
+        let written = || self.0.written.lock().unwrap().len();
+        let goal = written() + count;
+        until("the cluster takes writes", || (written() >= goal).then_some(()));
+    }
+
+    /// Asserts that a member has each acknowledged write, at its revision.
+    fn check(&self, site: &Site) {
+        let written = self.0.written.lock().unwrap().clone();
+        let found = site.revisions();
+        for (key, revision) in written {
+            assert_eq!(found.get(&key), Some(&revision), "key {key} at {}", site.flags[0]);
+        }
+    }
+}
+
+impl Drop for Writers {
+    fn drop(&mut self) {
+        self.0.is_closed.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Kills all `sites` first, and then starts the other program on each.
+fn swap(sites: &mut [Site]) {
+    let killed: Vec<_> = sites.iter_mut().map(|site| site.end(Signal::KILL)).collect();
+    for (site, killed) in sites.iter_mut().zip(killed) {
+        site.start(if killed == Program::Etcd { Program::Ours } else { Program::Etcd });
+    }
+}
+
+/// `catch_up` is the flag with which a release sends snapshots to members that are a little behind.
+fn take_turns(release: &'static str, catch_up: Option<&str>) {
+    let rounds = std::env::var("RAFTWIRE_HANDOVERS").map_or(2, |text| text.parse().unwrap());
+    let mut random = Rng::with_seed(seed());
+    let flags: Vec<_> = catch_up.into_iter().chain(["--snapshot-count=20"]).collect();
+    let mut sites = Site::founders(release, &flags);
+    sites.iter_mut().for_each(|site| site.start(Program::Etcd));
+    sites.iter().for_each(Site::wait_for_version);
+    let writers = Writers::start(&sites);
+    for round in 0_u32..rounds {
+        writers.await_writes(random.usize(30..90));
+        // The first two rounds take all directories there and back.
+        let (one, is_all) = (random.usize(..3), round < 2 || random.u8(..4) == 0);
+        let victims = if is_all { &mut sites[..] } else { &mut sites[one..=one] };
+        swap(victims);
+        if round >= 2 && random.bool() {
+            // This kill hits the start, the replay or the receipt of a snapshot.
+            thread::sleep(Duration::from_millis(random.u64(..600)));
+            swap(victims);
+        }
+        sites.iter().for_each(|site| writers.check(site));
+    }
+    sites.iter().for_each(Site::wait_for_version);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn no_write_is_lost_with_3_4() {
+    take_turns("3.4", None);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn no_write_is_lost_with_3_5() {
+    take_turns("3.5", Some("--experimental-snapshot-catchup-entries=10"));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn no_write_is_lost_with_3_6() {
+    take_turns("3.6", Some("--snapshot-catchup-entries=10"));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn no_write_is_lost_with_3_7() {
+    take_turns("3.7", Some("--snapshot-catchup-entries=10"));
+}

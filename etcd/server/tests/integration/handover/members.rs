@@ -1,0 +1,95 @@
+//! Changes of members leave the same members here as in etcd.
+
+use super::{Program, Site, call, put};
+use crate::support::until;
+use raftwire_etcd::messages::{
+    ClusterMember, MemberAddRequest, MemberListRequest, MemberUpdateRequest, MembersResponse,
+};
+use raftwire_testkit::port::ReservedPort;
+use rustix::process::Signal;
+use tonic::{Code, Status};
+
+/// Repeats a change while the cluster is busy with an election, or with the change before.
+fn change<Q: prost::Message + Clone + 'static>(
+    site: &Site,
+    path: &'static str,
+    request: &Q,
+) -> Result<(), Status> {
+    let is_open = |it: &Status| matches!(it.code(), Code::Unavailable | Code::DeadlineExceeded);
+    until(path, || {
+        let result = call(&site.client(), path, request.clone());
+        (!result.as_ref().is_err_and(is_open)).then_some(result)
+    })
+}
+
+/// Tries to add a learner. The list of members tells whether that has worked.
+fn add_learner(site: &Site, url: &str) {
+    let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
+    let _ = change(site, "/etcdserverpb.Cluster/MemberAdd", &request);
+}
+
+fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
+    let request = MemberUpdateRequest { id, peer_urls: vec![url] };
+    change(site, "/etcdserverpb.Cluster/MemberUpdate", &request)
+}
+
+/// Asserts that both list the same members, and returns those that are not founders.
+#[track_caller]
+fn added(etcd: &Site, ours: &Site) -> Vec<ClusterMember> {
+    let [theirs, mut members] = [etcd, ours].map(|site| {
+        until("a put", || put(&site.client(), "key"));
+        let path = "/etcdserverpb.Cluster/MemberList";
+        let list = || call(&site.client(), path, MemberListRequest::default()).ok();
+        until::<MembersResponse>(path, list).members
+    });
+    assert_eq!(members, theirs);
+    members.retain(|member| member.name.is_empty());
+    members
+}
+
+fn compare(release: &'static str) {
+    // The third founder has a name, although it starts only to let the cluster find its version.
+    let [mut etcd, mut ours, mut third] =
+        Site::founders(release, &["--strict-reconfig-check=false"]);
+    etcd.start(Program::Etcd);
+    ours.start(Program::Ours);
+    ours.revisions();
+    assert_eq!(added(&etcd, &ours), []);
+    third.start(Program::Etcd);
+    [&third, &etcd, &ours].into_iter().for_each(Site::wait_for_version);
+
+    // Only Go accepts the first address. etcd refuses the second learner when it applies the entry.
+    let ports: [ReservedPort; 3] = Default::default();
+    let [second, moved, later] = ports.each_ref().map(|it| format!("http://{}", it.address()));
+    add_learner(&etcd, "http://127.0.0.1:0");
+    add_learner(&etcd, &second);
+    let learners = added(&etcd, &ours);
+    assert!(learners.len() == 1 && learners[0].is_learner, "{learners:?}");
+
+    // etcd 3.4 forgets that the member is a learner. Then it has room for another one.
+    let (id, forgets) = (learners[0].id, release == "3.4");
+    let refusal = update(&ours, id, moved.clone()).err().map(|status| status.code());
+    assert_eq!(refusal, forgets.then_some(Code::FailedPrecondition));
+    update(&etcd, id, moved).unwrap();
+    add_learner(&etcd, &later);
+    let before = added(&etcd, &ours);
+    assert_eq!(before.len(), 1 + usize::from(forgets));
+
+    // The replay must not admit what was refused.
+    ours.end(Signal::TERM);
+    ours.flags.push("--max-learners=5".to_owned());
+    ours.start(Program::Ours);
+    assert_eq!(added(&etcd, &ours), before);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn the_members_equal_those_of_3_4_and_3_5() {
+    ["3.4", "3.5"].into_iter().for_each(compare);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn the_members_equal_those_of_3_6_and_3_7() {
+    ["3.6", "3.7"].into_iter().for_each(compare);
+}

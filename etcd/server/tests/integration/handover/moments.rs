@@ -1,0 +1,51 @@
+//! Builds the directories that etcd leaves if it is killed at a rare moment.
+
+use super::{Program, Site, put};
+use crate::support::until;
+use raftwire_etcd::program::member_id;
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::wal::{self, Metadata, Wal, WalOptions};
+use rustix::process::Signal;
+use std::fs;
+use std::sync::Arc;
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn starts_on_an_empty_log_with_or_without_a_database() {
+    let [mut a, mut b, mut c] = Site::founders("3.7", &[]);
+    for site in [&mut a, &mut b] {
+        site.start(Program::Etcd);
+    }
+    until("a put", || put(&a.client(), "before"));
+    let owner = wal::owner(&OsDisk::default(), &a.path("data/member/wal")).unwrap().unwrap();
+    let member = member_id(&[c.url(1).parse().unwrap()], "etcd-cluster").0;
+    let empty_log = |site: &Site| {
+        let (disk, dir) = (Arc::new(OsDisk::default()), site.path("data/member/wal"));
+        let log = Wal::create(disk, &dir, Metadata { member, ..owner }, WalOptions::default());
+        log.unwrap().close().unwrap();
+    };
+    // etcd was killed before it had written its first entries.
+    fs::create_dir_all(c.path("data/member/snap")).unwrap();
+    empty_log(&c);
+    let leftover = c.path("data/member/snap/db.tmp.123");
+    fs::write(&leftover, "of a defragmentation").unwrap();
+    c.start(Program::Ours);
+    assert!(c.revisions().contains_key("before") && !leftover.exists());
+
+    // etcd was killed when it had applied entries, but not written them. The other members restart,
+    // because a leader would remember that this one has acknowledged them.
+    c.wait_for_version();
+    c.end(Signal::TERM);
+    fs::remove_dir_all(c.path("data/member/wal")).unwrap();
+    empty_log(&c);
+    for site in [&mut a, &mut b] {
+        site.end(Signal::KILL);
+    }
+    for site in [&mut a, &mut b] {
+        site.start(Program::Etcd);
+    }
+    c.start(Program::Ours);
+    until("a put", || put(&c.client(), "after"));
+    assert_eq!(c.revisions(), a.revisions());
+    assert!(fs::read_to_string(c.path("log")).unwrap().contains("ahead of the log"));
+}
