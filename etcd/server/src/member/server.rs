@@ -1,13 +1,14 @@
 //! A running member with its key-value store.
 
 use super::applier::{Applied, Applier};
-use crate::state::{Operation, Proposal, User, cluster_id};
+use crate::state::{Operation, Proposal, User, cluster_id, database_options, io_error};
 use bytes::{Bytes, BytesMut};
 use raftwire::transport::TransportConfig;
+use raftwire_bolt::Database;
 use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest};
 use raftwire_storage::disk::Disk;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ impl Server {
         disk: Arc<dyn Disk>,
         adjust: impl FnOnce(&mut TransportConfig),
     ) -> Result<Self, NodeError> {
-        let open = Self::opener(&config, disk.clone());
+        let (open, files) = (Self::opener(&config, disk.clone()), disk.clone());
+        let open = move |dir: &Path| create_database(&*files, dir).and_then(|()| open(dir));
         let mut options = options.clone();
         options.state_may_be_ahead = true;
         options.is_only_founder = cluster_id([config.id].into_iter()) == config.cluster;
@@ -116,6 +118,22 @@ impl Server {
     pub async fn read(&self) -> Result<&Applier, ReadError> {
         self.node.read().await?;
         Ok(self.node.machine())
+    }
+}
+
+/// Creates the file `db` under another name, unless it exists. etcd panics at one that is half created.
+fn create_database(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    let (path, unfinished) = (dir.join("db"), dir.join("tmp-new-db"));
+    let is_missing = || disk.open_to_read(&path).is_err_and(|it| it.kind() == ErrorKind::NotFound);
+    if !is_missing() {
+        return Ok(());
+    }
+    let locked = Database::with_file(disk.open_database(&unfinished)?, &database_options());
+    let _locked = locked.map_err(|error| io_error(&unfinished, &error.into()))?;
+    // Another process may have been faster. Opening the file makes its new name durable.
+    match is_missing() {
+        true => Ok(disk.rename(&unfinished, &path)?),
+        false => Ok(disk.remove(&unfinished)?),
     }
 }
 

@@ -3,7 +3,7 @@
 use super::client::PeerClient;
 use super::protocol::{PROMOTE, TIME_TO_LIVE, post};
 use crate::error::Error;
-use crate::member::{Member, leases, membership};
+use crate::member::{Member, leases};
 use crate::messages::{
     LeaseInternalRequest, LeaseInternalResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
@@ -92,7 +92,7 @@ impl LeaderClient {
         {
             request.headers_mut().insert(AUTHORIZATION, token);
         }
-        self.ask(|| membership::promote(&self.member, id), request, parse).await
+        self.ask(|| self.promote_here(id), request, parse).await
     }
 
     /// Returns the answer of the leader, and waits until there is one.

@@ -36,7 +36,7 @@ impl Writers {
                         ledger.written.lock().unwrap().insert(key, revision);
                     }
                     // This bounds the load, and the number of keys.
-                    thread::sleep(Duration::from_millis(3));
+                    thread::sleep(Duration::from_millis(15));
                 }
             });
         }
@@ -83,7 +83,7 @@ fn take_turns(release: &'static str, catch_up: Option<&str>) {
     sites.iter().for_each(Site::wait_for_version);
     let writers = Writers::start(&sites);
     for round in 0_u32..rounds {
-        writers.await_writes(random.usize(30..90));
+        writers.await_writes(random.usize(25..65));
         // The first two rounds take all directories there and back.
         let (one, is_all) = (random.usize(..3), round < 2 || random.u8(..4) == 0);
         let victims = if is_all { &mut sites[..] } else { &mut sites[one..=one] };

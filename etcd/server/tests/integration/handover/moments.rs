@@ -11,6 +11,22 @@ use std::sync::Arc;
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn the_other_program_continues_a_founding() {
+    let (etcd, ours) = (Program::Etcd, Program::Ours);
+    for (first, file, second) in [(etcd, "wal", ours), (ours, "snap/db", etcd), (ours, "wal", etcd)]
+    {
+        let [mut site, ..] = Site::founders("3.7", &[]);
+        site.flags[2] = format!("--initial-cluster=a={}", site.url(1));
+        site.start(first);
+        until(file, || site.path("data/member").join(file).exists().then_some(()));
+        site.end(Signal::KILL);
+        site.start(second);
+        until("a put", || put(&site.client(), "key"));
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn starts_on_an_empty_log_with_or_without_a_database() {
     let [mut a, mut b, mut c] = Site::founders("3.7", &[]);
     for site in [&mut a, &mut b] {
