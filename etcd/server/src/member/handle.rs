@@ -41,6 +41,7 @@ impl Member {
         let (node, state) = (server.node.config(), &server.node.machine().state);
         state.tokens().ttl = config.auth.token_ttl;
         state.set_bcrypt_cost(config.auth.bcrypt_cost);
+        state.set_stores_checkpoints(config.upkeep.gates.stores_checkpoints());
         let chosen = config.versions.minor().map(ClusterVersion::of_minor);
         let can_rise = state.cluster().version < Some(ClusterVersion::NEWEST);
         Self {

@@ -32,7 +32,7 @@ pub(crate) enum Gate {
 }
 
 const ALL_ALPHA: &str = "AllAlpha";
-/// As in a cluster of etcd 3.6 or newer, checkpoints are always stored.
+/// A cluster of etcd 3.6 or newer stores checkpoints without this gate.
 const PERSIST: &str = "LeaseCheckpointPersist";
 
 /// The gates without an effect, with what the member does.
@@ -66,6 +66,13 @@ impl Gates {
             Gate::LeaseCheckpoint => self.experimental_enable_lease_checkpoint,
         };
         self.value(gate.name()).unwrap_or_else(|| switch || self.value(ALL_ALPHA) == Some(true))
+    }
+
+    /// Returns whether the database gets the checkpoints of leases in a cluster of etcd 3.4 or 3.5 too.
+    pub(crate) fn stores_checkpoints(&self) -> bool {
+        let switch = self.experimental_enable_lease_checkpoint_persist;
+        self.is_on(Gate::LeaseCheckpoint)
+            && self.value(PERSIST).unwrap_or_else(|| switch || self.value(ALL_ALPHA) == Some(true))
     }
 
     /// Returns the last value that the list has for a name.
