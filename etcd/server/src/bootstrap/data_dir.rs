@@ -178,7 +178,7 @@ impl DataDir {
 
 /// Returns whether a member has founded its cluster alone.
 fn is_only_founder(Metadata { member, cluster }: Metadata) -> bool {
-    cluster_id([MemberId(member)].into_iter()) == ClusterId(cluster)
+    cluster_id([MemberId(member)]) == ClusterId(cluster)
 }
 
 /// Returns the error for data that is lost.
