@@ -6,14 +6,14 @@ use super::cluster_version::ClusterVersion;
 use super::entry::{self, Control, LEVELS_MAX, Meaning};
 use super::file::{io_error, open};
 use super::request::{Operation, User};
-use super::txn::{LEVELS_USUAL, without_reads};
+use super::txn::{LEVELS_USUAL, without_outer_ranges, without_reads};
 use super::unsupported::Unsupported;
 use super::v2_dump;
 use crate::error::Error as Refusal;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use bytes::Bytes;
 use raftwire_consensus::{Committed, Members};
-use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, Request, TxnRequest, TxnResponse};
+use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, TxnRequest, TxnResponse};
 use raftwire_mvcc::{Error, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::path::{Path, PathBuf};
@@ -243,7 +243,13 @@ impl State {
             }
         };
         let is_awaited = is_awaited(id);
-        // This comes before the reads are taken out, because they need rights too.
+        if let Operation::Txn(txn) = &mut operation
+            && !is_awaited
+            && self.rules().ignores_failed_ranges()
+        {
+            without_outer_ranges(txn);
+        }
+        // This comes before the other reads are taken out, because they need rights too.
         if self.may_refuse()
             && let Err(refusal) = self.check(&operation, entry::user(data), self.rules())
         {
@@ -373,9 +379,7 @@ impl State {
             && self.rules().ignores_failed_ranges()
         {
             // The client gets the error, but this member must have the same data as the others.
-            for branch in [&mut txn.success, &mut txn.failure] {
-                branch.retain(|op| !matches!(op.request, Some(Request::Range(_))));
-            }
+            without_outer_ranges(&mut txn);
             self.store.txn(&txn)?;
         }
         response

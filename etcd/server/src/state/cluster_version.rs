@@ -109,7 +109,7 @@ impl ClusterVersion {
         self >= Self(3, 6)
     }
 
-    /// Returns whether a transaction takes effect although one of its ranges has an invalid revision.
+    /// Returns whether a transaction takes effect although an outer range has an invalid revision, or lacks a right.
     ///
     /// Up to etcd 3.6, only the member with the client executes the ranges.
     pub(crate) fn ignores_failed_ranges(self) -> bool {

@@ -120,6 +120,13 @@ pub(super) fn without_reads(txn: &mut TxnRequest) {
     }
 }
 
+/// Takes out the ranges at the top level. Up to etcd 3.6, a member without the client does that before any check.
+pub(super) fn without_outer_ranges(txn: &mut TxnRequest) {
+    for branch in [&mut txn.success, &mut txn.failure] {
+        branch.retain(|op| !matches!(op.request, Some(Request::Range(_))));
+    }
+}
+
 /// Ends each branch with a nested transaction that fails if one of the branch's ranges has an invalid revision.
 ///
 /// Up to etcd 3.6, a member without the client skips the outer ranges, but not nested ones. Without this addition, a

@@ -262,3 +262,14 @@ fn a_range_that_runs_backwards_needs_a_permission_that_etcd_finds() {
     assert_eq!(log.by("ann", 5, &[b"y", b"b"]), Ok(()));
     assert_eq!(log.by("ann", 5, &[b"y", b"a"]), Err(Error::PermissionDenied));
 }
+
+#[test]
+fn before_3_7_a_member_without_the_client_needs_no_right_for_an_outer_range() {
+    let txn = [field(2, &field(1, &field(1, b"z"))), field(2, &field(2, &field(1, b"a")))].concat();
+    for (text, revision) in [("3.6.0", 2), ("3.7.0", 1)] {
+        let log = Log::of_version(text);
+        assert_eq!(log.at("ann", 9, &field(6, &txn), true), Err(Error::PermissionDenied));
+        log.at("ann", 9, &field(6, &txn), false).unwrap();
+        assert_eq!(log.state.store.revision(), revision, "{text}");
+    }
+}

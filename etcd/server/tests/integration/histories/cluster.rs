@@ -5,9 +5,10 @@ use super::users::{PASSWORDS, ROOT};
 use crate::support::process::wait;
 use crate::support::until;
 use prost::Message;
-use raftwire_etcd::kv::{InternalRaftRequest, Operation, RequestHeader};
+use raftwire_etcd::kv::Operation;
 use raftwire_etcd::messages::{
-    AuthenticateRequest, AuthenticateResponse, MoveLeaderRequest, StatusRequest, StatusResponse,
+    AuthenticateRequest, AuthenticateResponse, EntryHeader, MoveLeaderRequest, StatusRequest,
+    StatusResponse,
 };
 use raftwire_testkit::client::Client;
 use std::io::{Read, Write};
@@ -41,8 +42,8 @@ struct Proposal {
 
 #[derive(Message)]
 struct ProposedEntry {
-    #[prost(message, optional, tag = "4")]
-    data: Option<InternalRaftRequest>,
+    #[prost(bytes = "vec", tag = "4")]
+    data: Vec<u8>,
 }
 
 impl Cluster {
@@ -162,12 +163,14 @@ impl Cluster {
     }
 
     /// Passes an operation to the leader, as a follower does. This is for entries that no client can cause.
-    pub(super) fn propose(&mut self, operation: Operation) {
+    pub(super) fn propose(&mut self, user: &str, operation: &Operation) {
         let leader = self.settle();
         let header = until("the leader answers", || self.status(leader)?.header);
         let from = self.id(self.running().into_iter().find(|at| *at != leader).unwrap());
-        let (operation, id) = (Some(operation), Some(RequestHeader { id: 1 }));
-        let entry = ProposedEntry { data: Some(InternalRaftRequest { operation, header: id }) };
+        let mut entry = ProposedEntry::default();
+        operation.encode(&mut entry.data);
+        let sender = EntryHeader { id: 1, username: user.into(), auth_revision: u64::MAX };
+        prost::encoding::message::encode(100, &sender, &mut entry.data);
         let proposal = Proposal { kind: 2, to: header.member_id, from, entries: vec![entry] };
         let headers = format!(
             "X-Etcd-Cluster-ID: {:x}\r\nX-Server-From: {from:x}\r\nX-Server-Version: {}.0\r\n\

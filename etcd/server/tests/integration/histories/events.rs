@@ -22,8 +22,8 @@ const REMOVE: &str = "/etcdserverpb.Cluster/MemberRemove";
 pub(super) enum Event {
     /// A member with this program gets a signal, and starts again.
     Restart(Program, Signal),
-    /// The other program starts on the directory of a member.
-    Swap,
+    /// A member gets a signal, and the other program starts on its directory.
+    Swap(Signal),
     /// A member with this program gets a snapshot from the other program.
     SnapshotTo(Program),
     /// Members that never start are added, changed and removed.
@@ -33,13 +33,22 @@ pub(super) enum Event {
 }
 
 impl Event {
+    /// The events of the first rounds. They stop and kill both programs too.
+    pub(super) const FIRST: [Self; 6] = [
+        Self::Swap(Signal::KILL),
+        Self::Swap(Signal::KILL),
+        Self::SnapshotTo(Program::Etcd),
+        Self::SnapshotTo(Program::Raftwire),
+        Self::ChangeMembers,
+        Self::Replace,
+    ];
     pub(super) const ALL: [Self; 10] = [
         Self::Restart(Program::Etcd, Signal::TERM),
         Self::Restart(Program::Etcd, Signal::KILL),
         Self::Restart(Program::Raftwire, Signal::TERM),
         Self::Restart(Program::Raftwire, Signal::KILL),
-        Self::Swap,
-        Self::Swap,
+        Self::Swap(Signal::TERM),
+        Self::Swap(Signal::KILL),
         Self::SnapshotTo(Program::Etcd),
         Self::SnapshotTo(Program::Raftwire),
         Self::ChangeMembers,
@@ -58,13 +67,12 @@ impl History {
                 let at = self.member_with(program);
                 self.restart(at, signal, program);
             }
-            Event::Swap => {
+            Event::Swap(signal) => {
                 // Two of the three members have this program, so the cluster stays mixed.
                 let is_etcd = |member: &&Member| member.program == Program::Etcd;
                 let is_most = self.cluster.members.iter().filter(is_etcd).count() > 1;
                 let old = if is_most { Program::Etcd } else { Program::Raftwire };
-                let (at, signal) =
-                    (self.member_with(old), self.pick(&[Signal::TERM, Signal::KILL]));
+                let at = self.member_with(old);
                 self.restart(at, signal, old.other());
                 self.count(format!("swap to {}", old.other()));
             }

@@ -39,8 +39,8 @@ use std::time::Instant;
 
 /// The requests of a round, without those of its event.
 const REQUESTS: usize = 20;
-/// After the first rounds, which have each event once, one of so many rounds has an event.
-const ROUNDS_PER_EVENT: usize = 10;
+/// After the first rounds, one of so many rounds has an event.
+const ROUNDS_PER_EVENT: usize = 16;
 /// How many rounds a run may add until everything has happened.
 const MORE_ROUNDS_MAX: u64 = 300;
 /// How much of a request a failed test prints.
@@ -116,7 +116,7 @@ impl History {
             journal: Vec::new(),
             began: Instant::now(),
         };
-        let mut first_events = Event::ALL.to_vec();
+        let mut first_events = Event::FIRST.to_vec();
         history.random.shuffle(&mut first_events);
         history.add_users();
         while history.round < rounds || !history.missing().is_empty() {
@@ -127,6 +127,9 @@ impl History {
             history.random = Rng::with_seed(seed << 24 ^ history.round);
             let event = history.random.usize(..Event::ALL.len() * ROUNDS_PER_EVENT);
             history.play_round(first_events.pop().or_else(|| Event::ALL.get(event).copied()));
+            if history.round.is_multiple_of(50) {
+                eprintln!("etcd {release}: round {}", history.round);
+            }
         }
         let lines = history.counts.iter().map(|(what, count)| format!("{count:8} {what}\n"));
         let lines: String = lines.filter(|_| rounds > 0).collect();

@@ -23,7 +23,7 @@ impl History {
             match self.random.u8(..100) {
                 0..2 => self.send_under_alarms(),
                 2..5 => self.send_at_limit(),
-                5..8 => self.propose_without_client(),
+                5..10 => self.propose_without_client(),
                 _ => self.send_usual(),
             }
         }
@@ -75,10 +75,8 @@ impl History {
         // Up to etcd 3.6 only the member with the client checks the outermost ranges. If that member is etcd and a
         // range fails, it differs from all other members of etcd.
         if self.cluster.release != "3.7" && self.cluster.members[at].program == Program::Etcd {
-            for op in txn.success.iter_mut().chain(&mut txn.failure) {
-                if let Some(Request::Range(range)) = &mut op.request {
-                    range.revision = 0;
-                }
+            for branch in [&mut txn.success, &mut txn.failure] {
+                branch.retain(|op| !matches!(op.request, Some(Request::Range(_))));
             }
         }
         self.send(at, user, TXN, &txn)
@@ -108,7 +106,7 @@ impl History {
 
     /// Logs an entry for which no member has a client.
     fn propose_without_client(&mut self) {
-        let (what, operation) = match self.random.u8(..5) {
+        let (what, operation) = match self.random.u8(..8) {
             // A leader writes checkpoints only every 5 minutes.
             0..3 => {
                 let checkpoints = [500, 0, 100]
@@ -116,12 +114,14 @@ impl History {
                 let request = LeaseCheckpointRequest { checkpoints: checkpoints.into() };
                 ("checkpoint", Operation::LeaseCheckpoint(request))
             }
-            3 => ("transaction whose client has left", Operation::Txn(self.txn())),
+            3..7 => ("transaction whose client has left", Operation::Txn(self.txn())),
             _ => ("transaction beyond the usual depth", Operation::Txn(self.deep_txn(150))),
         };
         self.count(what.into());
         self.journal.push(format!("    {:.1500}", format!("{operation:?}")));
-        self.cluster.propose(operation);
+        let user = self.any_user();
+        self.journal.push(format!("    by {user:?}"));
+        self.cluster.propose(user, &operation);
     }
 
     /// Raises some alarms, and disarms them in another order. Other requests come in between.
