@@ -21,7 +21,7 @@ mod send;
 pub(crate) use clock::Pace;
 
 use crate::budget::Account;
-use crate::frame::{self, Head, Reason};
+use crate::frame::{self, Head};
 use crate::stream::{Call, NextPart, Stream};
 use crate::{Error, Handler, Limits, PREFACE, hpack};
 use bytes::{Buf, BufMut, BytesMut};
@@ -74,11 +74,15 @@ const SETTINGS_MAX: u32 = 1000;
 /// How many streams are remembered that ended before their request was complete. Its rest may still arrive.
 const ENDED_EARLY_MAX: usize = 100;
 
+/// The payload of the PING that follows the first GOAWAY.
+const STOP_PING: &[u8; 8] = b"stopping";
+
 /// Serves a client until it closes the connection.
 ///
 /// `received` has the first bytes of the client, which begin with the [`PREFACE`].
 ///
-/// When `stop` resolves, the client is told to send new requests elsewhere. Open requests go on.
+/// When `stop` resolves, the client is told to send new requests elsewhere. Open requests go on, and so
+/// do those that the client sent before it knew.
 ///
 /// The connection has the default [`Limits`] and a budget of its own. It limits no time, and needs no timer.
 ///
@@ -127,8 +131,8 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin, H: Handler>(
 ) -> Result<(), Error> {
     let mut stop = pin!(stop);
     let serving = poll_fn(|cx| {
-        if connection.last_accepted.is_none() && stop.as_mut().poll(cx).is_ready() {
-            connection.write_go_away(Reason::NoError);
+        if !connection.is_stopping && stop.as_mut().poll(cx).is_ready() {
+            connection.announce_stop();
         }
         connection.poll(cx)
     });
@@ -169,7 +173,9 @@ struct Connection<S, H: Handler> {
     /// How often the client may still change its settings.
     settings_left: u32,
     last_stream: u32,
-    /// The last stream before a GOAWAY. Later ones are refused.
+    /// Whether the client was told to send no new requests.
+    is_stopping: bool,
+    /// The last stream before the final GOAWAY. Later ones are refused.
     last_accepted: Option<u32>,
     streams: HashMap<u32, Stream<H>>,
     /// Streams whose request was not complete when they ended.
@@ -248,6 +254,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             unfinished: None,
             settings_left: SETTINGS_MAX,
             last_stream: 0,
+            is_stopping: false,
             last_accepted: None,
             streams: HashMap::new(),
             ended_early: VecDeque::new(),

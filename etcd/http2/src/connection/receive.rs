@@ -1,6 +1,6 @@
 //! Processes the frames of the client.
 
-use super::{CONNECTION_WINDOW, Clock, Connection, Pace, SETTINGS_MAX};
+use super::{CONNECTION_WINDOW, Clock, Connection, Pace, SETTINGS_MAX, STOP_PING};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{self, Field, FieldsError};
 use crate::inflow::Inflow;
@@ -128,6 +128,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 if !head.has(frame::ACK) {
                     Head { flags: frame::ACK, ..head }.write(&mut self.output);
                     self.output.extend_from_slice(&payload);
+                } else if self.is_stopping
+                    && self.last_accepted.is_none()
+                    && payload[..] == *STOP_PING
+                {
+                    self.write_go_away(Reason::NoError);
                 }
                 Ok(())
             }

@@ -1,7 +1,7 @@
 //! Writes the answers.
 
 use super::receive::CALL_BYTES;
-use super::{Connection, ENDED_EARLY_MAX, Pace};
+use super::{Connection, ENDED_EARLY_MAX, Pace, STOP_PING};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{NO_TABLE, write_field};
 use crate::stream::{Answer, Incoming, Next, NextPart, Part, Stream};
@@ -217,6 +217,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         // Windows have 31 bits.
         let bytes = u32::try_from(bytes).unwrap_or_default();
         frame::write_number(&mut self.output, frame::WINDOW_UPDATE, stream, bytes);
+    }
+
+    /// Sends a GOAWAY that refuses no stream, and a PING (RFC 9113, section 6.8).
+    ///
+    /// The answer to the PING arrives after all requests that were on their way. Then the final GOAWAY follows.
+    pub(super) fn announce_stop(&mut self) {
+        self.is_stopping = true;
+        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output);
+        self.output.put_i32(i32::MAX);
+        self.output.put_u32(Reason::NoError as u32);
+        Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output);
+        self.output.put_slice(STOP_PING);
     }
 
     pub(super) fn write_go_away(&mut self, reason: Reason) {

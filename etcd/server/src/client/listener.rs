@@ -38,7 +38,7 @@ pub(crate) struct Clients {
     limits: Limits,
     /// Tells listeners and connections to accept nothing new.
     stopping: CancellationToken,
-    /// Counts the open calls.
+    /// Counts the open calls, and the connections of HTTP/2.
     calls: TaskTracker,
 }
 
@@ -104,6 +104,8 @@ impl Clients {
         let user = http.remote.common_name.clone().filter(|_| self.site.certificates_name_users);
         let dispatcher = self.site.dispatcher.clone();
         let connection = Connection::new(&dispatcher.member, user);
+        // A call may be on its way until the client closes the connection, so a stop waits for that.
+        let _open = self.calls.token();
         let handler = Http2 { dispatcher, connection, calls: self.calls.clone(), http };
         Ok(serve_within(socket, received, handler, self.stopping.cancelled(), &self.limits).await?)
     }

@@ -42,6 +42,7 @@ pub(super) struct Server {
     parts: Arc<AtomicUsize>,
     /// The paths of the calls, in the order in which they began.
     pub(super) begun: Arc<Mutex<Vec<Bytes>>>,
+    pub(super) stop: Arc<tokio::sync::Notify>,
 }
 
 impl Server {
@@ -157,8 +158,8 @@ impl Client {
     pub(super) fn with_buffer(server: &Server, bytes: usize) -> Self {
         let ((socket, far), server) = (duplex(bytes), server.clone());
         let serving = async move {
-            let limits = server.limits.clone();
-            serve_within(far, PREFACE.into(), server, pending(), &limits).await
+            let (limits, stop) = (server.limits.clone(), server.stop.clone().notified_owned());
+            serve_within(far, PREFACE.into(), server, stop, &limits).await
         };
         let mut output = BytesMut::new();
         super::settings(&mut output);

@@ -132,15 +132,33 @@ async fn calls_may_have_any_size() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_stop_only_open_calls_go_on() {
     let echo = Echo::default();
     let mut client = connect(&echo).await;
     let mut call = |path| client.send_request(request(path, Full::<Bytes>::default()));
     let open = call("/large").await.unwrap();
     echo.stop.notify_one();
+    // The paused clock moves only when the client has seen the GOAWAY.
+    tokio::time::sleep(Duration::from_millis(1)).await;
     call("/echo").await.unwrap_err();
     assert_eq!(open.into_body().collect().await.unwrap().to_bytes().len(), 1 << 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_refuses_no_call_that_was_on_its_way() {
+    let server = client::Server::default();
+    let mut client = client::Client::new(&server);
+    client.settle().await;
+    server.stop.notify_one();
+    // The client reads the GOAWAY and the PING, but its call is ahead of its answer.
+    let early = client.call("/put", client::message(0));
+    client.read().await;
+    client.wait(1).await;
+    let late = client.call("/put", client::message(0));
+    client.wait(1).await;
+    assert_eq!(client.answered, [early].into());
+    assert!(client.was_reset(late, Reason::RefusedStream));
 }
 
 #[tokio::test]
