@@ -20,6 +20,8 @@ use crate::grpc::{Method, frame};
 
 /// A put fails after this time. That is how a client notices a put that an old leader has dropped.
 const PUT_TIME_MAX: Duration = Duration::from_secs(2);
+/// The pause after a failed put. etcd's client waits as long before it tries again.
+const FAILURE_PAUSE: Duration = Duration::from_millis(25);
 
 const VALUE_BYTES: usize = 256;
 /// About how much of the disk a put takes on each member, in the log and in the database.
@@ -91,6 +93,9 @@ impl Load {
             let time = began..timeline.borrow().now();
             let answer = answer.unwrap_or_else(|_| Err(format!("no answer in {PUT_TIME_MAX:?}")));
             let outcome = answer.and_then(revision_in).map_err(|why| printable(&why).into());
+            if outcome.is_err() {
+                due = Instant::now() + FAILURE_PAUSE;
+            }
             timeline.borrow_mut().record(Put { client, time, outcome });
         }
         Ok(())

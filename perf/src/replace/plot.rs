@@ -71,7 +71,8 @@ impl Drop for PlotFile {
 
 /// Returns the plot. `about` has the two lines that describe the run.
 pub(super) fn draw(timeline: &Timeline, about: &[String; 2]) -> String {
-    let end = timeline.stages.last().map_or(Duration::from_secs(1), |stage| stage.phase.end);
+    let end =
+        timeline.stages.last().map_or_else(|| Duration::from_secs(1), |stage| stage.phase.end);
     let mut plot = Plot { timeline, end, elements: Vec::new() };
     plot.rect("page", 0.0..WIDTH, 0.0..HEIGHT);
     let title = "Replacing each member of an etcd cluster under load, and putting etcd back";
