@@ -106,12 +106,14 @@ pub(super) fn zero_after(
 }
 
 fn is_zero_after(file: &dyn File, mut offset: u64) -> Result<bool, DiskError> {
+    let zeros = [0; BLOCK_BYTES];
     loop {
         let piece = file.read_at(offset, PIECE_BYTES)?;
         if piece.is_empty() {
             return Ok(true);
         }
-        if piece.iter().any(|byte| *byte != 0) {
+        // Comparing whole blocks is much faster than looking at each byte.
+        if piece.chunks(BLOCK_BYTES).any(|block| *block != zeros[..block.len()]) {
             return Ok(false);
         }
         offset += piece.len() as u64;
