@@ -3,6 +3,7 @@
 use super::advice::with_advice;
 use super::data_dir::{Contents, DataDir};
 use super::founders::{self, Founders};
+use super::start::check_version;
 use super::{format_0, log, ports};
 use crate::config::{ClusterState, Config, Settings};
 use crate::state::{ClusterVersion, check_database, io_error};
@@ -85,7 +86,10 @@ impl Report {
             })
         });
         match self.passed("data directory", checked.and_then(|it| writable(&dir).map(|()| it))) {
-            Some(Some(contents)) => describe(config, &contents),
+            Some(Some(contents)) => {
+                describe(config, &contents);
+                self.passed("version", check_version(config, contents.version));
+            }
             Some(None) => self.check_new(config),
             None => {}
         }
@@ -132,13 +136,9 @@ fn describe(config: &Config, Contents { owner, last, version, has_joint_change }
             "no release can take the directory back, because its log has a joint change of members. \
             Restore a backup for etcd",
         ),
-        Some((_, releases)) => line(
-            "etcd",
-            format_args!(
-                "etcd {releases} can take the directory back. Once no member is older than 3.7, the \
-                cluster gets that version, and only etcd 3.7 can"
-            ),
-        ),
+        Some((_, releases)) => {
+            line("etcd", format_args!("etcd {releases} can take the directory back"));
+        }
         None => line("etcd", "etcd 3.7 can take the directory back"),
     }
 }

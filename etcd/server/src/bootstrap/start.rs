@@ -10,7 +10,7 @@ use super::{defrag, format_0, founders, log, systemd};
 use crate::config::{Config, ConfigError, Settings};
 use crate::member::Member;
 use crate::peer::PeerHandler;
-use crate::state::{ETCD_VERSION, MemberAttributes};
+use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again};
 use raftwire_consensus::{NodeError, StartOptions};
 use raftwire_storage::disk::OsDisk;
@@ -155,16 +155,25 @@ async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), 
             Err(_) => sleep(PUBLISH_PAUSE).await,
         }
     };
-    if let (Some(chosen), Some(version)) = (member.release.chosen, member.cluster().version)
-        && chosen < version
-    {
-        return Err(ConfigError::VersionTooLow(version.short()).into());
-    }
+    check_version(config, member.cluster().version)?;
     info!("ready to serve client requests");
     ports.serve_clients(parts)?;
     systemd::notify(systemd::READY);
     publish_again(member, others, attributes, form).await;
     std::future::pending().await
+}
+
+/// Fails if the settings pin an older version than the cluster has.
+pub(super) fn check_version(
+    config: &Config,
+    version: Option<ClusterVersion>,
+) -> Result<(), ConfigError> {
+    match (config.service.versions.minor().map(ClusterVersion::of_minor), version) {
+        (Some(chosen), Some(version)) if chosen < version => {
+            Err(ConfigError::VersionTooLow(version.short()))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn stop(parts: &Parts) -> Result<(), StartError> {
