@@ -37,7 +37,8 @@ use std::time::Duration;
 
 use clap::value_parser;
 
-use crate::bench::machine::Machine;
+use crate::bench::machine::{Machine, ProcessorTime};
+use crate::bench::report::USED_BY_OTHERS_MAX;
 use crate::bench::scratch::{self, Scratch};
 use error::ReplaceError;
 use load::Load;
@@ -120,9 +121,20 @@ pub(crate) fn run(args: &Args) -> ExitCode {
             are_goals_met = work => are_goals_met,
         }
     };
+    let before = ProcessorTime::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map_err(ReplaceError::system).and_then(|runtime| runtime.block_on(work)) {
-        Ok(are_goals_met) => ExitCode::from(u8::from(args.strict && !are_goals_met)),
+        Ok(are_goals_met) => {
+            // The members have ended, so their time counts as that of this command.
+            let others = ProcessorTime::now().used_by_others_since(before);
+            if others > USED_BY_OTHERS_MAX {
+                Screen::new().say(&format!(
+                    "Other programs used {:.0} % of the processors, so the times are not reliable.",
+                    others * 100.0
+                ));
+            }
+            ExitCode::from(u8::from(args.strict && !are_goals_met))
+        }
         Err(error) => {
             screen::complain(&error);
             ExitCode::from(error.exit_status())

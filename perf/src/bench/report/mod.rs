@@ -83,7 +83,7 @@ impl About {
 }
 
 /// Times are not reliable if other programs use more of the processors.
-const USED_BY_OTHERS_MAX: f64 = 0.1;
+pub(crate) const USED_BY_OTHERS_MAX: f64 = 0.1;
 
 impl Report {
     /// Derives the verdicts and the last notes, once all rows are there.
