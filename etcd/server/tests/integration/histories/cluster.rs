@@ -3,6 +3,7 @@
 use super::member::{Member, Program};
 use super::users::{PASSWORDS, ROOT};
 use crate::support::process::wait;
+use crate::support::site::initial_cluster;
 use crate::support::until;
 use prost::Message;
 use raftwire_etcd::kv::Operation;
@@ -11,13 +12,13 @@ use raftwire_etcd::messages::{
     StatusResponse,
 };
 use raftwire_testkit::client::Client;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// How long a client waits for an answer.
+/// How long a client waits for an answer. It is short, because an election loses requests.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) struct Cluster {
@@ -54,9 +55,7 @@ impl Cluster {
         let mut cluster = Self { release, members, changed_at: 0 };
         (0..3).for_each(|at| cluster.start_as(at, "new"));
         cluster.settle();
-        until("the cluster has its version", || {
-            (0..3).all(|at| cluster.version(at).starts_with(release)).then_some(())
-        });
+        cluster.members.iter().for_each(|member| member.site.wait_for_version(release));
         cluster
     }
 
@@ -65,13 +64,12 @@ impl Cluster {
     }
 
     fn start_as(&mut self, at: usize, state: &str) {
-        let all = self.members.iter().map(|it| format!("{}={}", it.name, it.peer_url()));
-        let all = format!("--initial-cluster={}", all.collect::<Vec<_>>().join(","));
-        self.members[at].start(self.release, &[all, format!("--initial-cluster-state={state}")]);
+        let all = initial_cluster(self.members.iter().map(|member| &member.site));
+        self.members[at].start(self.release, &format!("{all} --initial-cluster-state={state}"));
     }
 
     pub(super) fn running(&self) -> Vec<usize> {
-        (0..self.members.len()).filter(|at| self.members[*at].is_running()).collect()
+        (0..self.members.len()).filter(|at| self.members[*at].site.program().is_some()).collect()
     }
 
     /// Returns the client of a user. It has no token if the authentication is off, or if the user cannot log in.
@@ -155,13 +153,6 @@ impl Cluster {
         });
     }
 
-    /// Returns the version of the cluster that a member reports.
-    pub(super) fn version(&self, at: usize) -> String {
-        let answer = http(self.members[at].client_port.address(), "GET /version", "", &[]);
-        let version = answer.split(r#""etcdcluster":""#).nth(1).unwrap_or_default();
-        version.split('"').next().unwrap().to_owned()
-    }
-
     /// Passes an operation to the leader, as a follower does. This is for entries that no client can cause.
     pub(super) fn propose(&mut self, user: &str, operation: &Operation) {
         let leader = self.settle();
@@ -172,14 +163,18 @@ impl Cluster {
         let sender = EntryHeader { id: 1, username: user.into(), auth_revision: u64::MAX };
         prost::encoding::message::encode(100, &sender, &mut entry.data);
         let proposal = Proposal { kind: 2, to: header.member_id, from, entries: vec![entry] };
-        let headers = format!(
-            "X-Etcd-Cluster-ID: {:x}\r\nX-Server-From: {from:x}\r\nX-Server-Version: {}.0\r\n\
-            X-Min-Cluster-Version: 3.0.0\r\n",
-            header.cluster_id, self.release
+        let body = proposal.encode_to_vec();
+        let head = format!(
+            "POST /raft HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\nX-Etcd-Cluster-ID: {:x}\r\n\
+            X-Server-From: {from:x}\r\nX-Server-Version: {}.0\r\nX-Min-Cluster-Version: 3.0.0\r\n\r\n",
+            body.len(),
+            header.cluster_id,
+            self.release
         );
-        let address = self.members[leader].peer_port.address();
-        let answer = http(address, "POST /raft", &headers, &proposal.encode_to_vec());
-        assert!(answer.starts_with("HTTP/1.1 204"), "{answer}");
+        let mut socket = TcpStream::connect(&self.members[leader].site.peer_address).unwrap();
+        socket.write_all(&[head.as_bytes(), &body].concat()).unwrap();
+        let status = BufReader::new(socket).lines().next().unwrap().unwrap();
+        assert!(status.starts_with("HTTP/1.1 204"), "{status}");
     }
 }
 
@@ -190,22 +185,4 @@ fn call<Q: Message + 'static, A: Message + Default + 'static>(
 ) -> Result<A, Status> {
     let answer = wait(async { timeout(PATIENCE, client.call(path, request)).await });
     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")))
-}
-
-/// Sends a request with HTTP/1.1, and returns the response.
-fn http(address: SocketAddr, line: &str, headers: &str, body: &[u8]) -> String {
-    let head = format!(
-        "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n{headers}\r\n",
-        body.len()
-    );
-    let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
-    socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
-    // A response with the status 204 has no body, and its connection may stay open.
-    let mut buffer = [0; 1024];
-    while !response.starts_with("HTTP/1.1 204")
-        && let bytes @ 1.. = socket.read(&mut buffer).unwrap()
-    {
-        response += &String::from_utf8_lossy(&buffer[..bytes]);
-    }
-    response
 }

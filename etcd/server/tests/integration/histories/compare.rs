@@ -46,7 +46,8 @@ impl Cluster {
                 // A lease may have expired meanwhile.
                 (self.agreement()?.1 == index).then_some(all)
             });
-        let name = |at: usize| format!("{} ({})", self.members[at].name, self.members[at].program);
+        let name =
+            |at: usize| format!("{} ({})", self.members[at].site.name, self.members[at].program);
         let mut differences = Vec::new();
         for (at, records) in all.iter().enumerate() {
             for key in all[0].keys().chain(records.keys().filter(|key| !all[0].contains_key(key))) {
@@ -89,7 +90,6 @@ impl Cluster {
 
     /// Returns all that a member has. Returns `None` while it removes compacted records, or if it does not answer.
     fn records(&mut self, at: usize) -> Option<Records> {
-        // The request for the database must not fail, so this renews the token first.
         let MembersResponse { members, .. } =
             self.ask(at, ROOT, LIST, &MemberListRequest::default()).ok()?;
         let mut records = self.database(at)?;
@@ -112,7 +112,10 @@ impl Cluster {
                 format!("{member:?}").into(),
             );
         }
-        records.insert(key("(version)", ""), self.version(at).into());
+        records.insert(
+            key("(version)", ""),
+            self.members[at].site.versions()?["etcdcluster"].as_str()?.to_owned().into(),
+        );
         Some(records)
     }
 
@@ -144,7 +147,10 @@ fn key(bucket: &'static str, key: &str) -> (Bytes, Bytes) {
 
 /// Returns the newest raft snapshot of a member. It is the only place where each release shows raft's voters.
 fn snapshot(member: &Member) -> Option<SnapshotMetadata> {
-    let paths = std::fs::read_dir(member.snap_dir()).ok()?.flatten().map(|entry| entry.path());
+    let paths = std::fs::read_dir(member.site.data_dir().join("member/snap"))
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path());
     let newest = paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max()?;
     Some(snap::read(&OsDisk::default(), &newest).ok()?.metadata)
 }

@@ -92,7 +92,8 @@ impl History {
     fn end(&mut self, at: usize, signal: Signal) {
         let member = &mut self.cluster.members[at];
         let how = if signal == Signal::KILL { "kill" } else { "stop" };
-        let (what, name) = (format!("{how} of {}", member.program), format!("    {}", member.name));
+        let (what, name) =
+            (format!("{how} of {}", member.program), format!("    {}", member.site.name));
         member.end(signal);
         self.count(what);
         self.journal.push(name);
@@ -124,10 +125,10 @@ impl History {
         self.end(sender, Signal::TERM);
         self.cluster.start_member(sender);
         self.cluster.lead(sender);
+        let before = self.cluster.members[receiver].received_snapshots();
         self.cluster.start_member(receiver);
         self.cluster.settle();
-        let log = self.cluster.members[receiver].log();
-        if log.contains("applied snapshot") || log.contains("installed a snapshot") {
+        if self.cluster.members[receiver].received_snapshots() > before {
             self.count(format!("snapshot from {} to {program}", program.other()));
         }
     }
@@ -135,7 +136,7 @@ impl History {
     fn change_members(&mut self) {
         let ports = [(); 3].map(|()| ReservedPort::new());
         let [first, second, third] = ports.each_ref().map(|it| format!("http://{}", it.address()));
-        let (taken, is_learner) = (self.cluster.members[0].peer_url(), true);
+        let (taken, is_learner) = (self.cluster.members[0].site.peer_url(), true);
         for url in [&taken, &first, &second] {
             self.change_member(ADD, &MemberAddRequest { peer_urls: vec![url.clone()], is_learner });
         }
@@ -158,7 +159,7 @@ impl History {
     fn replace_member(&mut self) {
         let old = self.any_member();
         let new = Member::new(self.round + 2, self.cluster.members[old].program);
-        let (url, old_url) = (new.peer_url(), self.cluster.members[old].peer_url());
+        let (url, old_url) = (new.site.peer_url(), self.cluster.members[old].site.peer_url());
         let id = until("a learner is added", || {
             let request = MemberAddRequest { peer_urls: vec![url.clone()], is_learner: true };
             self.change_member(ADD, &request);

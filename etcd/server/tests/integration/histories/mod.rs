@@ -3,12 +3,13 @@
 //! | variable | effect |
 //! |---|---|
 //! | `RAFTWIRE_PEERS` | the folder with etcd's programs |
+//! | `RAFTWIRE_SERVER` | another build of raftwire |
 //! | `RAFTWIRE_ROUNDS` | the number of rounds for each release. By default a run ends when everything has happened once |
 //! | `RAFTWIRE_SEED` | repeats the random choices of a run, but not its timing |
 //!
 //! | file | holds |
 //! |---|---|
-//! | `member.rs` | the process of a member, with either program |
+//! | `member.rs` | a member with either program |
 //! | `cluster.rs` | the members, their leader, and calls to them |
 //! | `keys.rs` | random puts, deletions and transactions |
 //! | `requests.rs` | requests about keys, leases and alarms |
@@ -127,7 +128,7 @@ impl History {
             history.random = Rng::with_seed(seed << 24 ^ history.round);
             let event = history.random.usize(..Event::ALL.len() * ROUNDS_PER_EVENT);
             history.play_round(first_events.pop().or_else(|| Event::ALL.get(event).copied()));
-            if history.round.is_multiple_of(50) {
+            if history.round.is_multiple_of(25) {
                 eprintln!("etcd {release}: round {}", history.round);
             }
         }
@@ -190,7 +191,7 @@ impl History {
         let outcome = answer.as_ref().map_or_else(|status| status.message(), |_| "ok");
         let outcome: String = outcome.chars().filter(|it| !it.is_ascii_digit()).collect();
         let (method, member) = (path.rsplit('/').next().unwrap(), &self.cluster.members[at]);
-        let request = format!("    {user:?} at {}: {request:?}", member.name);
+        let request = format!("    {user:?} at {}: {request:?}", member.site.name);
         self.count(format!("{outcome} {method} through {}", member.program));
         self.journal.push(request.chars().take(PRINTED_CHARS_MAX).collect());
         answer.is_ok()
@@ -201,9 +202,8 @@ impl Drop for History {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let (Self { seed, round, .. }, release) = (&*self, self.cluster.release);
-            let logs: String = self.cluster.members.iter().map(member::Member::log_end).collect();
             eprintln!(
-                "{logs}{}\netcd {release} failed in round {round}. To repeat it:\n\
+                "{}\netcd {release} failed in round {round}. To repeat it:\n\
                 RAFTWIRE_SEED={seed} RAFTWIRE_ROUNDS={round} cargo test -p raftwire-etcd --test integration -- \
                 --ignored histories::beside_etcd_{}",
                 self.journal.join("\n"),
