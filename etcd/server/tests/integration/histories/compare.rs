@@ -3,6 +3,7 @@
 use super::cluster::Cluster;
 use super::events::LIST;
 use super::member::Member;
+use super::requests::REVOKE;
 use super::users::{PASSWORDS, ROOT};
 use crate::support::process::wait;
 use crate::support::until;
@@ -80,9 +81,8 @@ impl Cluster {
             }
             // These entries change nothing, because the lease never exists.
             for _ in 0..8 {
-                let (path, request) =
-                    ("/etcdserverpb.Lease/LeaseRevoke", LeaseRevokeRequest { id: 99 });
-                let _: Result<(), _> = self.ask(running[0], ROOT, path, &request);
+                let _: Result<(), _> =
+                    self.ask(running[0], ROOT, REVOKE, &LeaseRevokeRequest { id: 99 });
             }
             None
         });

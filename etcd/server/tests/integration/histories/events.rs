@@ -148,7 +148,7 @@ impl History {
         let peer_urls = vec![second.clone()];
         self.change_member(ADD, &MemberAddRequest { peer_urls, is_learner: false });
         let absent = self.id_of(&second).unwrap_or(7);
-        for (id, url) in [(absent, &taken), (7, &third), (self.pick(&[id, absent]), &third)] {
+        for (id, url) in [(absent, &taken), (7, &third), (absent, &third), (id, &second)] {
             self.change_member(UPDATE, &MemberUpdateRequest { id, peer_urls: vec![url.clone()] });
         }
         self.cluster.compare();

@@ -117,19 +117,24 @@ impl History {
             journal: Vec::new(),
             began: Instant::now(),
         };
-        let mut first_events = Event::FIRST.to_vec();
-        history.random.shuffle(&mut first_events);
+        let mut first_events = Vec::new();
         history.add_users();
         while history.round < rounds || !history.missing().is_empty() {
             let is_late = history.round >= rounds + MORE_ROUNDS_MAX;
             assert!(!is_late, "these never happened: {:?}", history.missing());
+            // An election can spoil an event. Then the first events come again.
+            if history.round == 0 || (history.round > rounds && history.round.is_multiple_of(30)) {
+                first_events = Event::FIRST.to_vec();
+                history.random.shuffle(&mut first_events);
+            }
             history.round += 1;
             // A request that times out in one round does not change the choices of the next one.
             history.random = Rng::with_seed(seed << 24 ^ history.round);
             let event = history.random.usize(..Event::ALL.len() * ROUNDS_PER_EVENT);
             history.play_round(first_events.pop().or_else(|| Event::ALL.get(event).copied()));
             if history.round.is_multiple_of(25) {
-                eprintln!("etcd {release}: round {}", history.round);
+                let missing = history.missing();
+                eprintln!("etcd {release}: round {}. Still to happen: {missing:?}", history.round);
             }
         }
         let lines = history.counts.iter().map(|(what, count)| format!("{count:8} {what}\n"));

@@ -15,6 +15,9 @@ use raftwire_mvcc::messages::{PutRequest, Request, TxnRequest};
 
 pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
+const COMPACT: &str = "/etcdserverpb.KV/Compact";
+const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+pub(super) const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
 
 impl History {
@@ -34,6 +37,12 @@ impl History {
         self.send_under_alarms();
         self.send_at_limit();
         self.propose_without_client();
+        // These succeed, unless a compaction or a lease is there already.
+        let (at, id) = (self.any_member(), self.lease());
+        let compaction = CompactionRequest { revision: self.revision, physical: true };
+        self.send(at, ROOT, COMPACT, &compaction);
+        self.send(at, ROOT, GRANT, &LeaseGrantRequest { id, ttl: 600 });
+        self.send(at, ROOT, REVOKE, &LeaseRevokeRequest { id });
     }
 
     fn send_usual(&mut self) {
@@ -50,17 +59,17 @@ impl History {
             22..62 => self.send_txn(at, user),
             62..67 => {
                 let request = CompactionRequest { revision: self.any_revision(), physical: false };
-                self.send(at, user, "/etcdserverpb.KV/Compact", &request)
+                self.send(at, user, COMPACT, &request)
             }
             67..75 => {
                 // The first two get the shortest time, and so expire during a run.
                 let ttl = self.pick(&[-1, 1, 600, 600, 9_000_000_000, 9_000_000_001]);
                 let request = LeaseGrantRequest { id: self.lease(), ttl };
-                self.send(at, user, "/etcdserverpb.Lease/LeaseGrant", &request)
+                self.send(at, user, GRANT, &request)
             }
             75..79 => {
                 let request = LeaseRevokeRequest { id: self.lease() };
-                self.send(at, user, "/etcdserverpb.Lease/LeaseRevoke", &request)
+                self.send(at, user, REVOKE, &request)
             }
             79..82 => {
                 let request = LeaseKeepAliveRequest { id: self.lease() };

@@ -35,6 +35,8 @@ impl History {
             let at = self.any_member();
             self.add_user(at, user, role);
         }
+        let at = self.any_member();
+        self.grant_many_permissions(at, ROLES[0]);
     }
 
     fn add_user(&mut self, at: usize, user: &str, role: &str) {
@@ -100,16 +102,20 @@ impl History {
                 return self.change(at, "/etcdserverpb.Auth/RoleRevokePermission", &request);
             }
             18 => {
-                // Go sorts more than 12 permissions in another way, and 50 or more in a third way.
-                if (0..20).filter(|_| self.grant_permission(at, &role)).count() > 12 {
-                    self.count("many permissions".into());
-                }
+                self.grant_many_permissions(at, &role);
                 return true;
             }
             _ => return self.grant_permission(at, &role),
         };
         self.cluster.forget_tokens();
         is_done
+    }
+
+    /// Go sorts more than 12 permissions in another way, and 50 or more in a third way.
+    fn grant_many_permissions(&mut self, at: usize, role: &str) {
+        if (0..24).filter(|_| self.grant_permission(at, role)).count() > 12 {
+            self.count("many permissions".into());
+        }
     }
 
     /// Grants a permission. Its type may be unknown, and its range may have no keys.
