@@ -96,6 +96,8 @@ pub struct StartOptions {
     /// The directory of the log. The default is `DIR/member/wal`.
     pub wal_dir: Option<PathBuf>,
     /// How many snapshot files are kept. The default is 5, as in etcd. The newest one always stays.
+    ///
+    /// For up to 300 ticks there may be twice as many.
     pub kept_snapshots: usize,
     /// Whether a member with a log removes all other members, without asking them. The default is
     /// false.

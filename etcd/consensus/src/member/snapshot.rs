@@ -233,6 +233,7 @@ impl<S: StateMachine> Member<S> {
     }
 
     pub(super) fn tick_snapshots(&mut self) {
+        self.snapshot_dir.tick(self.snapshot);
         let sent = &mut self.sent_snapshots;
         if let Some(current) = &mut sent.current
             && sent.receivers.is_empty()

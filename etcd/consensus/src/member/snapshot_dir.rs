@@ -2,6 +2,7 @@
 
 use super::NodeError;
 use raftwire::raftpb::{Snapshot, SnapshotMetadata};
+use raftwire_raft::Position;
 use raftwire_storage::disk::Disk;
 use raftwire_storage::snap::{self, ReceivedState, SnapError};
 use raftwire_storage::wal::SnapshotRecord;
@@ -10,17 +11,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tracing::warn;
 
+/// How often surplus snapshots are removed. With the default tick that is 30 s, as in etcd.
+const PURGE_TICKS: u32 = 300;
+
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     /// How many snapshots are kept.
     kept: usize,
+    /// The ticks since surplus snapshots were last removed.
+    ticks: u32,
 }
 
 impl SnapshotDir {
     pub(super) fn new(disk: Arc<dyn Disk>, path: PathBuf, kept: usize) -> Self {
-        Self { disk, path, kept: kept.max(1) }
+        Self { disk, path, kept: kept.max(1), ticks: 0 }
     }
 
     /// Writes the state of a leader's snapshot into a file of its own, until a job loads it.
@@ -47,11 +53,24 @@ impl SnapshotDir {
         Ok(loaded.snapshot)
     }
 
-    /// Removes old snapshots.
+    /// Removes the states of older snapshots, and keeps at most twice as many files as it should.
     ///
     /// Call it only after the log has a record of `newest`. Otherwise no usable snapshot might be
     /// left.
     pub(super) fn purge(&self, newest: &SnapshotMetadata) -> Result<(), NodeError> {
-        Ok(snap::purge(&*self.disk, &self.path, newest, self.kept)?)
+        Ok(snap::purge(&*self.disk, &self.path, newest, self.kept.saturating_mul(2))?)
+    }
+
+    /// Removes all surplus files from time to time. The log has a record of `newest`.
+    pub(super) fn tick(&mut self, newest: Position) {
+        self.ticks = (self.ticks + 1) % PURGE_TICKS;
+        let Position { index, term } = newest;
+        let newest = || SnapshotMetadata { index, term, ..Default::default() };
+        if self.ticks == 0
+            && index > 0
+            && let Err(error) = snap::purge(&*self.disk, &self.path, &newest(), self.kept)
+        {
+            warn!("cannot remove old snapshots: {error}");
+        }
     }
 }

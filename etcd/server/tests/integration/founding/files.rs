@@ -37,13 +37,14 @@ fn keeps_as_many_snapshots_as_the_flag_says() {
         let names = names.map(|it| it.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.starts_with('0') && name.ends_with(".snap")).count()
     };
-    for (flag, counts) in [("--max-snapshots=0", 8..usize::MAX), ("--max-snapshots=2", 2..3)] {
-        let _member = host.start(&[flag, "--snapshot-count=2"]);
-        until(flag, || {
-            host.put("key", "value");
-            counts.contains(&count()).then_some(())
-        });
-    }
+    let member = host.start(&["--max-snapshots=0", "--snapshot-count=2"]);
+    until("more snapshots than by default", || {
+        host.put("key", "value");
+        (count() > 10).then_some(())
+    });
+    member.stop();
+    let _member = host.start(&["--max-snapshots=2"]);
+    until("the surplus is removed", || (count() == 2).then_some(()));
 }
 
 #[test]
