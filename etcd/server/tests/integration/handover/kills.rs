@@ -3,8 +3,9 @@
 //! `RAFTWIRE_HANDOVERS=100` makes a longer run. `RAFTWIRE_SEED=N` repeats the random choices of a run,
 //! but not its timing.
 
-use super::{Program, Site, put};
+use super::{NAMES, put, revisions};
 use crate::support::faults::seed;
+use crate::support::site::{Program, Site};
 use crate::support::until;
 use fastrand::Rng;
 use rustix::process::Signal;
@@ -52,9 +53,9 @@ impl Writers {
     /// Asserts that a member has each acknowledged write, at its revision.
     fn check(&self, site: &Site) {
         let written = self.0.written.lock().unwrap().clone();
-        let found = site.revisions();
+        let found = revisions(site);
         for (key, revision) in written {
-            assert_eq!(found.get(&key), Some(&revision), "key {key} at {}", site.flags[0]);
+            assert_eq!(found.get(&key), Some(&revision), "key {key} at {}", site.name);
         }
     }
 }
@@ -66,10 +67,14 @@ impl Drop for Writers {
 }
 
 /// Kills all `sites` first, and then starts the other program on each.
-fn swap(sites: &mut [Site]) {
+fn swap(sites: &mut [Site], release: &'static str) {
     let killed: Vec<_> = sites.iter_mut().map(|site| site.end(Signal::KILL)).collect();
     for (site, killed) in sites.iter_mut().zip(killed) {
-        site.start(if killed == Program::Etcd { Program::Ours } else { Program::Etcd });
+        site.start(if killed == Program::Etcd(release) {
+            Program::Raftwire
+        } else {
+            Program::Etcd(release)
+        });
     }
 }
 
@@ -78,24 +83,24 @@ fn take_turns(release: &'static str, catch_up: Option<&str>) {
     let rounds = std::env::var("RAFTWIRE_HANDOVERS").map_or(2, |text| text.parse().unwrap());
     let mut random = Rng::with_seed(seed());
     let flags: Vec<_> = catch_up.into_iter().chain(["--snapshot-count=20"]).collect();
-    let mut sites = Site::founders(release, &flags);
-    sites.iter_mut().for_each(|site| site.start(Program::Etcd));
-    sites.iter().for_each(Site::wait_for_version);
+    let mut sites = Site::founders(NAMES, &flags);
+    sites.iter_mut().for_each(|site| site.start(Program::Etcd(release)));
+    sites.iter().for_each(|site| site.wait_for_version(release));
     let writers = Writers::start(&sites);
     for round in 0_u32..rounds {
         writers.await_writes(random.usize(25..65));
         // The first two rounds take all directories there and back.
         let (one, is_all) = (random.usize(..3), round < 2 || random.u8(..4) == 0);
         let victims = if is_all { &mut sites[..] } else { &mut sites[one..=one] };
-        swap(victims);
+        swap(victims, release);
         if round >= 2 && random.bool() {
             // This kill hits the start, the replay or the receipt of a snapshot.
             thread::sleep(Duration::from_millis(random.u64(..600)));
-            swap(victims);
+            swap(victims, release);
         }
         sites.iter().for_each(|site| writers.check(site));
     }
-    sites.iter().for_each(Site::wait_for_version);
+    sites.iter().for_each(|site| site.wait_for_version(release));
 }
 
 #[test]

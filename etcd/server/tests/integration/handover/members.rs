@@ -1,6 +1,7 @@
 //! Changes of members leave the same members here as in etcd.
 
-use super::{Program, Site, call, put};
+use super::{NAMES, put, revisions};
+use crate::support::site::{Program, Site};
 use crate::support::until;
 use raftwire_etcd::messages::{
     ClusterMember, MemberAddRequest, MemberListRequest, MemberUpdateRequest, MembersResponse,
@@ -17,7 +18,7 @@ fn change<Q: prost::Message + Clone + 'static>(
 ) -> Result<(), Status> {
     let is_open = |it: &Status| matches!(it.code(), Code::Unavailable | Code::DeadlineExceeded);
     until(path, || {
-        let result = call(&site.client(), path, request.clone());
+        let result = site.call(path, request.clone());
         (!result.as_ref().is_err_and(is_open)).then_some(result)
     })
 }
@@ -25,12 +26,12 @@ fn change<Q: prost::Message + Clone + 'static>(
 /// Tries to add a learner. The list of members tells whether that has worked.
 fn add_learner(site: &Site, url: &str) {
     let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
-    let _ = change(site, "/etcdserverpb.Cluster/MemberAdd", &request);
+    let _ = change(site, "Cluster/MemberAdd", &request);
 }
 
 fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
     let request = MemberUpdateRequest { id, peer_urls: vec![url] };
-    change(site, "/etcdserverpb.Cluster/MemberUpdate", &request)
+    change(site, "Cluster/MemberUpdate", &request)
 }
 
 /// Asserts that both list the same members, and returns those that are not founders.
@@ -38,9 +39,7 @@ fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
 fn added(etcd: &Site, ours: &Site) -> Vec<ClusterMember> {
     let [theirs, mut members] = [etcd, ours].map(|site| {
         until("a put", || put(&site.client(), "key"));
-        let path = "/etcdserverpb.Cluster/MemberList";
-        let list = || call(&site.client(), path, MemberListRequest::default()).ok();
-        until::<MembersResponse>(path, list).members
+        site.ask::<MembersResponse>("Cluster/MemberList", &MemberListRequest::default()).members
     });
     assert_eq!(members, theirs);
     members.retain(|member| member.name.is_empty());
@@ -49,14 +48,13 @@ fn added(etcd: &Site, ours: &Site) -> Vec<ClusterMember> {
 
 fn compare(release: &'static str) {
     // The third founder has a name, although it starts only to let the cluster find its version.
-    let [mut etcd, mut ours, mut third] =
-        Site::founders(release, &["--strict-reconfig-check=false"]);
-    etcd.start(Program::Etcd);
-    ours.start(Program::Ours);
-    ours.revisions();
+    let [mut etcd, mut ours, mut third] = Site::founders(NAMES, &["--strict-reconfig-check=false"]);
+    etcd.start(Program::Etcd(release));
+    ours.start(Program::Raftwire);
+    revisions(&ours);
     assert_eq!(added(&etcd, &ours), []);
-    third.start(Program::Etcd);
-    [&third, &etcd, &ours].into_iter().for_each(Site::wait_for_version);
+    third.start(Program::Etcd(release));
+    [&third, &etcd, &ours].into_iter().for_each(|site| site.wait_for_version(release));
 
     // Only Go accepts the first address. etcd refuses the second learner when it applies the entry.
     let ports: [ReservedPort; 3] = Default::default();
@@ -78,7 +76,7 @@ fn compare(release: &'static str) {
     // The replay must not admit what was refused.
     ours.end(Signal::TERM);
     ours.flags.push("--max-learners=5".to_owned());
-    ours.start(Program::Ours);
+    ours.start(Program::Raftwire);
     assert_eq!(added(&etcd, &ours), before);
 }
 

@@ -1,6 +1,7 @@
 //! Builds the directories that etcd leaves if it is killed at a rare moment.
 
-use super::{Program, Site, put};
+use super::{NAMES, put, revisions};
+use crate::support::site::{Program, Site};
 use crate::support::until;
 use raftwire_etcd::program::member_id;
 use raftwire_storage::disk::OsDisk;
@@ -12,13 +13,12 @@ use std::sync::Arc;
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn the_other_program_continues_a_founding() {
-    let (etcd, ours) = (Program::Etcd, Program::Ours);
+    let (etcd, ours) = (Program::Etcd("3.7"), Program::Raftwire);
     for (first, file, second) in [(etcd, "wal", ours), (ours, "snap/db", etcd), (ours, "wal", etcd)]
     {
-        let [mut site, ..] = Site::founders("3.7", &[]);
-        site.flags[2] = format!("--initial-cluster=a={}", site.url(1));
+        let [mut site] = Site::founders(["a"], &[]);
         site.start(first);
-        until(file, || site.path("data/member").join(file).exists().then_some(()));
+        until(file, || site.data_dir().join("member").join(file).exists().then_some(()));
         site.end(Signal::KILL);
         site.start(second);
         until("a put", || put(&site.client(), "key"));
@@ -28,40 +28,40 @@ fn the_other_program_continues_a_founding() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn starts_on_an_empty_log_with_or_without_a_database() {
-    let [mut a, mut b, mut c] = Site::founders("3.7", &[]);
+    let [mut a, mut b, mut c] = Site::founders(NAMES, &[]);
     for site in [&mut a, &mut b] {
-        site.start(Program::Etcd);
+        site.start(Program::Etcd("3.7"));
     }
     until("a put", || put(&a.client(), "before"));
-    let owner = wal::owner(&OsDisk::default(), &a.path("data/member/wal")).unwrap().unwrap();
-    let member = member_id(&[c.url(1).parse().unwrap()], "etcd-cluster").0;
+    let owner = wal::owner(&OsDisk::default(), &a.data_dir().join("member/wal")).unwrap().unwrap();
+    let member = member_id(&[c.peer_url().parse().unwrap()], "etcd-cluster").0;
     let empty_log = |site: &Site| {
-        let (disk, dir) = (Arc::new(OsDisk::default()), site.path("data/member/wal"));
+        let (disk, dir) = (Arc::new(OsDisk::default()), site.data_dir().join("member/wal"));
         let log = Wal::create(disk, &dir, Metadata { member, ..owner }, WalOptions::default());
         log.unwrap().close().unwrap();
     };
     // etcd was killed before it had written its first entries.
-    fs::create_dir_all(c.path("data/member/snap")).unwrap();
+    fs::create_dir_all(c.data_dir().join("member/snap")).unwrap();
     empty_log(&c);
-    let leftover = c.path("data/member/snap/db.tmp.123");
+    let leftover = c.data_dir().join("member/snap/db.tmp.123");
     fs::write(&leftover, "of a defragmentation").unwrap();
-    c.start(Program::Ours);
-    assert!(c.revisions().contains_key("before") && !leftover.exists());
+    c.start(Program::Raftwire);
+    assert!(revisions(&c).contains_key("before") && !leftover.exists());
 
     // etcd was killed when it had applied entries, but not written them. The other members restart,
     // because a leader would remember that this one has acknowledged them.
-    c.wait_for_version();
+    c.wait_for_version("3.7");
     c.end(Signal::TERM);
-    fs::remove_dir_all(c.path("data/member/wal")).unwrap();
+    fs::remove_dir_all(c.data_dir().join("member/wal")).unwrap();
     empty_log(&c);
     for site in [&mut a, &mut b] {
         site.end(Signal::KILL);
     }
     for site in [&mut a, &mut b] {
-        site.start(Program::Etcd);
+        site.start(Program::Etcd("3.7"));
     }
-    c.start(Program::Ours);
+    c.start(Program::Raftwire);
     until("a put", || put(&c.client(), "after"));
-    assert_eq!(c.revisions(), a.revisions());
-    assert!(fs::read_to_string(c.path("log")).unwrap().contains("ahead of the log"));
+    assert_eq!(revisions(&c), revisions(&a));
+    assert!(c.log().contains("ahead of the log"));
 }

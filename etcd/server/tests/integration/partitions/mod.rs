@@ -106,7 +106,7 @@ fn keys(cluster: &Mixed, member: usize) -> BTreeMap<String, i64> {
 
 fn run(releases: [&'static str; 3]) {
     let (plan, network) = (Plan::from_variable(), Network::new(3));
-    let members = releases.into_iter().enumerate().map(|(at, it)| (it, network.place(at)));
+    let members = releases.into_iter().enumerate().map(|(at, it)| (it, network.site(at)));
     let cluster = Mixed::start(members.collect(), &[]);
     let (ids, mut clients) = (Vec::from_iter(1..=plan.leases), Clients::default());
     // etcd renews the leases of a stream one after the other, so it needs many streams.

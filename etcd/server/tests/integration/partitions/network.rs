@@ -3,7 +3,7 @@
 //! Each namespace has a veth pair for clients, and a TUN device for the other members. The test copies the packets
 //! between the TUN devices, because many kernels lack netem.
 
-use crate::peer_port::mixed::Place;
+use crate::support::site::Site;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use std::collections::HashSet;
 use std::fs::File;
@@ -107,14 +107,13 @@ impl Network {
         Self { rules, holders }
     }
 
-    pub(super) fn place(&self, member: usize) -> Place {
+    pub(super) fn site(&self, member: usize) -> Site {
         let target = format!("--target={}", self.holders[member].id());
-        Place {
-            peer_address: format!("10.0.0.{}:2380", member + 1),
-            client_address: format!("10.1.{}.2:2379", member + 1),
-            wrapper: vec!["nsenter".into(), "--net".into(), target.into()],
-            ..Place::default()
-        }
+        let mut site = Site::new(&format!("m{member}"));
+        site.peer_address = format!("10.0.0.{}:2380", member + 1);
+        site.client_address = format!("10.1.{}.2:2379", member + 1);
+        site.wrapper = vec!["nsenter".into(), "--net".into(), target.into()];
+        site
     }
 
     /// Loses the packets from these senders to these receivers, and no others.
@@ -147,7 +146,8 @@ fn namespace(number: usize) -> (Child, File) {
     holder.stdout.as_mut().unwrap().read_exact(&mut [0]).expect("a namespace can be created");
     let (device, id) = (open_tun("peers"), holder.id());
     let script = format!(
-        "ip link set peers netns {id}
+        "ip link set lo up
+        ip link set peers netns {id}
         ip link add name member{number} type veth peer name clients netns {id}
         ip address add 10.1.{number}.1/24 dev member{number}
         ip link set member{number} up

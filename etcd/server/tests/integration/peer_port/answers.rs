@@ -2,8 +2,9 @@
 
 use super::cases::{self, Case, DIFFERENCES, Ids};
 use super::http::{Request, Response, connect, request};
-use super::mixed::{Member, Mixed, OURS, Place};
+use super::mixed::{Member, Mixed, OURS};
 use crate::support::process::wait;
+use crate::support::site::Site;
 use crate::support::until;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -113,7 +114,7 @@ fn settle(cluster: &Mixed, leader: &Member) {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn each_path_and_each_error_has_etcds_answer() {
     let cluster = Mixed::on_loopback(&[OURS, "3.7"]);
-    let (first, absent) = (&cluster.members[0], Place::on_loopback());
+    let (first, absent) = (&cluster.members[0], Site::new("new"));
     for member in &cluster.members {
         let version =
             || serde_json::from_slice::<Value>(&request("GET /version").send(member).body);
@@ -138,10 +139,10 @@ fn each_path_and_each_error_has_etcds_answer() {
     // A promotion that succeeds returns the new members.
     remove(&cluster, learner);
     let [ours, etcd] = [0, 1].map(|number| {
-        let (member, place) = (&cluster.members[number], Place::on_loopback());
-        let id = add_learner(&cluster, place.peer_url());
+        let (member, site) = (&cluster.members[number], Site::new("new"));
+        let id = add_learner(&cluster, site.peer_url());
         cluster.while_leading(number, || settle(&cluster, member));
-        let learner = cluster.join("3.7", place);
+        let learner = cluster.join("3.7", site);
         learner.status();
         let promote = request(format!("POST /members/promote/{id}"));
         let promoted =
@@ -176,7 +177,8 @@ fn a_promotion_needs_the_token_of_root() {
         until("a login", log_in).token
     });
     for member in &mut cluster.members {
-        member.client.metadata.insert("token", root.parse().unwrap());
+        member.site.token = Some(root.clone());
+        member.client = member.site.client();
     }
     compare(&cluster, &["leader", "follower"], |_, voter| {
         let promote = request(format!("POST /members/promote/{voter}"));

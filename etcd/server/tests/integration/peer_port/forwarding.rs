@@ -1,8 +1,9 @@
 //! The followers of each release forward requests to our leader, and our followers to its leader.
 
 use super::http::{connect, request};
-use super::mixed::{Member, Mixed, OURS, Place};
+use super::mixed::{Member, Mixed, OURS};
 use crate::support::process::wait;
+use crate::support::site::Site;
 use crate::support::until;
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -49,7 +50,7 @@ fn checkpoint(leader: &Member, follower: &Member, ids: [i64; 2]) {
 fn both_sides_understand_the_answers_of_the_other() {
     for release in ["3.4", "3.5", "3.6", "3.7"] {
         let cluster = Mixed::on_loopback(&[release, OURS]);
-        let ([etcd, ours], absent) = (&cluster.members[..], Place::on_loopback()) else { panic!() };
+        let ([etcd, ours], absent) = (&cluster.members[..], Site::new("new")) else { panic!() };
         for id in [1, 2] {
             etcd.change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl: TTL });
         }

@@ -76,7 +76,7 @@ impl Request {
 }
 
 pub(super) async fn connect(to: &Member) -> SendRequest<Full<Bytes>> {
-    let socket = TcpStream::connect(&to.place.peer_address).await.unwrap();
+    let socket = TcpStream::connect(&to.peer_address).await.unwrap();
     let (connection, task) = handshake(TokioIo::new(socket)).await.unwrap();
     tokio::spawn(task);
     connection

@@ -10,6 +10,7 @@ use raftwire_testkit::client::Client;
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use std::borrow::Borrow;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -23,7 +24,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 /// How long a client waits for an answer.
-const ANSWER: Duration = Duration::from_secs(10);
+const ANSWER: Duration = Duration::from_secs(20);
 /// How many log lines of each member a failed test prints.
 const LOG_LINES_SHOWN: usize = 30;
 
@@ -55,6 +56,8 @@ pub(crate) struct Site {
     pub(crate) flags: Vec<String>,
     /// A command that runs the program, such as `env NAME=VALUE`.
     pub(crate) wrapper: Vec<OsString>,
+    /// The token that new clients send.
+    pub(crate) token: Option<String>,
     running: Option<(Program, Child)>,
     _ports: [ReservedPort; 2],
     dir: TempDir,
@@ -71,6 +74,7 @@ impl Site {
             client_address,
             flags: vec!["--heartbeat-interval=50".into(), "--election-timeout=500".into()],
             wrapper: Vec::new(),
+            token: None,
             running: None,
             _ports: ports,
             dir: tempfile::tempdir().unwrap(),
@@ -146,7 +150,11 @@ impl Site {
 
     /// Returns a client with a connection of its own.
     pub(crate) fn client(&self) -> Client {
-        wait(async { Client::new(&self.client_address) })
+        let mut client = wait(async { Client::new(&self.client_address) });
+        if let Some(token) = &self.token {
+            client.metadata.insert("token", token.parse().unwrap());
+        }
+        client
     }
 
     /// Calls a method such as `KV/Put` once, on a new connection.
@@ -235,7 +243,8 @@ pub(crate) fn initial_cluster<'a>(sites: impl IntoIterator<Item = &'a Site>) -> 
 
 /// Makes `sites[at]` the leader, and waits until all running members know it. Returns its term.
 #[track_caller]
-pub(crate) fn lead(sites: &[Site], at: usize) -> u64 {
+pub(crate) fn lead(sites: &[impl Borrow<Site>], at: usize) -> u64 {
+    let sites: Vec<&Site> = sites.iter().map(Borrow::borrow).collect();
     let target_id = sites[at].id();
     let running: Vec<_> = sites.iter().filter(|site| site.program().is_some()).collect();
     until("the leader moves", || {
