@@ -20,6 +20,9 @@ const PER_ADDRESS_MAX: usize = 32;
 /// A follower of etcd needs a connection for each lease that it is renewing, and keeps 1024 idle ones.
 const PER_PEER_ADDRESS_MAX: usize = 2048;
 
+/// How many slots all such addresses may take together.
+const KNOWN_MAX: usize = 4 * PER_PEER_ADDRESS_MAX;
+
 /// The slots of all connections without a stream.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlots {
@@ -137,6 +140,9 @@ impl TakenSlots {
                 && entry.is_known == is_known
                 && entry.is_authenticated == is_authenticated
         });
+        if is_known && self.entries.len() >= KNOWN_MAX {
+            self.make_room(KNOWN_MAX, |it| it.is_known && it.is_authenticated == is_authenticated);
+        }
     }
 
     fn set_protected(&mut self, number: u64, is_protected: bool) {
@@ -207,6 +213,18 @@ mod tests {
             .collect();
         assert!(member.evicted.try_recv().is_ok());
         drop(others);
+    }
+
+    #[test]
+    fn readers_at_many_addresses_share_a_limit() {
+        let slots = Arc::new(ConnectionSlots::new(256));
+        let take = |number: usize| {
+            slots.take(format!("10.0.0.{}:1", number % 8).parse().ok(), false, true)
+        };
+        let mut taken: Vec<_> = (0..=KNOWN_MAX).map(take).collect();
+        assert!(taken[0].evicted.try_recv().is_ok() && taken[1].evicted.try_recv().is_err());
+        // Each drop searches the slots.
+        slots.clear();
     }
 
     #[test]
