@@ -33,13 +33,14 @@ impl LeaderClient {
         membership::promote(&self.member, id).await
     }
 
-    /// Fails if a voter might forget that `id` is a learner when its addresses change.
+    /// Fails if a member might forget that `id` is a learner when its addresses change.
     pub(crate) async fn check_update(&self, id: MemberId) -> Result<(), Error> {
         if !self.is_at_risk(id) {
             return Ok(());
         }
         let (answers, voters) = (self.get_from_others(VERSION).await, self.member.status().voters);
-        let mut answers = answers.iter().filter(|(other, _)| voters.contains(&other.0));
+        // A learner that has not started yet cannot answer.
+        let mut answers = answers.iter().filter(|(id, it)| voters.contains(&id.0) || !it.is_null());
         let forgets = self.member.cluster().change_rules().update_forgets_learner;
         match !forgets && answers.all(|(_, versions)| keeps_learners(versions)) {
             true => Ok(()),
