@@ -57,6 +57,12 @@ impl Snapshot {
         store.check_seal(meta, &scan.space, &scan.free_list).map(drop)
     }
 
+    /// Returns whether this crate has made the commit. One of bbolt has no checksums.
+    #[must_use]
+    pub fn is_sealed(&self) -> bool {
+        self.version.meta.seal != crate::meta::Seal::None
+    }
+
     /// Returns the bucket with the buckets of the top level.
     fn root(&self) -> Result<Bucket, Error> {
         let Version { store, meta, .. } = &*self.version;

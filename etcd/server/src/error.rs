@@ -60,7 +60,7 @@ errors! {
     DowngradeFormat = InvalidArgument "etcdserver: wrong downgrade target version format";
     DowngradeTarget = InvalidArgument "etcdserver: invalid downgrade target version";
     DowngradeTooOld = InvalidArgument "etcdserver: etcd 3.4 and older cannot take part in this kind of downgrade; \
-        start etcd 3.4 with --next-cluster-version-compatible instead";
+        start etcd 3.4.31 or newer with --next-cluster-version-compatible instead";
     NameTooLong { max: usize } = InvalidArgument "etcdserver: the name has more than {max} bytes";
 
     // The caller is unknown, or a change of users and roles is invalid.

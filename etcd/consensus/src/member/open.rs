@@ -13,7 +13,7 @@ use super::force::force_new_cluster;
 use super::found::{found, found_again};
 use super::job::committed;
 use super::reads::Reads;
-use super::restart::{catch_up_commit, restart, review};
+use super::restart::{catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
 use super::{Member, NodeError, Updates};
@@ -105,10 +105,12 @@ impl<S: StateMachine> Member<S> {
         };
         let durable_index = machine.durable_index().map_err(NodeError::OpenState)?;
         let (snapshot, learners_max) = (initial.stored.compacted, options.learners_max);
-        if options.is_only_founder && durable_index <= 1 {
+        if options.is_only_founder && !config.join && durable_index <= 1 {
             found_again(&config, options, &mut initial.wal, &mut initial.stored)?;
         }
         let unconfirmed_term = machine.durable_term().filter(|_| durable_index > snapshot.index);
+        let is_stale = |term: &u64| is_stale(options, &initial.stored, durable_index, *term);
+        let unconfirmed_term = unconfirmed_term.filter(|term| !is_stale(term));
         catch_up_commit(options, &mut initial.stored, durable_index, unconfirmed_term)?;
         let referee = Referee { machine: &machine, learners_max, durable_index };
         review(&referee, &initial, unconfirmed_term);
@@ -117,10 +119,12 @@ impl<S: StateMachine> Member<S> {
             force_new_cluster(&config, &mut wal, &mut stored, &members, &referee)?;
         }
         let mut raft = Raft::new(raft_config(&config), stored)?;
-        if let Some(term) = unconfirmed_term {
+        // If the state lacks the term of its last entry, that of the log is a lower bound.
+        let last = raft.log().last();
+        if let Some(term) = unconfirmed_term.or((durable_index > last.index).then_some(last.term)) {
             raft.expect_entry(Position { index: durable_index, term });
         }
-        let replayed = raft.log().last().index;
+        let replayed = last.index;
         let cannot_replay =
             |entry: &&Entry| committed(entry).request.is_some_and(|it| !machine.can_replay(it));
         let mut applied =

@@ -74,6 +74,19 @@ pub(super) fn restart<S: StateMachine>(
     Ok(InitialState { wal, stored, members, data })
 }
 
+/// Returns whether the state has kept an old `term` while it applied the entry at `index`, as etcd 3.4 does.
+///
+/// No log has a newer entry in the place of a committed one.
+pub(super) fn is_stale(
+    options: &StartOptions,
+    stored: &StoredState,
+    index: u64,
+    term: u64,
+) -> bool {
+    let logged = stored.entries.iter().rfind(|entry| entry.index == index);
+    options.state_may_be_ahead && logged.is_some_and(|entry| entry.term > term)
+}
+
 /// Raises the commit index to that of the state, because the last one may not be on disk.
 ///
 /// The state ends with the entry at `index` of this `term`. If the state may be ahead, the log may

@@ -119,7 +119,7 @@ fn check_pages(path: &Path) -> Result<(), NodeError> {
     checked.map_err(|error| NodeError::OpenState(io_error(path, &error.into())))
 }
 
-fn describe(config: &Config, Contents { owner, last, version, has_joint_change }: &Contents) {
+fn describe(config: &Config, Contents { owner, last, version, has_joint_change, .. }: &Contents) {
     let (dir, member, cluster) =
         (config.data_dir(), MemberId(owner.member), ClusterId(owner.cluster));
     line(
@@ -128,6 +128,13 @@ fn describe(config: &Config, Contents { owner, last, version, has_joint_change }
     );
     if config.founding.force_new_cluster {
         line("warning", "--force-new-cluster would remove all other members");
+    }
+    let chosen = config.service.versions.minor().map(ClusterVersion::of_minor);
+    if version.is_some() && chosen > *version {
+        line(
+            "warning",
+            "RAFTWIRE_CLUSTER_VERSION may raise the version. No older etcd can return then",
+        );
     }
     let older = RELEASES.iter().find(|(of, _)| ClusterVersion::parse(of) == *version);
     match older {

@@ -27,6 +27,7 @@ pub(super) struct DataDir {
     pub(super) snap: PathBuf,
     /// Whether the member starts with `--force-new-cluster`.
     is_forced: bool,
+    founds_alone: bool,
     /// Whether the cluster has no other voter, if that is known.
     pub(super) is_alone: Option<bool>,
 }
@@ -39,6 +40,8 @@ pub(super) struct Contents {
     pub(super) last: u64,
     /// The version of etcd that the data needs.
     pub(super) version: Option<ClusterVersion>,
+    /// Whether etcd has written the database last.
+    pub(super) is_from_etcd: bool,
     /// Whether the log has a change of members that etcd cannot apply.
     pub(super) has_joint_change: bool,
 }
@@ -49,6 +52,7 @@ struct Checked {
     index: u64,
     members: Vec<MemberId>,
     version: Option<ClusterVersion>,
+    is_from_etcd: bool,
 }
 
 /// Returns the directory of the log.
@@ -60,7 +64,8 @@ impl DataDir {
     pub(super) fn new(config: &Config, disk: OsDisk) -> Self {
         let dir = config.data_dir();
         let (wal, snap) = (wal_dir(config), dir.join("member/snap"));
-        Self { disk, wal, snap, dir, is_forced: config.founding.force_new_cluster, is_alone: None }
+        let (is_forced, founds_alone) = (config.founding.force_new_cluster, config.founds_alone());
+        Self { disk, wal, snap, dir, is_forced, founds_alone, is_alone: None }
     }
 
     /// Fails if the directory is in use, is damaged, or has something that the member cannot honour.
@@ -114,7 +119,7 @@ impl DataDir {
         let last = log.last.max(newest);
         // etcd may apply an entry before it has written it to its log, if the other members have it.
         // The leader sends such entries again. The only founder can write its first entry again.
-        let is_unfounded = last == 0 && is_only_founder(log.owner);
+        let is_unfounded = last == 0 && self.founds_alone && is_only_founder(log.owner);
         let has_no_leader = self.is_forced || log.is_alone(&snapshot) == Some(true);
         if index > last && (has_no_leader || (is_unfounded && index > 1)) {
             return Err(lost(format!(
@@ -133,6 +138,7 @@ impl DataDir {
             None => Ok(Some(Contents {
                 owner: log.owner,
                 last,
+                is_from_etcd: database.as_ref().is_some_and(|database| database.is_from_etcd),
                 version: database.and_then(|database| database.version),
                 has_joint_change: log.joint_change > from,
             })),
@@ -209,5 +215,5 @@ fn check_file(disk: OsDisk, path: &Path) -> io::Result<Option<Checked>> {
         Ok((index, members, versions.filter_map(|text| ClusterVersion::parse(&text)).max()))
     };
     let (index, members, version) = read().map_err(|error| io_error(path, &error.into()))?;
-    Ok(Some(Checked { index, members, version }))
+    Ok(Some(Checked { index, members, version, is_from_etcd: !records.is_sealed() }))
 }

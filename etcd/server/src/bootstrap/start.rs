@@ -8,7 +8,7 @@ use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
 use super::{defrag, format_0, founders, log, systemd};
 use crate::config::{Config, ConfigError, Settings};
-use crate::member::Member;
+use crate::member::{Member, Release};
 use crate::peer::PeerHandler;
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again};
@@ -21,11 +21,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 /// How long a member waits before it tries again to publish itself.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a member that has stopped its transport may take to end.
+const ENDING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Why the member does not start.
 #[derive(Debug, Error)]
@@ -40,6 +43,8 @@ enum StartError {
     Ports(#[from] PortsError),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+    #[error("cannot create a file in the folder `member` of the data directory: {0}")]
+    Hold(io::Error),
     /// The text of a [`NodeError`], with advice.
     #[error("{0}")]
     Node(String),
@@ -92,9 +97,14 @@ fn run(config: &Config) -> Result<(), StartError> {
     threads.handle.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Thread)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
-        ports.serve_members(&parts)?;
-        tokio::spawn(parts.clone().run_tasks());
         let (node, id) = (&parts.member.server.node, parts.member.id);
+        // This also fails if the member has ended already. Its own error then says why.
+        if let Err(error) = ports.serve_members(&parts)
+            && timeout(ENDING_TIME_MAX, node.ended()).await.is_err()
+        {
+            return Err(error.into());
+        }
+        tokio::spawn(parts.clone().run_tasks());
         tokio::select! {
             failed = serve(config, &parts, &mut ports) => failed,
             _ = terminate.recv() => stop(&parts).await,
@@ -116,8 +126,15 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let checked = dir.check();
     let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
     let founding = &config.founding;
-    if checked.map_err(failed)?.is_none() && founding.force_new_cluster {
-        warn!("ignored --force-new-cluster: the data directory has no log");
+    match checked.map_err(failed)? {
+        None if founding.force_new_cluster => {
+            warn!("ignored --force-new-cluster: the data directory has no log");
+        }
+        // After the first write to the database, nothing else shows that etcd has run here.
+        Some(it) if it.is_from_etcd && it.version < Some(ClusterVersion::NEWEST) => {
+            Release::hold(&config.data_dir()).map_err(StartError::Hold)?;
+        }
+        _ => {}
     }
     defrag::at_start(&dir.snap, founding.defrag_threshold_mib);
     let ports = Ports::open(config)?;
@@ -129,6 +146,7 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     node.clients = Some(threads.handle.clone());
     let kept = |count| if count == 0 { usize::MAX } else { count };
     node.wal.kept_segments = kept(founding.max_wals);
+    options.is_only_founder = config.founds_alone();
     options.learners_max = config.service.learners_max;
     options.kept_snapshots = kept(founding.max_snapshots);
     options.wal_dir.clone_from(&founding.wal_dir);

@@ -106,6 +106,12 @@ impl Config {
         self.data_dir.clone().unwrap_or_else(default)
     }
 
+    /// Returns whether the member would found a cluster without other members.
+    pub(crate) fn founds_alone(&self) -> bool {
+        self.initial_cluster_state == ClusterState::New
+            && self.initial_cluster.iter().all(|(name, _)| *name == self.name)
+    }
+
     /// Returns the settings for consensus.
     pub(crate) fn node(&self, id: MemberId, cluster: ClusterId) -> NodeConfig {
         let mut node = NodeConfig::new(id, cluster, self.data_dir());

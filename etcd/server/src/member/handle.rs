@@ -43,9 +43,8 @@ impl Member {
         state.set_bcrypt_cost(config.auth.bcrypt_cost);
         state.set_stores_checkpoints(config.upkeep.gates.stores_checkpoints());
         let chosen = config.versions.minor().map(ClusterVersion::of_minor);
-        let can_rise = state.cluster().version < Some(ClusterVersion::NEWEST);
         Self {
-            release: Release::new(chosen, &node.dir, can_rise && !state.store.is_verified()),
+            release: Release::new(chosen, node),
             id: node.id,
             cluster_id: node.cluster.0,
             timeout: node.request_timeout,

@@ -32,5 +32,6 @@ pub use applier::{Applied, Applier, Digest};
 pub(crate) use budget::{Permit, Share};
 pub(crate) use handle::Member;
 pub(crate) use propose::{propose, propose_entry};
+pub(crate) use release::Release;
 pub use server::Server;
 pub(crate) use turns::run_blocking;

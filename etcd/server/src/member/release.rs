@@ -10,33 +10,47 @@
 //! | it may have replaced the last etcd of the cluster's version | that version, so that this etcd can return |
 
 use crate::state::{Cluster, ClusterVersion};
+use raftwire_consensus::NodeConfig;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::warn;
 
-/// This empty file in the folder `member` keeps the third exception over restarts. etcd ignores it.
-const HOLD_FILE: &str = "raftwire-holds-version";
+/// This empty file in the data directory keeps the third exception over restarts. etcd ignores it.
+const HOLD_FILE: &str = "member/raftwire-holds-version";
 
 #[derive(Debug)]
 pub(crate) struct Release {
     /// The release that `RAFTWIRE_CLUSTER_VERSION` names.
     pub(crate) chosen: Option<ClusterVersion>,
     is_holding: AtomicBool,
-    folder: PathBuf,
+    /// Whether `chosen` may be below a version of the cluster that this member has not received yet.
+    is_unconfirmed: AtomicBool,
+    file: PathBuf,
 }
 
 impl Release {
-    /// `replaces_etcd` says that etcd has run last on the data directory `dir`.
-    pub(super) fn new(chosen: Option<ClusterVersion>, dir: &Path, replaces_etcd: bool) -> Self {
-        let folder = dir.join("member");
-        let file = folder.join(HOLD_FILE);
-        let create = || File::create(&file).and_then(|_| File::open(&folder)?.sync_all());
-        if replaces_etcd && let Err(error) = create() {
-            warn!("cannot create {}, so a restart may raise the version: {error}", file.display());
-        }
-        Self { chosen, is_holding: AtomicBool::new(replaces_etcd || file.exists()), folder }
+    /// Notes that the member replaces etcd on the data directory `dir`.
+    pub(crate) fn hold(dir: &Path) -> io::Result<()> {
+        File::create(dir.join(HOLD_FILE))?;
+        File::open(dir.join("member"))?.sync_all()
+    }
+
+    pub(super) fn new(chosen: Option<ClusterVersion>, node: &NodeConfig) -> Self {
+        let file = node.dir.join(HOLD_FILE);
+        let is_unconfirmed = (chosen.is_some() && node.join).into();
+        Self { chosen, is_holding: file.exists().into(), is_unconfirmed, file }
+    }
+
+    /// Returns whether the member must not tell its release yet. A leader of etcd 3.5 lowers the version for an older one.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the member knows the current version of the cluster.
+    pub(crate) fn confirm(&self) {
+        self.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
     /// Returns the release that this member counts as, or `None` if it leaves the choice to the others.
@@ -56,10 +70,9 @@ impl Release {
     /// Lets the version of the cluster follow the members of etcd from now on.
     pub(crate) fn stop_holding(&self) {
         self.is_holding.store(false, Ordering::Relaxed);
-        let file = self.folder.join(HOLD_FILE);
-        match fs::remove_file(&file) {
+        match fs::remove_file(&self.file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                warn!("cannot remove {}: {error}", file.display());
+                warn!("cannot remove {}: {error}", self.file.display());
             }
             _ => {}
         }

@@ -46,7 +46,7 @@ impl Server {
         let open = move |dir: &Path| create_database(&*files, dir).and_then(|()| open(dir));
         let mut options = options.clone();
         options.state_may_be_ahead = true;
-        options.is_only_founder = cluster_id([config.id]) == config.cluster;
+        options.is_only_founder &= cluster_id([config.id]) == config.cluster;
         Ok(Self { node: Node::start_with(config, &options, open, disk, adjust)? })
     }
 

@@ -46,7 +46,8 @@ async fn answer(member: &Arc<Member>, request: &HttpRequest) -> HttpResponse {
     let path = head.target.split('?').next().unwrap_or_default();
     let ids = (path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH));
     match (head.method.as_str(), path, ids) {
-        ("GET", VERSION, _) => json_response(versions::answer(member)),
+        ("GET", VERSION, _) => versions::answer(member)
+            .map_or_else(|| HttpResponse::error(503, "the member is starting"), json_response),
         ("GET", MEMBERS, _) => with_cluster(member, json_response(member.cluster().members_json())),
         ("GET", DOWNGRADE, _) => with_cluster(member, answer_downgrade(member).await),
         ("GET", HASH, _) => answer_hash(member, head.headers.get(CLUSTER_ID), body).await,

@@ -47,13 +47,16 @@ impl Claim {
     }
 }
 
-/// Returns the answer for another member.
-pub(super) fn answer(member: &Member) -> String {
+/// Returns the answer for another member, unless this one must not tell its release yet.
+pub(super) fn answer(member: &Member) -> Option<String> {
+    if member.release.is_unconfirmed() {
+        return None;
+    }
     let release = member.release.counts_as(&member.cluster());
     let older = release.filter(|it| *it < ClusterVersion::NEWEST).map(|it| it.to_string());
     let mut versions = member.versions(older.as_deref().unwrap_or(ETCD_VERSION));
     versions["raftwire"] = if release.is_some() { HOLDS } else { FOLLOWS }.into();
-    versions.to_string()
+    Some(versions.to_string())
 }
 
 impl Others {

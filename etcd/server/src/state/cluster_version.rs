@@ -47,10 +47,14 @@ impl ClusterVersion {
 
     /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
     ///
-    /// etcd 3.4 panics at the newer requests, also in the log of a cluster that returns to it from 3.5.
-    /// etcd 3.7 panics at the old ones.
+    /// etcd 3.4 panics at the newer requests, and the first releases of 3.7 at the old ones.
     pub(crate) fn needs_v2_requests(self) -> bool {
-        self.is_decided() && self < Self(3, 6)
+        self.is_before_3_5()
+    }
+
+    /// Returns whether etcd 3.4 can still take over a directory, and will then read its log.
+    pub(crate) fn can_return_to_3_4(self) -> bool {
+        self < Self(3, 6)
     }
 
     /// Returns whether etcd takes the members and the version from the snapshot and the log after it.

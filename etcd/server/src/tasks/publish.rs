@@ -17,16 +17,20 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The form of an entry with attributes or a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// That of etcd 3.4 and 3.5.
+    /// That of etcd 3.4.
     Old,
     New,
-    /// The new form, changed so that etcd 3.4 skips it. This is for members of an unknown release.
+    /// The new form, changed so that etcd 3.4 skips it. Every release survives it.
     Harmless,
 }
 
 impl Form {
     pub(super) fn of(version: ClusterVersion) -> Self {
-        if version.needs_v2_requests() { Self::Old } else { Self::New }
+        match (version.needs_v2_requests(), version.can_return_to_3_4()) {
+            (true, _) => Self::Old,
+            (false, true) => Self::Harmless,
+            (false, false) => Self::New,
+        }
     }
 
     /// Returns the form for a cluster whose version is not decided.
@@ -55,21 +59,17 @@ pub(crate) async fn publish(
     propose(member, Operation::MemberAttributes(request), form).await.map(|()| form)
 }
 
-/// Publishes the attributes again if the cluster turns out to have a member that has skipped the `form`.
+/// Publishes the attributes again if the cluster gets the version 3.4, whose members have skipped the `form`.
 pub(crate) async fn publish_again(
     member: &Member,
     others: &Others,
     attributes: MemberAttributes,
     mut form: Form,
 ) {
-    while form == Form::Harmless {
+    while form != Form::Old {
         sleep(PERIOD).await;
-        match member.cluster().decided_version().map(Form::of) {
-            Some(Form::Old) => {
-                form = publish(member, others, attributes.clone()).await.unwrap_or(form);
-            }
-            Some(_) => return,
-            None => {}
+        if member.cluster().version.is_some_and(ClusterVersion::needs_v2_requests) {
+            form = publish(member, others, attributes.clone()).await.unwrap_or(form);
         }
     }
 }
@@ -107,7 +107,7 @@ mod tests {
         for (claims, form) in [
             (&[ours, ours][..], Form::New),
             (&[ours, etcd(6)], Form::New),
-            (&[ours, etcd(5), etcd(6)], Form::Old),
+            (&[ours, etcd(5), etcd(6)], Form::Harmless),
             (&[ours, etcd(4), Claim::Unknown], Form::Old),
             (&[ours, ours, Claim::Unknown], Form::Harmless),
         ] {

@@ -20,6 +20,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
     tokio::join!(
         decide(member, others),
         end_downgrades(member, others),
+        confirm(member),
         hold(member, others),
         migrate(member)
     );
@@ -37,9 +38,10 @@ async fn decide(member: &Member, others: &Others) {
         if !is_final() && member.read().await.is_ok() {
             let (cluster, claims) = (member.cluster(), others.claims().await);
             if let Some(version) = next(cluster.version, cluster.downgrade_target(), &claims) {
-                let form = match cluster.decided_version() {
-                    Some(current) => Form::of(current.max(version)),
-                    None => Form::for_members(&claims),
+                let form = if version.is_decided() {
+                    Form::of(version)
+                } else {
+                    Form::for_members(&claims)
                 };
                 let request = ClusterVersionSetRequest { version: version.to_string() };
                 // If this fails, the next round tries again.
@@ -96,6 +98,16 @@ async fn end_downgrades(member: &Member, others: &Others) {
     }
 }
 
+/// Lets a member that joins with a chosen release tell it, once it knows the version of the cluster.
+async fn confirm(member: &Member) {
+    while member.release.is_unconfirmed() {
+        match member.read().await {
+            Ok(()) => member.release.confirm(),
+            Err(_) => sleep(PERIOD).await,
+        }
+    }
+}
+
 /// Holds the version of the cluster until it is clear that this member has not replaced the last etcd of that version.
 async fn hold(member: &Member, others: &Others) {
     let mut has_warned = false;
@@ -129,13 +141,23 @@ fn may_be_last_of(version: ClusterVersion, claims: &[Claim]) -> bool {
 /// Makes the directory fit for the release of the cluster's version, after each change of that version.
 async fn migrate(member: &Member) {
     let node = &member.server.node;
-    // An earlier release of this member has left the names and the version out of its snapshots.
+    // The snapshot of a restored backup lacks the version, and one of raftwire 0.1.0 the names too.
     let is_read = member.cluster().version.is_some_and(ClusterVersion::has_members_in_snapshot);
-    if is_read && !member.store().is_verified() && node.status().snapshot_index > 0 {
+    if is_read && node.status().snapshot_index > 0 {
+        while member.read().await.is_err() {
+            sleep(PERIOD).await;
+        }
         node.snapshot_now();
     }
+    let mut known = member.cluster().decided_version();
     loop {
         let cluster = member.cluster();
+        // A restart would judge the changes of members in the log by the rules of the new version.
+        let has_changed = known.is_some() && known != cluster.decided_version();
+        known = cluster.decided_version();
+        if has_changed && !cluster.needs_migration() {
+            node.snapshot_now();
+        }
         if cluster.needs_migration() && member.read().await.is_ok() {
             let applied = node.status().applied;
             node.snapshot_now();

@@ -7,7 +7,8 @@ use crate::support::site::{Program, Site, lead};
 use crate::support::until;
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::{
-    DowngradeAction, DowngradeRequest, DowngradeResponse, MemberListRequest, MembersResponse,
+    CompactionRequest, DowngradeAction, DowngradeRequest, DowngradeResponse, MemberListRequest,
+    MembersResponse,
 };
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use rustix::process::Signal;
@@ -141,6 +142,15 @@ fn the_version_rises_with_the_members_of_etcd() {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn replacing_the_last_old_member_does_not_finish_an_upgrade() {
     let mut sites = start([Etcd("3.5"), Etcd("3.6")], "3.5", &[]);
+    // This rewrites the database before the member opens it.
+    sites[0].flags.push("--experimental-bootstrap-defrag-threshold-megabytes=1".into());
+    let large =
+        PutRequest { key: "a".into(), value: vec![1; 1 << 20].into(), ..Default::default() };
+    let written = [(); 3].map(|()| sites[0].ask::<PutResponse>("KV/Put", &large));
+    put(&sites[0]);
+    let revision = written[2].header.unwrap().revision + 1;
+    // The answer is an error if an earlier attempt has compacted.
+    let _ = sites[0].call::<()>("KV/Compact", CompactionRequest { revision, physical: true });
     swap(&mut sites[0], Raftwire);
     wait_for_log(&sites[0], "has replaced the last etcd 3.5");
     swap(&mut sites[0], Raftwire);
@@ -150,6 +160,18 @@ fn replacing_the_last_old_member_does_not_finish_an_upgrade() {
     choose(&mut sites[0], "3.6");
     swap(&mut sites[0], Raftwire);
     sites[1].wait_for_version("3.6");
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn a_pinned_version_holds_beside_a_much_newer_etcd() {
+    let mut sites = Site::founders(["a", "b"], &[]);
+    choose(&mut sites[0], "3.5");
+    sites.iter_mut().zip([Raftwire, Etcd("3.7")]).for_each(|(site, program)| site.start(program));
+    sites[1].wait_for_version("3.5");
+    swap(&mut sites[0], Raftwire);
+    put(&sites[1]);
+    assert_eq!(published(&sites[1]), 2);
 }
 
 #[test]

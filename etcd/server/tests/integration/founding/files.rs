@@ -43,7 +43,8 @@ fn keeps_as_many_snapshots_as_the_flag_says() {
         (count() > 10).then_some(())
     });
     member.stop();
-    let _member = host.start(&["--max-snapshots=2"]);
+    // The stop may leave a file that the log does not name. It counts only after the next snapshot.
+    let _member = host.start(&["--max-snapshots=2", "--snapshot-count=2"]);
     until("the surplus is removed", || (count() == 2).then_some(()));
 }
 

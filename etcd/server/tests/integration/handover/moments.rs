@@ -3,7 +3,7 @@
 use super::{NAMES, put, revisions};
 use crate::support::site::{Program, Site};
 use crate::support::until;
-use raftwire_etcd::program::member_id;
+use raftwire_etcd::program::{cluster_id, member_id};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, Wal, WalOptions};
 use rustix::process::Signal;
@@ -64,4 +64,21 @@ fn starts_on_an_empty_log_with_or_without_a_database() {
     until("a put", || put(&c.client(), "after"));
     assert_eq!(revisions(&c), revisions(&a));
     assert!(c.log().contains("ahead of the log"));
+}
+
+#[test]
+fn the_first_founder_does_not_found_again_with_the_flags_of_a_larger_cluster() {
+    let [mut a, _b] = Site::founders(["a", "b"], &[]);
+    let id = member_id(&[a.peer_url().parse().unwrap()], "etcd-cluster");
+    let owner = Metadata { member: id.0, cluster: cluster_id([id]).0 };
+    fs::create_dir_all(a.data_dir().join("member/snap")).unwrap();
+    let dir = a.data_dir().join("member/wal");
+    let log = Wal::create(Arc::new(OsDisk::default()), &dir, owner, WalOptions::default());
+    log.unwrap().close().unwrap();
+    a.start(Program::Raftwire);
+    until("the start", || a.log().contains("accepting members").then_some(()));
+    a.end(Signal::KILL);
+    let disk = Arc::new(OsDisk::default());
+    let (_, replay) = Wal::open(disk, &dir, &Default::default(), WalOptions::default()).unwrap();
+    assert_eq!(replay.entries, []);
 }
