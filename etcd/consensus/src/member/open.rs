@@ -121,7 +121,8 @@ impl<S: StateMachine> Member<S> {
         let mut raft = Raft::new(raft_config(&config), stored)?;
         // If the state lacks the term of its last entry, that of the log is a lower bound.
         let last = raft.log().last();
-        if let Some(term) = unconfirmed_term.or((durable_index > last.index).then_some(last.term)) {
+        let lower_bound = (durable_index > last.index).then_some(last.term);
+        if let Some(term) = unconfirmed_term.or(lower_bound) {
             raft.expect_entry(Position { index: durable_index, term });
         }
         let replayed = last.index;
