@@ -1,11 +1,12 @@
 //! Applies the entries of the log to the state.
 
-use super::auth::{Access, AuthChange, Tokens};
+use super::auth::{AuthChange, Tokens};
+use super::checks::check_rights;
 use super::cluster::Cluster;
 use super::cluster_version::ClusterVersion;
 use super::entry::{self, Control, LEVELS_MAX, Meaning};
 use super::file::{io_error, open};
-use super::request::{Operation, User};
+use super::request::Operation;
 use super::txn::{LEVELS_USUAL, without_outer_ranges, without_reads};
 use super::unsupported::Unsupported;
 use super::v2_dump;
@@ -21,7 +22,6 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{io, thread};
-use tracing::warn;
 
 /// The stack that one level of a transaction may take.
 const LEVEL_STACK_BYTES: usize = 16 << 10;
@@ -38,7 +38,7 @@ pub(crate) struct State {
     cluster: RwLock<Arc<Cluster>>,
     /// Copies of what `cluster` has, so that a request needs no lock while there are no users and no alarms.
     auth_revision: AtomicU64,
-    has_alarm: AtomicBool,
+    pub(super) has_alarm: AtomicBool,
     saves_term: AtomicBool,
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.
@@ -128,24 +128,6 @@ impl State {
     pub(crate) fn rules(&self) -> ClusterVersion {
         let cluster = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
         cluster.decided_version().unwrap_or(ClusterVersion::NEWEST)
-    }
-
-    /// Returns whether users or alarms may refuse an operation. It takes no lock.
-    fn may_refuse(&self) -> bool {
-        self.auth_revision().is_some() || self.has_alarm.load(Ordering::Acquire)
-    }
-
-    /// Refuses an operation that the newest etcd refuses, if another member might apply it.
-    pub(crate) fn check_proposal(
-        &self,
-        operation: &Operation,
-        user: Option<&User>,
-    ) -> Result<(), Refusal> {
-        if !self.may_refuse() || !self.rules().may_overlook_refusals() {
-            return Ok(());
-        }
-        let user = user.map_or((&[][..], 0), |it| (it.name.as_bytes(), it.auth_revision));
-        self.check(operation, user, ClusterVersion::NEWEST)
     }
 
     fn change_cluster<T>(&self, change: impl FnOnce(&mut Cluster) -> T) -> T {
@@ -283,20 +265,6 @@ impl State {
         })
     }
 
-    /// Checks an operation against the alarms, and then against the rights of its user.
-    fn check(
-        &self,
-        operation: &Operation,
-        user: (&[u8], u64),
-        version: ClusterVersion,
-    ) -> Result<(), Refusal> {
-        let cluster = self.cluster();
-        cluster.alarms.check(operation, version)?;
-        check_rights(&cluster, user, version, |access| {
-            access.check_operation(&self.store, operation)
-        })
-    }
-
     fn control(&self, control: Control, entry: &[u8], now: Duration) -> Result<(), Refusal> {
         match control {
             Control::Alarm(request) => {
@@ -384,26 +352,4 @@ impl State {
         }
         response
     }
-}
-
-/// Runs a check of a user's rights as this release does. Warns if only a gap in that release lets the entry pass.
-fn check_rights(
-    cluster: &Cluster,
-    (name, revision): (&[u8], u64),
-    version: ClusterVersion,
-    check: impl Fn(Access<'_>) -> Result<(), Refusal>,
-) -> Result<(), Refusal> {
-    let Some(access) = cluster.auth.access(name, revision) else { return Ok(()) };
-    let is_suspended = cluster.alarms.suspend_rights(version);
-    if !is_suspended {
-        check(access.in_version(version))?;
-    }
-    if (is_suspended || version.checks_only_outer_keys()) && check(access).is_err() {
-        let user = String::from_utf8_lossy(name);
-        warn!(
-            "user-name" = &*user,
-            "applied a request without the rights for it, as etcd 3.4.23 does. Upgrade etcd"
-        );
-    }
-    Ok(())
 }

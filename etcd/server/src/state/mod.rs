@@ -13,6 +13,7 @@
 //! versions          the versions of the cluster and of the file, and downgrades
 //! v2_dump           the members and the version in a snapshot
 //! file              opens the database
+//! checks            alarms and rights refuse an operation
 //! apply             State: executes an entry
 //! ids               the ids of members and clusters
 //! ```
@@ -20,6 +21,7 @@
 mod alarms;
 mod apply;
 pub(crate) mod auth;
+mod checks;
 mod cluster;
 mod cluster_version;
 pub(crate) mod entry;
