@@ -15,7 +15,7 @@ use raftwire::raftpb::Entry;
 pub struct ChangeRules {
     /// A limit that replaces [`StartOptions::learners_max`](crate::StartOptions::learners_max).
     pub learners_max: Option<usize>,
-    /// Whether the list of members forgets that a member is a learner when its addresses change.
+    /// Whether the list of members forgets that a member is a learner when etcd changes its addresses.
     ///
     /// The member gets no vote by that, and it can never be promoted. etcd 3.4 has this fault.
     pub update_forgets_learner: bool,
@@ -73,7 +73,9 @@ impl<S: StateMachine> Referee<'_, S> {
             {
                 changed.clear_learner(*id);
             }
-            ([MemberChange::Update { id, .. }], _, Ok(())) if rules.update_forgets_learner => {
+            ([MemberChange::Update { id, .. }], _, Ok(()))
+                if rules.update_forgets_learner && !committed.names_learner() =>
+            {
                 changed.clear_learner(*id);
             }
             _ => result?,

@@ -75,14 +75,23 @@ struct JointJson {
 
 /// Returns the entry that proposes `change` for the client's `request`.
 pub(crate) fn propose(request: u64, change: &MemberChange) -> Result<Entry, ChangeError> {
-    propose_named(request, change, "")
+    propose_with(request, change, Described::default())
 }
 
-/// Returns an entry like [`propose`], with the name of the member. etcd names only its founders.
-pub(crate) fn propose_named(
+/// What an entry says about a member, beside the change itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Described<'a> {
+    /// etcd names only its founders.
+    pub(crate) name: &'a str,
+    /// Old releases of etcd take the role from an update too. Without this, they forget that the member is a learner.
+    pub(crate) is_learner: bool,
+}
+
+/// Returns an entry like [`propose`], with more about the member.
+pub(crate) fn propose_with(
     request: u64,
     change: &MemberChange,
-    name: &str,
+    Described { name, is_learner }: Described<'_>,
 ) -> Result<Entry, ChangeError> {
     let (entry_type, data) = match change {
         MemberChange::Joint(_) | MemberChange::LeaveJoint => {
@@ -92,7 +101,10 @@ pub(crate) fn propose_named(
             let (single, member) = single(change)?;
             let context = match change {
                 MemberChange::Remove { .. } => None,
-                _ => Some(json(&MemberJson { name: name.to_owned(), ..member })),
+                _ => {
+                    let is_learner = is_learner || member.is_learner;
+                    Some(json(&MemberJson { name: name.to_owned(), is_learner, ..member }))
+                }
             };
             let ConfChangeSingle { change_type, node_id } = single;
             let change = ConfChange { id: request, change_type, node_id, context };
@@ -143,6 +155,12 @@ impl CommittedChange {
             true => ChangeKind::Simple,
             false => ChangeKind::Joint,
         }
+    }
+
+    /// Returns whether the context calls the member a learner.
+    pub(crate) fn names_learner(&self) -> bool {
+        let member = self.context.as_deref().and_then(|it| parse::<MemberJson>(it).ok());
+        member.is_some_and(|member| member.is_learner)
     }
 
     /// Returns the member that the change adds, and the context that describes it.
@@ -285,7 +303,8 @@ mod tests {
     #[test]
     fn names_a_founder_as_etcd_does() {
         let change = MemberChange::AddVoter { id: MemberId(5), urls: urls() };
-        let committed = CommittedChange::read(&propose_named(0, &change, "a&b").unwrap()).unwrap();
+        let named = Described { name: "a&b", ..Described::default() };
+        let committed = CommittedChange::read(&propose_with(0, &change, named).unwrap()).unwrap();
         let context = r#"{"id":5,"peerURLs":["http://127.0.0.1:2380"],"name":"a\u0026b"}"#;
         assert_eq!(committed.addition(), Some((MemberId(5), context.into())));
     }

@@ -103,8 +103,6 @@ errors! {
     TooManyLearners = FailedPrecondition "etcdserver: too many learner members in cluster";
     NoClusterVersion = FailedPrecondition "etcdserver: cluster version not found during downgrade";
     DowngradeInProgress = FailedPrecondition "etcdserver: cluster has a downgrade job in progress";
-    LearnerUpdate = FailedPrecondition "etcdserver: cannot update a learner while a member may run etcd 3.4, \
-        3.5 before 3.5.31 or 3.6 before 3.6.12, which could never promote it; remove the learner and add it again";
     BadTransferee = FailedPrecondition "etcdserver: bad leader transferee";
 
     // This member cannot answer now.

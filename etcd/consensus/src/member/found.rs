@@ -2,7 +2,7 @@
 
 use super::NodeError;
 use super::open::InitialState;
-use crate::conf_change;
+use crate::conf_change::{self, Described};
 use crate::config::{Founder, NodeConfig, StartOptions};
 use crate::membership::{MemberChange, Members};
 use bytes::Bytes;
@@ -63,7 +63,7 @@ fn founding_state(founders: &[Founder], options: &StartOptions) -> Result<Stored
             true => MemberChange::AddLearner { id, urls },
         };
         let name = options.founder_names.get(&id.0).map_or("", String::as_str);
-        let entry = conf_change::propose_named(0, &change, name);
+        let entry = conf_change::propose_with(0, &change, Described { name, is_learner: false });
         let entry = entry.map_err(|error| NodeError::Change { index, error })?;
         Ok(Entry { index, term: 1, ..entry })
     };

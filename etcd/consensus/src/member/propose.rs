@@ -1,7 +1,7 @@
 //! Proposals of clients: requests, membership changes and reads.
 
 use super::{Member, ProposeError};
-use crate::conf_change;
+use crate::conf_change::{self, Described};
 use crate::membership::{ChangeRefused, MemberChange};
 use crate::state_machine::StateMachine;
 use bytes::Bytes;
@@ -49,7 +49,10 @@ impl<S: StateMachine> Member<S> {
     /// [`Refused`](ProposeError::Refused) if this member knows that the change is impossible, or
     /// [`Dropped`](ProposeError::Dropped).
     pub fn change(&mut self, request: u64, change: &MemberChange) -> Result<(), ProposeError> {
-        let entry = match conf_change::propose(request, change) {
+        let is_learner = matches!(change, MemberChange::Update { id, .. }
+            if self.members.get(*id).is_some_and(|member| member.is_learner));
+        let described = Described { name: "", is_learner };
+        let entry = match conf_change::propose_with(request, change, described) {
             Ok(entry) if !change.changes_no_vote() => entry,
             _ => return Err(ProposeError::Refused(ChangeRefused::Impossible)),
         };

@@ -7,7 +7,7 @@
 //! versions        tells and asks the releases of the members
 //! hashes          asks the other members for hashes of their data
 //! leader          forwards the requests that only the leader can answer
-//! learners        refuses changes of learners that old releases of etcd get wrong
+//! learners        refuses promotions that old releases of etcd would refuse
 //! renewal_queue   collects renewals of leases into batches
 //! renewals        forwards those batches
 //! lease_answers   answers the requests about leases

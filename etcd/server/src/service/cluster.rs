@@ -92,7 +92,6 @@ impl Cluster {
         request: MemberUpdateRequest,
     ) -> Result<MembersResponse, Error> {
         let (id, urls) = (MemberId(request.id), parse_urls(&request.peer_urls)?);
-        self.leader.check_update(id).await?;
         change(&self.member, MemberChange::Update { id, urls }).await?;
         Ok(self.members())
     }

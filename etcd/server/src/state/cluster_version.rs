@@ -86,13 +86,9 @@ impl ClusterVersion {
         self.is_before_3_5()
     }
 
-    /// Returns whether the release with this last number is free of that fault.
-    pub(crate) fn keeps_learners(self, patch: u32) -> bool {
-        match self {
-            Self(3, 5) => patch >= 31,
-            Self(3, 6) => patch >= 12,
-            _ => self > Self(3, 6),
-        }
+    /// Returns whether some releases of this version have that fault: 3.5 before 3.5.31, and 3.6 before 3.6.12.
+    pub(crate) fn may_forget_learners(self) -> bool {
+        self < Self(3, 7)
     }
 
     /// Returns whether an entry must have a new password itself.

@@ -64,10 +64,10 @@ fn compare(release: &'static str) {
     let learners = added(&etcd, &ours);
     assert!(learners.len() == 1 && learners[0].is_learner, "{learners:?}");
 
-    // etcd 3.4 forgets that the member is a learner. Then it has room for another one.
+    // etcd 3.4 forgets that the member is a learner, unless raftwire has the client. Then it has room for another one.
     let (id, forgets) = (learners[0].id, release == "3.4");
-    let refusal = update(&ours, id, moved.clone()).err().map(|status| status.code());
-    assert_eq!(refusal, forgets.then_some(Code::FailedPrecondition));
+    update(&ours, id, moved.clone()).unwrap();
+    assert!(added(&etcd, &ours)[0].is_learner);
     update(&etcd, id, moved).unwrap();
     add_learner(&etcd, &later);
     let before = added(&etcd, &ours);
