@@ -79,9 +79,9 @@ pub(super) fn ranges_with<'a>(
     all.filter(move |it| gives.contains(&it.perm_type)).map(range)
 }
 
-/// Returns whether the end of a range lies before its first key.
+/// Returns whether the end of a range is not after its first key.
 pub(super) fn is_backwards(key: &[u8], range_end: &[u8]) -> bool {
-    !range_end.is_empty() && range_end != NO_END && range_end < key
+    !range_end.is_empty() && range_end != NO_END && range_end <= key
 }
 
 /// Returns whether a permission covers any key. Old releases of etcd have stored permissions that do not.

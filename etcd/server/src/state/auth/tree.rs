@@ -1,4 +1,4 @@
-//! Decides as etcd does whether a user may name a range whose end lies before its first key.
+//! Decides as etcd does whether a user may name a range whose end is not after its first key.
 //!
 //! Such a range has no keys, but a refusal fails its whole transaction. etcd looks for a permission with the first key
 //! in a red-black tree, and skips each subtree whose root lies between the end and the key. So the answer depends on
@@ -106,6 +106,17 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_permission_without_keys_hides_the_others_from_an_empty_range() {
+        // etcd 3.4.23 stores the second permission. Then it refuses the range from `k` to `k`.
+        let range =
+            |(key, end): (&'static str, &'static str)| (key.into(), End::Before(end.into()));
+        let ranges = [("a", "z"), ("k", "k"), ("x", "y")].into_iter().map(range);
+        let tree = Tree::new(ranges, ClusterVersion::of_minor(4));
+        assert!(super::super::rights::is_backwards(b"k", b"k"));
+        assert!(!tree.finds(b"k", b"k") && tree.finds(b"j", b"j"));
+    }
 
     #[test]
     fn finds_what_the_tree_of_etcd_finds() {
