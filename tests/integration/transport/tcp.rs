@@ -108,6 +108,13 @@ async fn messages_sent_right_before_a_stop_arrive() {
         assert!(is_whole, "{} of 20 in round {round}", received.len());
         let of = |wanted| received.iter().filter(move |message| message.message_type == wanted);
         assert!(of(MessageType::APP).eq(&sent) && of(MessageType::VOTE).eq(&votes));
+        // The end of a stream arrives after its last message.
+        let closing = async {
+            while two.recorder.events("from 1 ended").len() < 2 {
+                sleep(ms(1)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), closing).await.unwrap();
         two.transport.stop().await;
         assert_eq!(
             two.recorder.events("from 1 ended: Closed").len(),
