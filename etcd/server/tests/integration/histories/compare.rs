@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::events::LIST;
 use super::member::Member;
-use super::requests::REVOKE;
+use super::requests::ALARM;
 use super::users::{PASSWORDS, ROOT};
 use crate::support::process::wait;
 use crate::support::until;
@@ -12,7 +12,8 @@ use prost::Message;
 use raftwire::raftpb::SnapshotMetadata;
 use raftwire_bolt::{Database, Options};
 use raftwire_etcd::messages::{
-    LeaseRevokeRequest, MemberListRequest, MembersResponse, SnapshotRequest, SnapshotResponse,
+    AlarmAction, AlarmRequest, AlarmType, MemberListRequest, MembersResponse, SnapshotRequest,
+    SnapshotResponse,
 };
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
@@ -79,10 +80,11 @@ impl Cluster {
             if running.iter().all(has_one) {
                 return Some(());
             }
-            // These entries change nothing, because the lease never exists.
+            // These entries change nothing, because the alarm is never raised. No other alarm refuses them.
+            let (action, alarm) = (AlarmAction::Deactivate as i32, AlarmType::NoSpace as i32);
+            let filler = AlarmRequest { action, member_id: 99, alarm };
             for _ in 0..8 {
-                let _: Result<(), _> =
-                    self.ask(running[0], ROOT, REVOKE, &LeaseRevokeRequest { id: 99 });
+                let _: Result<(), _> = self.ask(running[0], ROOT, ALARM, &filler);
             }
             None
         });

@@ -17,8 +17,8 @@ pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
-pub(super) const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
-const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
+const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
+pub(super) const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
 
 impl History {
     pub(super) fn send_requests(&mut self, count: usize) {
