@@ -67,7 +67,8 @@ pub struct TransportConfig {
     /// How many accepted connections may be open without a stream. 256 by default.
     ///
     /// Another connection closes the oldest one. Connections from peers' addresses are not counted. In addition,
-    /// each address may have at most 32. An address that belongs to a peer, or reads its stream, may have 2048.
+    /// each address may have at most 32. The limit is 2048 for the address of a peer, and for
+    /// an address at which a peer reads a stream. All such addresses together may have 8192.
     pub connections_max: usize,
     /// Answers requests that are not for raft, such as `/version`. By default they get 404.
     pub http_handler: Option<Arc<dyn HttpHandler>>,

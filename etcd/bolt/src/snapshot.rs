@@ -57,7 +57,7 @@ impl Snapshot {
         store.check_seal(meta, &scan.space, &scan.free_list).map(drop)
     }
 
-    /// Returns whether this crate has made the commit. One of bbolt has no checksums.
+    /// Returns whether this crate has written the last commit. A commit that bbolt has written has no checksums.
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.version.meta.seal != crate::meta::Seal::None

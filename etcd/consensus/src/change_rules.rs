@@ -65,8 +65,8 @@ impl<S: StateMachine> Referee<'_, S> {
                     return Err(ChangeRefused::TooMany);
                 }
             }
-            // A client may add a voter with the id of a learner that was refused just before. The
-            // state has that id, so the replay has admitted the learner.
+            // Before the restart, this id was refused as a learner and then added as a voter. The saved
+            // members have the id, so the replay has wrongly added the learner. Make it the voter.
             ([MemberChange::AddVoter { id, .. }], _, Err(ChangeRefused::Exists(_)))
                 if is_learner(members, *id) == Some(true)
                     && saved.is_some_and(|saved| is_learner(&saved, *id) == Some(false)) =>

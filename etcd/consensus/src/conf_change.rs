@@ -87,7 +87,7 @@ pub(crate) struct Described<'a> {
     pub(crate) is_learner: bool,
 }
 
-/// Returns an entry like [`propose`], with more about the member.
+/// Returns an entry like [`propose`], which also has the name and the role of the member.
 pub(crate) fn propose_with(
     request: u64,
     change: &MemberChange,

@@ -125,7 +125,7 @@ pub struct Members {
     removed: BTreeSet<u64>,
     /// The member that the last change has added, and the context of that entry.
     addition: Option<(MemberId, Bytes)>,
-    /// The last learners that the limit has kept out, oldest first.
+    /// The last learners that were refused because of the limit of learners, oldest first.
     turned_away: Vec<(MemberId, Vec<PeerUrl>)>,
 }
 
@@ -193,7 +193,7 @@ impl Members {
         self.known.entry(id.0).and_modify(|known| known.is_learner = false);
     }
 
-    /// Remembers a learner that the limit has kept out.
+    /// Remembers a learner that was refused because of the limit of learners.
     pub(crate) fn turn_away(&mut self, id: MemberId, urls: Vec<PeerUrl>) {
         if self.turned_away.len() >= TURNED_AWAY_MAX {
             self.turned_away.remove(0);
@@ -242,7 +242,7 @@ impl Members {
                     .insert(id.0, MemberInfo { urls: urls.clone(), is_learner, is_leaving: false });
             }
             MemberChange::Promote { id } => {
-                // A leader promotes only its own learners. So it has admitted this one, by another
+                // A leader promotes only learners that it knows. So it has accepted this one, with a higher
                 // limit. The voters must not differ from those of the leader.
                 let turned_away = self.turned_away.iter().rfind(|(other, _)| other == id);
                 if let Some((_, urls)) = turned_away.filter(|_| !self.has_had(*id)) {

@@ -243,7 +243,7 @@ pub(crate) mod tests {
         pub(crate) told: Told,
     }
 
-    /// What a test lets the state machine say beyond its file.
+    /// The values that a test sets for `durable_term`, `change_rules` and `saved_members`.
     #[derive(Clone, Debug, Default)]
     pub(crate) struct Told {
         pub(crate) durable_term: Option<u64>,

@@ -76,7 +76,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, value_name = "DIR")]
     disk: Option<PathBuf>,
 
-    /// Also exit with 1 if a figure misses its goal
+    /// Exit with status 1 also if a measured figure misses its goal
     #[arg(long, global = true)]
     strict: bool,
 

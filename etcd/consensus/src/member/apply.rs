@@ -213,7 +213,7 @@ impl<S: StateMachine> Member<S> {
             }
             MemberChange::Promote { id } => {
                 info!(member = %id, "promoted a learner to a voter");
-                // The limit of learners may have kept it out until now.
+                // This member may have refused the learner earlier, and then does not know its addresses.
                 if was_unknown && let Some(known) = self.members.get(*id).cloned() {
                     warn!(member = %id, "the leader allows more learners than this member");
                     self.set_peer(*id, &known.urls);

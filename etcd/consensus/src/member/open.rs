@@ -119,7 +119,7 @@ impl<S: StateMachine> Member<S> {
             force_new_cluster(&config, &mut wal, &mut stored, &members, &referee)?;
         }
         let mut raft = Raft::new(raft_config(&config), stored)?;
-        // If the state lacks the term of its last entry, that of the log is a lower bound.
+        // The state may not know the term of its last entry. That term is at least the last term in the log.
         let last = raft.log().last();
         let lower_bound = (durable_index > last.index).then_some(last.term);
         if let Some(term) = unconfirmed_term.or(lower_bound) {

@@ -76,7 +76,7 @@ pub(super) fn restart<S: StateMachine>(
 
 /// Returns whether the state has kept an old `term` while it applied the entry at `index`, as etcd 3.4 does.
 ///
-/// No log has a newer entry in the place of a committed one.
+/// The state has only committed entries, and raft never replaces those. So a higher term in the log is the right one.
 pub(super) fn is_stale(
     options: &StartOptions,
     stored: &StoredState,
@@ -102,7 +102,7 @@ pub(super) fn catch_up_commit(
         return Ok(());
     }
     let logged = stored.entries.iter().rfind(|entry| entry.index == index).map(|entry| entry.term);
-    // A forced member has no leader that would send the entries again.
+    // With `force_new_cluster` there is no leader that could send the entries again.
     if options.state_may_be_ahead && !options.force_new_cluster {
         if logged.is_none() {
             info!(index, "the state is ahead of the log: the leader will send the missing entries");

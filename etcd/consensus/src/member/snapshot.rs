@@ -107,7 +107,7 @@ impl<S: StateMachine> Member<S> {
     }
 
     /// Returns whether the state machine is at the last applied entry. After a restart it is
-    /// further for a while.
+    /// ahead, until the log has been replayed.
     fn is_state_exact(&self) -> bool {
         !self.is_applying && self.applied.index >= self.durable_index.max(1)
     }

@@ -53,7 +53,7 @@ impl SnapshotDir {
         Ok(loaded.snapshot)
     }
 
-    /// Removes the states of older snapshots, and keeps at most twice as many files as it should.
+    /// Removes the databases that came with older snapshots. Keeps at most twice the configured number of snapshot files.
     ///
     /// Call it only after the log has a record of `newest`. Otherwise no usable snapshot might be
     /// left.

@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::warn;
 
-/// This empty file in the data directory keeps the third exception over restarts. etcd ignores it.
+/// This empty file in the data directory says that the member may have replaced the last etcd of the
+/// cluster's version. So a restart does not forget that. etcd ignores the file.
 const HOLD_FILE: &str = "member/raftwire-holds-version";
 
 #[derive(Debug)]
@@ -43,7 +44,9 @@ impl Release {
         Self { chosen, is_holding: file.exists().into(), is_unconfirmed, file }
     }
 
-    /// Returns whether the member must not tell its release yet. A leader of etcd 3.5 lowers the version for an older one.
+    /// Returns whether the member must not report its release yet.
+    ///
+    /// A leader of etcd 3.5 lowers the version of the cluster if a member reports 3.4.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_unconfirmed.load(Ordering::Relaxed)
     }

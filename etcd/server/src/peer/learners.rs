@@ -33,7 +33,7 @@ impl LeaderClient {
         membership::promote(&self.member, id).await
     }
 
-    /// Returns whether `id` is a learner, in a cluster that may have such a release.
+    /// Returns whether `id` is a learner, and the cluster may have a release of etcd that forgets learners.
     fn is_at_risk(&self, id: MemberId) -> bool {
         let may_forget =
             self.member.cluster().version.is_none_or(ClusterVersion::may_forget_learners);

@@ -169,7 +169,7 @@ impl Kv {
         check_quota(member, cost).await?;
         let mut user = caller.user(member)?;
         if member.state().check_proposal(&operation, user.as_ref()).is_err() {
-            // This member may lag behind a grant or a disarming. The box keeps the future of each put small.
+            // This member may not have applied a new right or the end of an alarm yet. The box keeps the future of each put small.
             Box::pin(member.read()).await?;
             user = caller.user(member)?;
             member.state().check_proposal(&operation, user.as_ref())?;

@@ -25,7 +25,7 @@ pub(crate) struct Alarms {
 /// The last change of a type of alarm. etcd 3.4 and 3.5 keep it in memory, and act only on this change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Change {
-    /// There was none since the database was loaded. All alarms count.
+    /// No type was raised or disarmed since the database was loaded. All alarms count.
     #[default]
     Loaded,
     /// The first alarm of this type was raised. Only this type counts.

@@ -143,7 +143,7 @@ impl Cluster {
         self.save_voters(store);
     }
 
-    /// Writes who votes. No member reads that, but it is part of the hash of etcd's database.
+    /// Writes the list of voters and learners. No member reads it, but it is part of the hash of etcd's database.
     pub(super) fn save_voters(&self, store: &Store) {
         #[derive(Serialize)]
         struct Voters {

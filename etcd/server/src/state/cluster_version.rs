@@ -47,7 +47,7 @@ impl ClusterVersion {
 
     /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
     ///
-    /// etcd 3.4 panics at the newer requests, and the first releases of 3.7 at the old ones.
+    /// etcd 3.4 panics at the v3 form of these entries. The first releases of 3.7 panic at the v2 form.
     pub(crate) fn needs_v2_requests(self) -> bool {
         self.is_before_3_5()
     }
@@ -86,7 +86,9 @@ impl ClusterVersion {
         self.is_before_3_5()
     }
 
-    /// Returns whether some releases of this version have that fault: 3.5 before 3.5.31, and 3.6 before 3.6.12.
+    /// Returns whether some releases of this version list a learner as a voter once its addresses change.
+    ///
+    /// These are 3.4, 3.5 before 3.5.31, and 3.6 before 3.6.12.
     pub(crate) fn may_forget_learners(self) -> bool {
         self < Self(3, 7)
     }

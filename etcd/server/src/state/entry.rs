@@ -64,7 +64,7 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
         let field = field?;
         match (field.tag, field.bytes) {
             (HEADER, Some(header)) => id = last_number(header, 1)?,
-            // etcd writes one operation. If an entry has more, one about the cluster counts.
+            // etcd writes one operation. If an entry has more, a version, attributes or a downgrade come first.
             (tag, Some(request)) if meaning.is_none() || (1300..=1302).contains(&tag) => {
                 meaning = read_request(data, tag, request, levels_max)?;
             }

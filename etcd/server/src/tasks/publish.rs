@@ -17,10 +17,10 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The form of an entry with attributes or a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// That of etcd 3.4.
+    /// A request of the v2 API, as etcd 3.4 writes it.
     Old,
     New,
-    /// The new form, changed so that etcd 3.4 skips it. Every release survives it.
+    /// The new form, changed so that etcd 3.4 skips it. No release panics at it.
     Harmless,
 }
 

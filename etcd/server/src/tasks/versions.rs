@@ -98,7 +98,7 @@ async fn end_downgrades(member: &Member, others: &Others) {
     }
 }
 
-/// Lets a member that joins with a chosen release tell it, once it knows the version of the cluster.
+/// Waits until a joining member knows the version of the cluster. Only then may it report `RAFTWIRE_CLUSTER_VERSION`.
 async fn confirm(member: &Member) {
     while member.release.is_unconfirmed() {
         match member.read().await {

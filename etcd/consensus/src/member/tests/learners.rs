@@ -18,7 +18,7 @@ fn restart(dir: &Path, member: Member, learners_max: usize) -> Member {
     start(dir, learners_max, Told { members, ..Told::default() })
 }
 
-/// Lets member 2 commit a change, and returns its result here.
+/// Delivers a change that the leader, member 2, has committed. Returns whether `member` accepts it.
 fn commit(member: &mut Member, change: &MemberChange) -> Result<(), ChangeRefused> {
     let last = member.raft.log().last();
     let index = last.index + 1;

@@ -24,7 +24,7 @@ pub(in crate::bootstrap) struct Unresolved {
 
 /// Returns which of the `members` has one of the `wanted` lists of addresses.
 ///
-/// Host names are resolved only if no member has exactly the same text as a wanted list.
+/// The function first compares the addresses as text. Only if no member matches does it resolve host names.
 pub(in crate::bootstrap) async fn position(
     members: &[Vec<PeerUrl>],
     wanted: &[&[PeerUrl]],

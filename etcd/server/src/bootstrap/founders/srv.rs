@@ -59,7 +59,7 @@ async fn add(
         }
     }
     if same.is_empty() {
-        // A record has no name, so etcd numbers them.
+        // An SRV record has no name for its member, so etcd uses the position as the name.
         founders.names.push(founders.others.len().to_string());
         founders.others.push(vec![url]);
     } else if same.iter().any(|own| own.is_tls() == url.is_tls()) {

@@ -23,7 +23,7 @@ pub(crate) struct VersionConfig {
 }
 
 impl VersionConfig {
-    /// Returns the second number of the release that the variable names.
+    /// Returns the minor version that the variable names: 5 for `3.5`.
     pub(crate) fn minor(&self) -> Option<u32> {
         let text = self.text();
         let names = |minor: &u32| text == format!("3.{minor}") || text == format!("3.{minor}.0");

@@ -19,7 +19,7 @@ pub(crate) struct Access<'a> {
     has_name: bool,
     /// The revision of the users at which a member has recognised this one. It is 0 without a user.
     recognised_at: u64,
-    /// The release whose checks these are.
+    /// The release of etcd whose checks of rights apply.
     version: ClusterVersion,
 }
 

@@ -28,7 +28,7 @@ impl Sorter<'_> {
         self.items[left].key < self.items[right].key
     }
 
-    /// Sorts a part. After `attempts` uneven splits, it changes to heapsort.
+    /// Sorts the items in `part` with quicksort. After `attempts` splits into very unequal halves, it uses heapsort.
     fn sort(&mut self, mut part: Range<usize>, mut attempts: u32) {
         let (mut was_even, mut was_split) = (true, true);
         while part.len() > SHORT {

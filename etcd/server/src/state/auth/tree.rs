@@ -12,7 +12,7 @@ struct Node {
     /// An empty first key counts as the largest one.
     begin: End,
     end: End,
-    /// The left and the right one.
+    /// The left and the right child.
     children: [Option<usize>; 2],
     is_red: bool,
 }

@@ -101,7 +101,7 @@ fn compare(cluster: &Mixed, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Case
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
-/// Waits until both members have applied all entries, and the leader counts the time of the leases.
+/// Waits until both members have applied all entries, and the leader knows how long each lease still lives.
 fn settle(cluster: &Mixed, leader: &Member) {
     for member in &cluster.members {
         let read = request("GET /downgrade/enabled");
