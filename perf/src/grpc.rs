@@ -11,12 +11,16 @@ use h2::{RecvStream, SendStream};
 use prost::Message;
 use raftwire::tls::Tls;
 use raftwire::transport::BoxSocket;
+use raftwire_etcd::messages::{CompactionRequest, CompactionResponse};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::codegen::http::{HeaderMap, Request};
 
 /// The flow control window. It is so large that no response waits for the client.
 const WINDOW_BYTES: u32 = 64 << 20;
+
+/// The most memory that is reserved for a message before it has arrived.
+const RESERVED_BYTES_MAX: usize = 4 << 20;
 
 /// The size of a message's prefix: a flag for compression, and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -27,7 +31,8 @@ pub(crate) fn frame(message: &impl Message) -> Bytes {
     let mut frame = Vec::with_capacity(PREFIX_BYTES + length);
     frame.push(0);
     frame.extend(u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
-    frame.extend(message.encode_to_vec());
+    // A vector has room for any message.
+    let _ = message.encode(&mut frame);
     frame.into()
 }
 
@@ -100,6 +105,12 @@ impl Channel {
         let answer = self.method(name)?.call(frame(request)).await?;
         T::decode(answer).map_err(|error| error.to_string())
     }
+
+    /// Removes old versions, and waits until they have left the member's database.
+    pub(crate) async fn compact(&self, revision: i64) -> Result<(), String> {
+        let request = CompactionRequest { revision, physical: true };
+        self.ask::<CompactionResponse>("KV/Compact", &request).await.map(drop)
+    }
 }
 
 /// A method of a member.
@@ -168,6 +179,9 @@ impl Call {
                     self.received.advance(PREFIX_BYTES);
                     return Ok(self.received.split_to(length).freeze());
                 }
+                // A buffer that grows step by step would copy a page of a list several times.
+                let missing = PREFIX_BYTES + length - self.received.len();
+                self.received.reserve(missing.min(RESERVED_BYTES_MAX));
             }
             if !self.read().await? {
                 return Err("the call ended without an answer".to_owned());

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::scratch::Scratch;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BenchError {
     #[error("{}: {source}", path.display())]
@@ -37,5 +39,37 @@ impl BenchError {
     /// Returns 1 for wrong answers and malformed input, and 2 for other errors.
     pub(crate) fn exit_status(&self) -> u8 {
         if matches!(self, Self::Capture { .. } | Self::WrongAnswer { .. }) { 1 } else { 2 }
+    }
+}
+
+/// Why a run of clients is not valid.
+#[derive(Debug)]
+pub(crate) enum Fault {
+    Failed(String),
+    Wrong(String),
+}
+
+impl Fault {
+    /// Names the contender and its load, and adds the end of the members' logs.
+    pub(crate) fn of(self, contender: &str, load: &str, scratch: &Scratch) -> BenchError {
+        match self {
+            Self::Wrong(what) => BenchError::wrong(contender, load, what),
+            Self::Failed(reason) => BenchError::Process {
+                name: format!("{contender}, {load}"),
+                reason: scratch.explain(reason),
+            },
+        }
+    }
+}
+
+impl From<String> for Fault {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
+impl From<prost::DecodeError> for Fault {
+    fn from(error: prost::DecodeError) -> Self {
+        Self::Wrong(error.to_string())
     }
 }

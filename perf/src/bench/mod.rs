@@ -10,15 +10,18 @@ mod database;
 pub(crate) mod error;
 mod etcd;
 pub(crate) mod machine;
+mod objects;
 mod pace;
 pub(crate) mod process;
 mod progress;
 pub(crate) mod report;
 pub(crate) mod scratch;
+mod server;
 mod shape;
 mod stream;
 mod syscalls;
 mod turn;
+mod usage;
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -120,7 +123,7 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
     let settings = &args.settings;
     let mut report = begin(settings);
     let mut all = vec![
-        PartArgs::Client(client::Options::main()),
+        PartArgs::Client(client::Options::beside_other_parts()),
         PartArgs::Codec(codec::Options::default()),
         PartArgs::Stream(stream::Options::default()),
         PartArgs::Commit(commit::Options::default()),

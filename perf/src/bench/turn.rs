@@ -21,7 +21,8 @@ pub(crate) struct Settings {
     pub(crate) full: bool,
 
     /// Time of one measurement: one contender, operation, input and repetition [default: codec
-    /// 40ms, stream 100ms, commit 250ms; with --full 250ms, 1s and 3s]
+    /// 40ms, stream 100ms, commit and client 250ms; with --full 250ms, 1s and 3s. Clients take 1s
+    /// with --against, and twice as long for slow loads]
     #[arg(long, global = true, value_name = "TIME", value_parser = time)]
     duration: Option<Duration>,
 
@@ -122,6 +123,8 @@ pub(crate) struct Turn {
 
 /// A percentile is shown only if this many operations took longer.
 pub(crate) const SAMPLES_BEYOND_MIN: f64 = 100.0;
+/// The same for clients, whose slowest loads have only some hundred operations in a second.
+pub(crate) const FEW_SAMPLES_BEYOND_MIN: f64 = 25.0;
 
 /// Adds the figures of all turns to `row`.
 pub(crate) fn summarize(row: &mut Row, turns: &[Turn]) {
@@ -135,13 +138,7 @@ pub(crate) fn summarize(row: &mut Row, turns: &[Turn]) {
     row.set(&FOLLOWER_CPU, mean(turns, |turn| turn.followers.cpu_us));
     row.set(&FOLLOWER_ALLOCATIONS, mean(turns, |turn| turn.followers.allocations));
     row.set(&ALLOCATED, mean(turns, |turn| consumed(turn).allocated_bytes));
-    for (at, (measure, beyond)) in
-        [(&P50, 0.5), (&P99, 0.01), (&P999, 0.001)].into_iter().enumerate()
-    {
-        if row.samples as f64 * beyond >= SAMPLES_BEYOND_MIN {
-            row.set(measure, turns.iter().filter_map(|turn| turn.latencies_us.get(at).copied()));
-        }
-    }
+    set_percentiles(row, turns, SAMPLES_BEYOND_MIN);
     let max = turns.iter().filter_map(|turn| turn.latencies_us.get(3).copied()).reduce(f64::max);
     row.set(&MAX, max);
     if turns.iter().all(|turn| turn.fsyncs.is_some()) {
@@ -155,6 +152,17 @@ pub(crate) fn summarize(row: &mut Row, turns: &[Turn]) {
     row.set(&MEMORY, most(|bytes| bytes.iter().sum()));
     row.set(&LEADER_MEMORY, most(|bytes| bytes[0]));
     row.set(&FOLLOWER_MEMORY, most(|bytes| bytes[1..].iter().copied().max().unwrap_or(0)));
+}
+
+/// Adds each percentile that at least `beyond_min` operations exceed.
+pub(crate) fn set_percentiles(row: &mut Row, turns: &[Turn], beyond_min: f64) {
+    for (at, (measure, beyond)) in
+        [(&P50, 0.5), (&P99, 0.01), (&P999, 0.001)].into_iter().enumerate()
+    {
+        if row.samples as f64 * beyond >= beyond_min {
+            row.set(measure, turns.iter().filter_map(|turn| turn.latencies_us.get(at).copied()));
+        }
+    }
 }
 
 /// Returns the mean over all operations. Counts have no noise that a median would remove.

@@ -173,7 +173,11 @@ fn an_open_loop_keeps_its_rate_on_five_members() {
 
 #[test]
 fn measures_a_cluster_through_its_api() {
-    let report = measure_on_disk("client", &["--clients", "16", "--duration", "100ms"]);
+    let options = ["--clients", "16", "--duration", "100ms"];
+    let report = measure_on_disk(
+        "client",
+        &[&options[..], &["--operation", "put,range,mixed,watch,keep-alive"]].concat(),
+    );
     let rows = list(&report, "rows");
     let operations: Vec<&str> = rows.iter().map(|row| text(row, "operation")).collect();
     assert_eq!(operations, ["put", "range", "mixed", "watch", "lease keep-alive"]);
@@ -193,6 +197,28 @@ fn measures_a_cluster_through_its_api() {
     let row = &list(&report, "rows")[0];
     // Two repetitions of 300 ms. No operation that was due may be left out.
     assert_eq!((text(row, "input"), &row["samples"]), ("256 clients, 200/s", &120.into()));
+}
+
+#[test]
+fn measures_what_kubernetes_does() {
+    let options = ["--operation", "kubernetes,list", "--objects", "600", "--duration", "100ms"];
+    let report = measure_on_disk("client", &options);
+    let rows = list(&report, "rows");
+    let loads = rows.iter().map(|row| format!("{} {}", text(row, "operation"), text(row, "input")));
+    let expected = [
+        "kubernetes 64 clients of 4KiB, 600 objects, TLS",
+        "kubernetes 64 clients of 4KiB, 500/s, 600 objects, TLS",
+        "list 4 clients of 4KiB, 600 objects, TLS",
+    ];
+    assert_eq!(loads.collect::<Vec<_>>(), expected);
+    for row in rows {
+        for name in ["rate", "cpu", "context_switches", "memory", "same_work_memory"] {
+            assert!(expect(row, name) > 0.0, "{name}: {row}");
+        }
+    }
+    assert!(expect(&rows[0], "written") >= 3.0 * 4096.0, "{}", rows[0]);
+    // Two repetitions of 100 ms.
+    assert_eq!(rows[1]["samples"], 100);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -10,8 +11,11 @@ use hdrhistogram::Histogram;
 use prost::Message;
 use raftwire_mvcc::messages::{KeyValue, PutRequest, RangeRequest, RangeResponse};
 
+use super::kubernetes::{Caches, Lister, Updater};
 use super::options::{Load, Operation};
 use super::streams::{Lease, Watchers};
+use crate::bench::error::Fault;
+use crate::bench::objects::Objects;
 use crate::bench::pace::{Pace, latencies};
 use crate::grpc::{Channel, Method, PREFIX_BYTES, Target, frame};
 
@@ -28,27 +32,37 @@ const KEY_AT: usize = PREFIX_BYTES + 2;
 /// The first bytes of each value say how often its client has put the key.
 pub(super) const COUNT_BYTES: usize = 8;
 
-/// Why a run is not valid.
-#[derive(Debug)]
-pub(super) enum Fault {
-    Failed(String),
-    Wrong(String),
-}
+/// A compaction begins when this part of a turn is over.
+const COMPACTION_PART: u32 = 4;
 
-impl From<String> for Fault {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
-    }
+/// How long a run lasts.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Length {
+    WarmUp(Duration),
+    /// Kubernetes compacts only in these runs.
+    Turn(Duration),
+    Operations(u64),
 }
 
 /// The results of all clients in a run.
 pub(super) struct Run {
-    pub(super) pace: Pace,
+    pace: Pace,
+    /// How many more operations may begin.
+    left: Cell<u64>,
+    /// The time until the last response or event.
+    pub(super) seconds: Cell<f64>,
     pub(super) latencies: RefCell<Histogram<u64>>,
     pub(super) puts: Cell<u64>,
 }
 
 impl Run {
+    /// Returns when the next operation begins, or nothing if the run is over.
+    async fn next(&self, last_ended: Instant) -> Result<Option<Instant>, String> {
+        let Some(left) = self.left.get().checked_sub(1) else { return Ok(None) };
+        self.left.set(left);
+        self.pace.next(last_ended).await.map_err(|error| error.to_string())
+    }
+
     pub(super) fn record(&self, began: Instant) {
         let ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.latencies.borrow_mut().saturating_record(ns);
@@ -59,17 +73,25 @@ impl Run {
 pub(super) struct Clients {
     clients: Vec<Client>,
     rate: u64,
+    caches: Option<Caches>,
 }
 
 enum Client {
     Keys(Keys),
     Lease(Lease),
     Watchers(Watchers),
+    Updater(Updater),
+    Lister(Lister),
 }
 
 impl Clients {
     /// Connects clients to all members in turn, beginning with the first member.
-    pub(super) async fn connect(load: &Load, members: &[Target], seed: u64) -> Result<Self, Fault> {
+    pub(super) async fn connect(
+        load: &Load,
+        members: &[Target],
+        objects: &Rc<Objects>,
+        seed: u64,
+    ) -> Result<Self, Fault> {
         let count = load.clients as usize;
         let connections = match load.operation {
             Operation::Watch => WATCH_CONNECTIONS,
@@ -80,7 +102,21 @@ impl Clients {
         let connect = members.iter().cycle().take(connections).cloned().map(Channel::connect);
         let channels = try_join_all(connect).await?;
         let spread = || channels.iter().cycle().take(count);
+        let mut caches = None;
         let clients = match load.operation {
+            Operation::Kubernetes => {
+                let members = try_join_all(members.iter().cloned().map(Channel::connect)).await?;
+                caches = Some(Caches::start(objects, &members).await?);
+                let new = |(at, channel)| Updater::new(objects, channel, (at, count), seed);
+                spread()
+                    .enumerate()
+                    .map(|it| new(it).map(Client::Updater))
+                    .collect::<Result<_, _>>()?
+            }
+            Operation::List => {
+                let listers = spread().map(|channel| Lister::new(objects, channel));
+                listers.map(|it| it.map(Client::Lister)).collect::<Result<_, _>>()?
+            }
             Operation::Watch => {
                 let keys = Keys::new(&channels[0], load, 0..1, seed)?;
                 vec![Client::Watchers(Watchers::start(keys, &channels, count).await?)]
@@ -102,17 +138,36 @@ impl Clients {
                 clients.into_iter().map(Client::Keys).collect()
             }
         };
-        Ok(Self { clients, rate: load.rate.unwrap_or(0) })
+        Ok(Self { clients, rate: load.rate.unwrap_or(0), caches })
     }
 
-    /// Runs until the time is up and all operations are done.
-    pub(super) async fn run(&mut self, length: Duration) -> Result<Run, Fault> {
+    /// Runs until the length is reached and all operations are done.
+    pub(super) async fn run(&mut self, length: Length) -> Result<Run, Fault> {
+        let (time, operations) = match length {
+            Length::WarmUp(time) | Length::Turn(time) => (time, u64::MAX),
+            Length::Operations(operations) => (Duration::MAX, operations),
+        };
         let run = Run {
             latencies: RefCell::new(latencies().map_err(|error| error.to_string())?),
             puts: Cell::new(0),
-            pace: Pace::new(length, self.rate).map_err(|error| error.to_string())?,
+            left: Cell::new(operations),
+            seconds: Cell::new(0.0),
+            pace: Pace::new(time, self.rate).map_err(|error| error.to_string())?,
         };
-        try_join_all(self.clients.iter_mut().map(|client| client.run(&run))).await?;
+        let Self { clients, caches, .. } = self;
+        let compacts = caches.as_ref().filter(|_| matches!(length, Length::Turn(_)));
+        let compaction = compacts.map(|caches| caches.compaction(time / COMPACTION_PART));
+        let operations = async {
+            let all = try_join_all(clients.iter_mut().map(|client| client.run(&run)));
+            let all = async { all.await.map(drop) };
+            match caches {
+                Some(caches) => caches.follow(all).await?,
+                None => all.await?,
+            }
+            run.seconds.set(run.pace.began.elapsed().as_secs_f64());
+            Ok(())
+        };
+        tokio::try_join!(operations, try_join_all(compaction))?;
         Ok(run)
     }
 }
@@ -120,11 +175,20 @@ impl Clients {
 impl Client {
     async fn run(&mut self, run: &Run) -> Result<(), Fault> {
         let mut ended = run.pace.began;
-        while let Some(began) = run.pace.next(ended).await.map_err(|error| error.to_string())? {
+        while let Some(began) = run.next(ended).await? {
             match self {
                 Self::Keys(keys) => keys.operate(began, run).await?,
                 Self::Lease(lease) => lease.operate(began, run).await?,
                 Self::Watchers(watchers) => watchers.operate(began, run).await?,
+                Self::Updater(updater) => {
+                    updater.update().await?;
+                    run.puts.set(run.puts.get() + 1);
+                    run.record(began);
+                }
+                Self::Lister(lister) => {
+                    lister.read_page().await?;
+                    run.record(began);
+                }
             }
             ended = Instant::now();
         }
@@ -157,9 +221,9 @@ impl Keys {
             put: channel.method("KV/Put")?,
             range: channel.method("KV/Range")?,
             reads_percent: match load.operation {
-                Operation::Put | Operation::Watch | Operation::KeepAlive => 0,
                 Operation::Mixed => 80,
                 Operation::Range => 100,
+                _ => 0,
             },
             value_bytes,
             put_request: frame(&PutRequest { key: key.clone(), value, ..PutRequest::default() }),

@@ -2,6 +2,8 @@
 
 mod clients;
 mod cluster;
+mod figures;
+mod kubernetes;
 mod options;
 mod security;
 mod streams;
@@ -9,24 +11,23 @@ mod streams;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
 use super::error::BenchError;
-use super::etcd::contenders;
 use super::process::Contender;
 use super::progress::Progress;
-use super::report::row::{OURS, PUT, Part, Row, WRITTEN};
-use super::report::{About, PartRun, Report};
-use super::scratch::{self, DISK};
+use super::report::row::{Part, Row};
+use super::report::{PartRun, Report};
 use super::shape::USUAL_MEMBERS;
-use super::turn::{Plan, Settings, summarize, take_turns};
-use crate::member::COMMAND;
+use super::turn::{Plan, Settings, take_turns};
+use super::{scratch, server};
 use cluster::Cluster;
-use options::Load;
 pub(crate) use options::Options;
+use options::{Depth, Load};
 
 const QUICK: (u32, Duration) = (3, Duration::from_millis(250));
-/// One client needs about 700 operations per second for a p99.
+/// etcd commits its database every 100 ms, and a turn needs several of those commits.
+const AGAINST: (u32, Duration) = (3, Duration::from_secs(1));
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 
 pub(super) fn measure(
@@ -34,35 +35,26 @@ pub(super) fn measure(
     options: &Options,
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
+    let depth = match (settings.full, settings.against_etcd()) {
+        (true, _) => Depth::Full,
+        (false, true) => Depth::Against,
+        (false, false) => Depth::Quick,
+    };
+    let loads = options.loads(depth)?;
     let places = options.folders.places(USUAL_MEMBERS, &mut report.notes)?;
     scratch::remove_on_signals()?;
-    let plan = settings.plan(QUICK, FULL);
-    let program =
-        std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
-    let about = "the program raftwire-etcd in its default configuration, with mimalloc";
-    let about = About::new(OURS, env!("CARGO_PKG_VERSION"), about);
-    let mut all = vec![Contender { about, program, arguments: vec![COMMAND] }];
-    let about = "the program etcd in its default configuration";
-    all.extend(contenders(settings, "member", &["etcd"], about, &mut report.notes));
+    let all = server::contenders(settings, &mut report.notes)?;
+    let usual = if depth == Depth::Quick { QUICK } else { AGAINST };
+    let plan = settings.plan(usual, FULL);
+    let long_plan = settings.plan((usual.0, 2 * usual.1), (FULL.0, 2 * FULL.1));
 
-    let loads = options.loads(settings.full);
-    // A quick run measures on a tmpfs only what a put takes without a disk. Values of 1 MiB would
-    // fill the memory.
-    let is_quick = !settings.full && !settings.against_etcd();
-    let fits_tmpfs = |load: &Load| {
-        if is_quick {
-            load.operation.name() == PUT && load.clients == 1
-        } else {
-            load.value_bytes < 1 << 20
-        }
-    };
-    let runs = scratch::runs(&places, &loads, fits_tmpfs);
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|source| BenchError::io("the runtime", source))?;
+    let runs = scratch::runs(&places, &loads, |load| load.runs_on_tmpfs(depth));
+    let runtime = server::runtime()?;
     let progress = Progress::new(runs.len());
     for ((medium, folder), load) in runs {
         progress.show(format!("{} {}, {medium}", load.operation.name(), load.name()));
-        report.rows.extend(compete(load, medium, folder, &all, &plan, &runtime)?);
+        let plan = if load.is_slow() { &long_plan } else { &plan };
+        report.rows.extend(compete(load, medium, folder, &all, plan, &runtime)?);
         progress.input_done();
     }
     Ok(PartRun {
@@ -86,24 +78,21 @@ fn compete(
 ) -> Result<Vec<Row>, BenchError> {
     let members = contenders.len() as u64 * u64::from(USUAL_MEMBERS);
     scratch::expect_room(folder, members, load.value_bytes as usize)?;
-    let clusters =
-        contenders.iter().map(|contender| Cluster::start(contender, folder, load.is_secure));
-    let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
+    // The file holds each object, and a newer version of it.
+    let objects_bytes = 4 * u64::from(load.objects) * u64::from(load.value_bytes);
+    scratch::expect_room_for_data(folder, members, members * objects_bytes)?;
+    let start = |contender| Cluster::start(contender, folder, load, plan.seed);
+    let mut clusters = contenders.iter().map(start).collect::<Result<Vec<_>, _>>()?;
     let mut seed = plan.seed;
+    let peaks = clusters.iter_mut().map(|it| runtime.block_on(it.prepare(plan.budget, seed)));
+    let peaks = peaks.collect::<Result<Vec<_>, _>>()?;
     let turns = take_turns(clusters.len(), plan.repetitions, |at| {
         // Other values in each turn, so that a state that does not change is noticed.
         seed = seed.wrapping_add(1);
-        runtime.block_on(clusters[at].turn(load, plan.budget, seed))
+        runtime.block_on(clusters[at].turn(plan.budget, seed))
     })?;
-    let rows = clusters.iter().zip(turns).map(|(cluster, turns)| {
-        let operation = load.operation.name();
-        let mut row = Row::new(Part::Client, operation, load.name(), medium, &cluster.name);
-        let (turns, written): (Vec<_>, Vec<_>) = turns.into_iter().unzip();
-        summarize(&mut row, &turns);
-        if medium == DISK {
-            row.set(&WRITTEN, written);
-        }
-        row
+    let rows = clusters.iter().zip(turns).zip(peaks).flat_map(|((cluster, turns), peak_bytes)| {
+        figures::rows(load, medium, &cluster.name, &turns, peak_bytes)
     });
     Ok(rows.collect())
 }

@@ -1,9 +1,13 @@
 //! The options of `bench client`: operations, clients, and folders for the members' data.
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 
 use super::clients::COUNT_BYTES;
-use crate::bench::report::row::{KEEP_ALIVE, MIXED, PUT, RANGE, WATCH};
+use crate::bench::error::BenchError;
+use crate::bench::objects::OBJECT_BYTES;
+use crate::bench::report::row::{KEEP_ALIVE, KUBERNETES, LIST, MIXED, PUT, RANGE, WATCH};
 use crate::bench::scratch::Folders;
 use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name};
 
@@ -14,8 +18,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_enum)]
     operation: Vec<Operation>,
 
-    /// The length of the values [default: 256, and one row with 64 KiB; with --full another one
-    /// with 1 MiB]
+    /// The length of the values [default: 256, and one row with 64 KiB; with --full or --against
+    /// another one with 1 MiB. Kubernetes and list always have 4 KiB]
     #[arg(
         long,
         value_name = "BYTES",
@@ -24,7 +28,8 @@ pub(crate) struct Options {
     value_bytes: Option<u32>,
 
     /// How many clients there are, a row each [default: 1,16,64,256 for put, 1,64 for range, 1000
-    /// for watch, and 64 for others; with --rate 256]
+    /// for watch, 4 for list, and 64 for others; with --rate 256, except for watch, list and
+    /// kubernetes]
     #[arg(
         long,
         value_name = "N,...",
@@ -38,9 +43,18 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     rate: Option<u64>,
 
-    /// Use TLS for clients and members, and authentication with simple tokens
+    /// Use TLS for clients and members, and authentication with simple tokens. Kubernetes and list
+    /// always have TLS, and no users
     #[arg(long)]
     secure: bool,
+
+    /// How many objects Kubernetes updates and lists [default: 20 000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=200_000))]
+    objects: Option<u32>,
+
+    /// Selects the few loads that are measured beside other parts.
+    #[arg(skip)]
+    is_beside_other_parts: bool,
 
     #[command(flatten)]
     pub(super) folders: Folders,
@@ -58,6 +72,11 @@ pub(super) enum Operation {
     Watch,
     /// Renew a lease
     KeepAlive,
+    /// Compare and put an object, with a watch on each member and a compaction. Without --clients
+    /// and --rate a second row has 500 updates per second
+    Kubernetes,
+    /// Read a page of 500 objects
+    List,
 }
 
 impl Operation {
@@ -69,12 +88,20 @@ impl Operation {
             Self::Mixed => MIXED,
             Self::Watch => WATCH,
             Self::KeepAlive => KEEP_ALIVE,
+            Self::Kubernetes => KUBERNETES,
+            Self::List => LIST,
         }
+    }
+
+    fn has_objects(self) -> bool {
+        matches!(self, Self::Kubernetes | Self::List)
     }
 
     fn clients(self, has_rate: bool) -> &'static [u32] {
         match self {
             Self::Watch => &[1000],
+            Self::Kubernetes => &[64],
+            Self::List => &[4],
             // With a rate, a client must be free whenever an operation is due.
             _ if has_rate => &[256],
             Self::Put => &[1, 16, 64, 256],
@@ -84,8 +111,20 @@ impl Operation {
     }
 }
 
-/// Clients and value bytes of the rows with large values. The last one needs `--full`.
+/// Clients and value bytes of the rows with large values. A quick run has only the first.
 const LARGE: [(u32, u32); 2] = [(16, 64 << 10), (4, 1 << 20)];
+
+const USUAL_OBJECTS: u32 = 20_000;
+/// The updates per second of a large Kubernetes cluster.
+const KUBERNETES_RATE: u64 = 500;
+
+/// How much a run measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Depth {
+    Quick,
+    Against,
+    Full,
+}
 
 /// What the clients do, the same for every contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,55 +133,132 @@ pub(super) struct Load {
     pub(super) clients: u32,
     pub(super) value_bytes: u32,
     pub(super) rate: Option<u64>,
-    pub(super) is_secure: bool,
+    pub(super) has_users: bool,
+    /// How many objects are stored before the clients begin.
+    pub(super) objects: u32,
 }
 
 impl Load {
+    /// Returns the usual load of an operation.
+    pub(super) fn new(operation: Operation, clients: u32) -> Self {
+        let (value_bytes, objects) = match operation.has_objects() {
+            true => (OBJECT_BYTES, USUAL_OBJECTS),
+            false => (USUAL_VALUE_BYTES, 0),
+        };
+        Self { operation, clients, value_bytes, rate: None, has_users: false, objects }
+    }
+
     pub(super) fn name(&self) -> String {
-        let Self { clients, value_bytes, rate, .. } = *self;
-        load_name(USUAL_MEMBERS.into(), value_bytes.into(), clients.into(), "client", rate)
-            + if self.is_secure { ", TLS and users" } else { "" }
+        let Self { clients, value_bytes, rate, objects, .. } = *self;
+        let mut name =
+            load_name(USUAL_MEMBERS.into(), value_bytes.into(), clients.into(), "client", rate);
+        if ![0, USUAL_OBJECTS].contains(&objects) {
+            name += &format!(", {objects} objects");
+        }
+        name + if self.has_tls() { ", TLS" } else { "" }
+            + if self.has_users { " and users" } else { "" }
+    }
+
+    pub(super) fn has_tls(&self) -> bool {
+        self.has_users || self.operation.has_objects()
+    }
+
+    /// Returns true if the load needs longer turns, for its p99 or for its compaction.
+    pub(super) fn is_slow(&self) -> bool {
+        self.operation == Operation::Kubernetes || self.value_bytes == LARGE[0].1
+    }
+
+    /// Returns true if the load is also measured without a disk.
+    pub(super) fn runs_on_tmpfs(&self, depth: Depth) -> bool {
+        let is_put = self.operation == Operation::Put;
+        match depth {
+            Depth::Quick => is_put && self.clients == 1,
+            Depth::Against => is_put && self.value_bytes < LARGE[0].1,
+            // Values of 1 MiB would fill the memory.
+            Depth::Full => self.value_bytes < LARGE[1].1,
+        }
+    }
+
+    /// Returns the number of operations during which memory is compared.
+    ///
+    /// etcd needs once or twice the `length` of a turn for them.
+    pub(super) fn same_work(&self, length: Duration) -> u64 {
+        let (clients, value_bytes) = (u64::from(self.clients), u64::from(self.value_bytes));
+        let per_second = match self.operation {
+            Operation::Watch => (100_000 / clients).min(1000),
+            Operation::List => 100,
+            Operation::Kubernetes => (1000 * clients).min(4000),
+            _ => (2000 * clients).min(20_000).min((64 << 20) / value_bytes),
+        };
+        let per_second = per_second.min(self.rate.unwrap_or(u64::MAX));
+        (per_second * u64::try_from(length.as_millis()).unwrap_or(0)).div_ceil(1000)
     }
 }
 
 impl Options {
-    /// Returns the loads that are measured beside other parts.
-    pub(crate) fn main() -> Self {
-        Self {
-            operation: vec![Operation::Put, Operation::Range],
-            clients: vec![1, 256],
-            ..Self::default()
-        }
+    pub(crate) fn beside_other_parts() -> Self {
+        Self { is_beside_other_parts: true, ..Self::default() }
     }
 
-    pub(super) fn loads(&self, is_full: bool) -> Vec<Load> {
-        let (rate, usual) = (self.rate, self.value_bytes.unwrap_or(USUAL_VALUE_BYTES));
-        let load = |operation, clients, value_bytes| Load {
-            operation,
-            clients,
-            value_bytes,
-            rate,
-            is_secure: self.secure,
-        };
+    pub(super) fn loads(&self, depth: Depth) -> Result<Vec<Load>, BenchError> {
         let operations = match &self.operation[..] {
             [] => Operation::value_variants(),
             given => given,
         };
-        let mut loads = Vec::new();
-        for operation in operations.iter().copied() {
-            let clients = match &self.clients[..] {
-                [] => operation.clients(rate.is_some()),
-                given => given,
-            };
-            loads.extend(clients.iter().map(|clients| load(operation, *clients, usual)));
-            let is_usual = (&self.clients[..], self.value_bytes, rate) == (&[], None, None);
-            if operation == Operation::Put && is_usual {
-                let large = &LARGE[..if is_full { 2 } else { 1 }];
-                loads
-                    .extend(large.iter().map(|(clients, bytes)| load(operation, *clients, *bytes)));
+        let mut loads: Vec<Load> =
+            operations.iter().flat_map(|it| self.loads_of(*it, depth)).collect();
+        if loads.iter().any(|it| it.operation == Operation::Kubernetes && it.objects < it.clients) {
+            return Err(BenchError::Usage(
+                "each client of kubernetes needs an object; raise --objects",
+            ));
+        }
+        if self.is_beside_other_parts {
+            loads.retain(|load| is_main(load, depth));
+            // Reads have as many clients as puts here, so that the rows can be compared.
+            for load in loads.iter_mut().filter(|it| it.operation == Operation::Range) {
+                load.clients = if load.clients > 1 { 256 } else { 1 };
             }
         }
+        Ok(loads)
+    }
+
+    fn loads_of(&self, operation: Operation, depth: Depth) -> Vec<Load> {
+        let load = |clients: u32| {
+            let usual = Load { rate: self.rate, ..Load::new(operation, clients) };
+            if operation.has_objects() {
+                return Load { objects: self.objects.unwrap_or(usual.objects), ..usual };
+            }
+            let value_bytes = self.value_bytes.unwrap_or(usual.value_bytes);
+            Load { value_bytes, has_users: self.secure, ..usual }
+        };
+        let clients = match &self.clients[..] {
+            [] => operation.clients(self.rate.is_some()),
+            given => given,
+        };
+        let mut loads: Vec<Load> = clients.iter().copied().map(load).collect();
+        match operation {
+            _ if !self.clients.is_empty() || self.rate.is_some() => {}
+            Operation::Put if self.value_bytes.is_none() => {
+                let large = LARGE.iter().take(if depth == Depth::Quick { 1 } else { 2 });
+                loads.extend(
+                    large.map(|&(clients, value_bytes)| Load { value_bytes, ..load(clients) }),
+                );
+            }
+            Operation::Kubernetes => loads.push(Load { rate: Some(KUBERNETES_RATE), ..loads[0] }),
+            _ => {}
+        }
         loads
+    }
+}
+
+/// Returns true for the loads of the grid that are measured beside other parts.
+fn is_main(load: &Load, depth: Depth) -> bool {
+    match load.operation {
+        Operation::Put if load.value_bytes == USUAL_VALUE_BYTES => [1, 256].contains(&load.clients),
+        Operation::Range if load.clients > 1 => true,
+        Operation::Kubernetes if load.rate.is_none() => true,
+        Operation::Mixed | Operation::KeepAlive => false,
+        _ => depth != Depth::Quick,
     }
 }
 
@@ -150,21 +266,47 @@ impl Options {
 mod tests {
     use super::*;
 
+    fn names(options: &Options, depth: Depth) -> String {
+        let loads = options.loads(depth).unwrap().into_iter();
+        let loads = loads.map(|load| format!("{} {}", load.operation.name(), load.name()));
+        loads.collect::<Vec<_>>().join("; ")
+    }
+
     #[test]
     fn measures_the_grid_unless_told_otherwise() {
-        let names = |options: &Options, is_full| {
-            let loads = options.loads(is_full).into_iter();
-            let loads = loads.map(|load| format!("{} {}", load.operation.name(), load.name()));
-            loads.collect::<Vec<_>>().join("; ")
-        };
         let mut options = Options { operation: vec![Operation::Put], ..Options::default() };
         let grid = "put 1 client; put 16 clients; put 64 clients; put 256 clients; \
                     put 16 clients of 64KiB";
-        assert_eq!(names(&options, false), grid);
-        assert_eq!(names(&options, true), format!("{grid}; put 4 clients of 1MiB"));
+        assert_eq!(names(&options, Depth::Quick), grid);
+        assert_eq!(names(&options, Depth::Full), format!("{grid}; put 4 clients of 1MiB"));
         options.rate = Some(1000);
-        assert_eq!(names(&options, true), "put 256 clients, 1000/s");
-        options = Options { clients: vec![2], ..Options::default() };
-        assert!(names(&options, false).starts_with("put 2 clients; range 2 clients; mixed"));
+        assert_eq!(names(&options, Depth::Full), "put 256 clients, 1000/s");
+        options = Options { clients: vec![2], secure: true, ..Options::default() };
+        let all = names(&options, Depth::Quick);
+        assert!(all.starts_with("put 2 clients, TLS and users; range 2 clients"), "{all}");
+        assert!(all.ends_with("kubernetes 2 clients of 4KiB, TLS; list 2 clients of 4KiB, TLS"));
+        options.objects = Some(1);
+        assert!(options.loads(Depth::Quick).is_err());
+    }
+
+    #[test]
+    fn measures_fewer_loads_beside_other_parts() {
+        let options = Options::beside_other_parts();
+        let quick =
+            "put 1 client; put 256 clients; range 256 clients; kubernetes 64 clients of 4KiB, TLS";
+        assert_eq!(names(&options, Depth::Quick), quick);
+        let against = "put 1 client; put 256 clients; put 16 clients of 64KiB; put 4 clients of 1MiB; \
+                       range 1 client; range 256 clients; watch 1000 clients; \
+                       kubernetes 64 clients of 4KiB, TLS; kubernetes 64 clients of 4KiB, 500/s, TLS; \
+                       list 4 clients of 4KiB, TLS";
+        assert_eq!(names(&options, Depth::Against), against);
+    }
+
+    #[test]
+    fn the_same_work_grows_with_the_turn_and_is_never_empty() {
+        let load = Load::new(Operation::Put, 256);
+        assert_eq!(load.same_work(Duration::from_secs(3)), 60_000);
+        assert_eq!(Load { value_bytes: 1 << 20, ..load }.same_work(Duration::from_secs(1)), 64);
+        assert_eq!(Load { rate: Some(1), ..load }.same_work(Duration::from_millis(1)), 1);
     }
 }

@@ -11,7 +11,8 @@ use raftwire_etcd::messages::{
 };
 use raftwire_mvcc::messages::{KeyValue, WatchCreateRequest, WatchResponse};
 
-use super::clients::{Fault, Keys, Run, key};
+use super::clients::{Keys, Run, key};
+use crate::bench::error::Fault;
 use crate::grpc::{Call, Channel, frame};
 
 /// The time to live of leases. None ends during a run.

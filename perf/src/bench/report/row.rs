@@ -37,6 +37,10 @@ pub(crate) const RANGE: &str = "range";
 pub(crate) const MIXED: &str = "mixed";
 pub(crate) const WATCH: &str = "watch";
 pub(crate) const KEEP_ALIVE: &str = "lease keep-alive";
+pub(crate) const KUBERNETES: &str = "kubernetes";
+pub(crate) const LIST: &str = "list";
+/// The processor time of the leader's threads for one put.
+pub(crate) const THREADS: &str = "threads of the leader";
 
 /// The medium of connections with TLS over loopback.
 pub(crate) const TLS: &str = "TLS";
@@ -146,6 +150,14 @@ pub(crate) const WRITTEN: Measure = lower("written", "B");
 pub(crate) const MEMORY: Measure = lower("memory", "B");
 pub(crate) const LEADER_MEMORY: Measure = lower("leader_memory", "B");
 pub(crate) const FOLLOWER_MEMORY: Measure = lower("follower_memory", "B");
+/// The peak of anonymous memory while a new cluster does a fixed number of operations.
+pub(crate) const SAME_WORK_MEMORY: Measure = lower("same_work_memory", "B");
+pub(crate) const SWITCHES: Measure = lower("context_switches", "count");
+pub(crate) const THREAD_CPU: Measure = lower("thread_cpu", "us");
+/// The processor time of the leader's busiest thread that more cores do not multiply.
+pub(crate) const SERIAL_CPU: Measure = lower("serial_cpu", "us");
+/// The rate at which that thread would be busy all the time.
+pub(crate) const CEILING: Measure = higher("computed_ceiling", "1/s");
 
 /// The latency of commits that were sampled.
 pub(crate) const LATENCY: Measure = lower("latency", "us");

@@ -5,10 +5,11 @@ use std::fmt;
 use comfy_table::{CellAlignment, TableStyle};
 
 use super::row::{
-    ALLOCATED, ALLOCATIONS, CLOSED_BY_LEADER, COPIED, CPU, ETCD, FOLLOWER_FSYNCS, FOLLOWER_MEMORY,
-    INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY,
-    LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99,
-    P999, PHASES, PHASES_MEAN, PLAIN, Part, RATE, Row, SYSCALLS, THROUGHPUT, TIME, TONIC, WRITTEN,
+    ALLOCATED, ALLOCATIONS, CEILING, CLOSED_BY_LEADER, COPIED, CPU, ETCD, FOLLOWER_FSYNCS,
+    FOLLOWER_MEMORY, INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS,
+    LEADER_MEMORY, LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL,
+    OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, RATE, Row, SAME_WORK_MEMORY,
+    SERIAL_CPU, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, WRITTEN,
     operations, ratio,
 };
 
@@ -31,7 +32,7 @@ pub(crate) enum Detail {
 }
 
 /// The columns in their order, and whether a terminal shows them.
-const COLUMNS: [(&str, &Measure, bool); 22] = [
+const COLUMNS: [(&str, &Measure, bool); 27] = [
     ("ns", &TIME, true),
     ("per s", &RATE, true),
     ("MB/s", &THROUGHPUT, true),
@@ -49,11 +50,16 @@ const COLUMNS: [(&str, &Measure, bool); 22] = [
     ("of leader", &LEADER_SYSCALLS, false),
     ("leader fsyncs", &LEADER_FSYNCS, true),
     ("follower fsyncs", &FOLLOWER_FSYNCS, false),
+    ("switches", &SWITCHES, true),
     ("written B", &WRITTEN, true),
+    ("same work MiB", &SAME_WORK_MEMORY, true),
     ("MiB", &MEMORY, true),
     ("of leader", &LEADER_MEMORY, false),
     ("of follower", &FOLLOWER_MEMORY, false),
     ("latency", &LATENCY, true),
+    ("CPU us", &THREAD_CPU, true),
+    ("serial us", &SERIAL_CPU, true),
+    ("ceiling", &CEILING, true),
 ];
 
 /// The columns after the phases of a commit.
@@ -65,7 +71,7 @@ const OFF_PATH: [(&str, &Measure); 4] = [
 ];
 
 /// The columns of the table of ratios.
-const RATIOS: [(&str, &Measure); 11] = [
+const RATIOS: [(&str, &Measure); 13] = [
     ("time", &TIME),
     ("rate", &RATE),
     ("p50", &P50),
@@ -75,7 +81,9 @@ const RATIOS: [(&str, &Measure); 11] = [
     ("allocs", &ALLOCATIONS),
     ("syscalls", &SYSCALLS),
     ("fsyncs", &LEADER_FSYNCS),
+    ("switches", &SWITCHES),
     ("written", &WRITTEN),
+    ("same work memory", &SAME_WORK_MEMORY),
     ("memory", &MEMORY),
 ];
 
@@ -152,6 +160,7 @@ fn note(part: Part, operation: &str) -> &'static str {
              follower that completed the quorum, or through the leader's own fsync if that ended \
              later."
         }
+        _ if operation == THREADS => "For one put. Threads with the same name are added up.",
         Part::Codec => {
             "For one message. etcd's decoder copies out of a reader, so compare it with \"decode \
              with copy\". \"decode\" starts with the bytes where a socket read left them."
@@ -168,7 +177,9 @@ fn note(part: Part, operation: &str) -> &'static str {
         }
         Part::Client => {
             "For one operation, all members together. Latency: at the client. MiB: the peak of \
-             anonymous memory. A percentile is empty if fewer than 100 operations took longer."
+             anonymous memory in all turns, and before them during the same number of operations. \
+             Ceiling: the computed rate at which the leader's busiest serial thread is never idle. \
+             A percentile is empty if fewer than 25 operations took longer."
         }
         Part::Commit => {
             "For one value, all members together. Latency: from the proposal until it is applied \
