@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 
+use super::bare::Bare;
 use super::ours::Ours;
 use super::plain::Plain;
 use super::protocol::{AnswerEvery, Connect, Run, Start, Url, Usage};
@@ -28,6 +29,7 @@ enum Which {
     RaftwireSleeping,
     Plain,
     Tonic,
+    Bare,
 }
 
 /// Answers requests until there are no more.
@@ -38,6 +40,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         Which::RaftwireSleeping => drive(Ours::start_sleeping),
         Which::Plain => drive(Plain::start),
         Which::Tonic => drive(Tonic::start),
+        Which::Bare => drive(Bare::start),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Measures moving raft messages between two processes over loopback.
 
+mod bare;
 pub(crate) mod end;
 mod message;
 mod ours;
@@ -161,6 +162,7 @@ fn rust() -> Result<[Vec<Contender>; 2], BenchError> {
             contender(OURS, "raftwire", raftwire, ours::ABOUT),
             contender(PLAIN, "plain", &prost, plain::ABOUT),
             contender(TONIC, "tonic", &grpc, tonic::ABOUT),
+            contender(bare::NAME, "bare", raftwire, bare::ABOUT),
         ],
         vec![
             contender("raftwire, polling", "raftwire-polling", raftwire, ours::ABOUT_POLLING),
