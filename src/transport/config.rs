@@ -72,7 +72,7 @@ pub struct TransportConfig {
     pub connections_max: usize,
     /// Answers requests that are not for raft, such as `/version`. By default they get 404.
     pub http_handler: Option<Arc<dyn HttpHandler>>,
-    /// How a reader waits for data. [`Polling::Adaptive`] by default.
+    /// How a reader waits for data. [`Polling::Never`] by default.
     pub polling: Polling,
 }
 
@@ -100,7 +100,7 @@ impl TransportConfig {
             head: HeadLimits::default(),
             connections_max: 256,
             http_handler: None,
-            polling: Polling::Adaptive,
+            polling: Polling::Never,
         }
     }
 
@@ -191,15 +191,16 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// How a reader waits for data.
 ///
-/// Waking a thread on a sleeping core takes 20 to 50 µs, and costs more CPU time than polling for that long.
+/// Polling saves the time to wake a thread, but keeps a core busy while the peer works. It shortens a round trip by
+/// up to a quarter, and takes about half as much CPU time again (`raftwire bench stream`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Polling {
     /// Sleeps until the socket has data.
+    #[default]
     Never,
     /// Busy-polls for up to 100 µs, as long as data arrives within 30 µs on average. This is the case on a
     /// busy link. Otherwise it sleeps.
-    #[default]
     Adaptive,
     /// Always busy-polls for this long before it sleeps.
     ///

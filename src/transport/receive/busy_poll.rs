@@ -1,10 +1,11 @@
 //! Decides whether a reader without data polls the socket again at once, or sleeps.
 //!
-//! Waking a thread on a sleeping core takes 20 to 50 µs, and costs about 30 µs of CPU, including the
-//! sender's part. Busy-polling is faster and cheaper if the next bytes arrive within that time, and a waste
-//! otherwise. [`Polling::Adaptive`] predicts this from the previous gaps between reads. The reader starts to
-//! poll after a number of short gaps in a row. It stops if a poll finds no data, or if polling takes too long
-//! on average. Each time it stops, it needs more short gaps to start again.
+//! Waking a thread on a sleeping core takes up to 50 µs. Busy-polling saves that time if the next bytes arrive
+//! soon, and is a waste otherwise.
+//!
+//! [`Polling::Adaptive`] predicts this from the previous gaps between reads. The reader starts to poll after a
+//! number of short gaps in a row. It stops if a poll finds no data, or if polling takes too long on average. Each
+//! time it stops, it needs more short gaps to start again.
 
 use crate::transport::Polling;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 /// the peer's thread still sleeps.
 const POLL_MAX: Duration = Duration::from_micros(100);
 
-/// How long polling may take on average. Sleeping and waking up costs as much.
+/// How long polling may take on average. Sleeping and waking up may take as long.
 const POLL_AVERAGE_MAX: Duration = Duration::from_micros(30);
 
 /// A gap below this is short. After a sleep, the gap includes the time to wake up the reader and the peer.

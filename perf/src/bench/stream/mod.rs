@@ -167,6 +167,7 @@ fn rust() -> Result<[Vec<Contender>; 2], BenchError> {
         vec![
             contender("raftwire, polling", "raftwire-polling", raftwire, ours::ABOUT_POLLING),
             contender("raftwire, sleeping", "raftwire-sleeping", raftwire, ours::ABOUT_SLEEPING),
+            contender("raftwire, adaptive", "raftwire-adaptive", raftwire, ours::ABOUT_ADAPTIVE),
         ],
     ])
 }

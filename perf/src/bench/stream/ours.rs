@@ -26,9 +26,10 @@ pub(crate) const ABOUT: &str = "raftwire's transport in its default configuratio
     check, on its own Driver. Messages are sent by reference.";
 pub(crate) const ABOUT_POLLING: &str = "as raftwire, but a reader without data busy-polls for 1 ms \
     before it sleeps, which takes a core.";
-pub(crate) const ABOUT_SLEEPING: &str = "as raftwire, but a reader without data sleeps at once. In \
-    the default configuration it busy-polls for up to 100 us if answers usually come within 30 \
-    us.";
+pub(crate) const ABOUT_SLEEPING: &str =
+    "as raftwire: a reader without data sleeps at once, which is the default.";
+pub(crate) const ABOUT_ADAPTIVE: &str = "as raftwire, but a reader without data busy-polls for up \
+    to 100 us if answers usually come within 30 us.";
 
 /// Longer than any round trip, so that the reader never sleeps.
 const POLLED: Duration = Duration::from_millis(1);
@@ -100,6 +101,13 @@ impl Ours {
         stub: &Arc<Stub<Message>>,
     ) -> Result<(Self, String), String> {
         Self::start_with(start, stub, Polling::Never)
+    }
+
+    pub(crate) fn start_adaptive(
+        start: Start<'_>,
+        stub: &Arc<Stub<Message>>,
+    ) -> Result<(Self, String), String> {
+        Self::start_with(start, stub, Polling::Adaptive)
     }
 
     fn start_with(
