@@ -56,34 +56,34 @@ impl<M: RaftMessage> StreamDecoder<M> {
         Self { buffer, body, frames, is_decoding: false, rest: BytesMut::new(), payload: 0, gap: 0 }
     }
 
-    /// Returns room for the next read. Call it after [`next`](Self::next) returned `None`.
+    /// Returns room for the next read. Call it after [`advance`](Self::advance) returned `false`.
     pub(super) fn space(&mut self, now: Instant) -> Result<Space<'_>, DecodeError> {
         let needed = self.frames.needed();
         self.buffer.space(needed, now)
     }
 
-    /// Returns the next message, or `None` if more bytes or more memory are needed.
+    /// Returns the next message of the current payload. After `None`, call [`advance`](Self::advance).
+    ///
+    /// It returns the result of the codec as it is. To convert it would copy the message twice.
+    #[inline]
+    pub(super) fn decode(&mut self) -> Result<Option<Frame<M>>, DecodeError> {
+        if self.is_decoding { self.frames.decode(&mut self.buffer) } else { Ok(None) }
+    }
+
+    /// Goes on to the next payload. Returns `false` if more bytes or more memory are needed.
     ///
     /// [`space`](Self::space) tells the two cases apart.
-    #[inline]
-    pub(super) fn next(&mut self) -> Result<Option<Frame<M>>, ConnectionError> {
-        loop {
-            if self.is_decoding {
-                if let Some(frame) = self.frames.decode(&mut self.buffer)? {
-                    return Ok(Some(frame));
-                }
-                if matches!(self.frames.needed(), Need::Memory(_)) {
-                    return Ok(None);
-                }
-                self.is_decoding = false;
-                self.payload = self.buffer.unparsed().len();
-                self.join_rest();
+    pub(super) fn advance(&mut self) -> Result<bool, ConnectionError> {
+        if self.is_decoding {
+            if matches!(self.frames.needed(), Need::Memory(_)) {
+                return Ok(false);
             }
-            if !self.next_payload()? {
-                return Ok(None);
-            }
-            self.is_decoding = true;
+            self.is_decoding = false;
+            self.payload = self.buffer.unparsed().len();
+            self.join_rest();
         }
+        self.is_decoding = self.next_payload()?;
+        Ok(self.is_decoding)
     }
 
     /// Finds the next payload in the HTTP body. Returns `false` if there is none yet.
@@ -162,8 +162,13 @@ impl<M: RaftMessage> StreamDecoder<M> {
         }
     }
 
-    /// Returns about how many bytes are missing of a frame whose first part was received, or `None` between frames.
+    /// Returns about how many bytes are missing of a frame or a chunk that has begun, or `None` if neither has.
     pub(super) fn missing_bytes(&self) -> Option<usize> {
+        let of_chunk = usize::try_from(self.body.payload_left()).ok().filter(|bytes| *bytes > 0);
+        self.missing_of_frame().max(of_chunk)
+    }
+
+    fn missing_of_frame(&self) -> Option<usize> {
         let Need::Bytes(needed) = self.frames.needed() else {
             return None;
         };

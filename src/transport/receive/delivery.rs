@@ -31,6 +31,13 @@ use tokio::time::{Instant, Sleep, sleep};
 /// 1024 costs 0.0044. A higher limit delays the first answer: 1024 messages take a quarter of a millisecond.
 const MESSAGES_PER_TURN: u32 = 1024;
 
+/// The reader reads again before it yields, until it has read this many bytes or decoded this many frames.
+///
+/// One write then carries the answers to several reads. With more frames, the peer's window would run empty, and
+/// the two members would take turns instead of working at the same time.
+const REREAD_BYTES_MAX: usize = 1 << 20;
+const REREAD_FRAMES_MAX: u32 = 128;
+
 /// How many reads the reader makes between two calls of [`delay_acks`].
 const READS_PER_ACK_HINT: u32 = 32;
 
@@ -51,6 +58,14 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     /// Set while the pool has no memory.
     memory_retry: Option<Pin<Box<Sleep>>>,
     reads: u32,
+    turn: Turn,
+}
+
+/// What the reader has done since it last yielded.
+#[derive(Clone, Copy, Default)]
+struct Turn {
+    bytes: usize,
+    frames: u32,
 }
 
 /// The result of passing received messages to the handler.
@@ -89,6 +104,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             threshold: ReadThreshold::new(),
             memory_retry: None,
             reads: 0,
+            turn: Turn::default(),
         }
     }
 
@@ -106,8 +122,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         if let Poll::Ready(timeout) = self.timeout.poll_expired(cx) {
             return Poll::Ready(ConnectionError::ReadTimeout(timeout));
         }
+        self.turn = Turn::default();
         let delivered = match self.deliver(cx) {
-            Ok(Delivered::Nothing) => ready!(self.poll_read(cx)),
+            Ok(Delivered::Nothing) => ready!(self.poll_reads(cx)),
             delivered => delivered,
         };
         match delivered {
@@ -122,6 +139,20 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 Poll::Pending
             }
             Err(error) => Poll::Ready(error),
+        }
+    }
+
+    /// Reads and delivers until the socket has no more bytes, or the turn is over.
+    fn poll_reads(&mut self, cx: &mut Context<'_>) -> Poll<Result<Delivered, ConnectionError>> {
+        loop {
+            let before = self.turn.bytes;
+            let delivered = ready!(self.poll_read(cx));
+            let Turn { bytes, frames } = self.turn;
+            let may_reread =
+                bytes > before && bytes < REREAD_BYTES_MAX && frames < REREAD_FRAMES_MAX;
+            if !may_reread || !matches!(delivered, Ok(Delivered::Progress | Delivered::Nothing)) {
+                return Poll::Ready(delivered);
+            }
         }
     }
 
@@ -157,6 +188,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Poll::Ready(Ok(bytes)) => {
                 self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
                 self.counters.read(bytes);
+                self.turn.bytes += bytes;
                 self.timeout.progress();
                 self.busy_poll.received(now);
                 self.threshold.received();
@@ -169,7 +201,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(ConnectionError::Io(error))),
             Poll::Pending => {
-                // Sleep if a part of a frame is missing. Busy-polling would read the rest in small pieces.
+                // Sleep if a part of a frame or a chunk is missing. Busy-polling would read the rest in small pieces.
                 let missing = self.decoder.missing_bytes();
                 self.threshold.wait_for(missing.unwrap_or(1), &self.socket, cx);
                 if missing.is_none() && self.busy_poll.continues(now) {
@@ -195,7 +227,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             if context.handler.poll_ready(from, cx).is_pending() {
                 break Ok(Delivered::NotReady);
             }
-            match self.decoder.next() {
+            match self.decoder.decode() {
                 Ok(Some(frame)) => {
                     frames += 1;
                     if !frame.deviations.is_empty() {
@@ -216,11 +248,16 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                     delivered += 1;
                     context.handler.message(from, frame.message);
                 }
-                Ok(None) if frames == 0 => break Ok(Delivered::Nothing),
-                Ok(None) => break Ok(Delivered::Progress),
-                Err(error) => break Err(error),
+                Ok(None) => match self.decoder.advance() {
+                    Ok(true) => {}
+                    Ok(false) if frames == 0 => break Ok(Delivered::Nothing),
+                    Ok(false) => break Ok(Delivered::Progress),
+                    Err(error) => break Err(error),
+                },
+                Err(error) => break Err(error.into()),
             }
         };
+        self.turn.frames += frames;
         if delivered > 0 {
             self.counters.received_messages(delivered);
             context.emit(&Event::Delivered { peer: from });

@@ -1,8 +1,8 @@
-//! Wakes the reader once for the rest of a frame, and not for each packet.
+//! Wakes the reader once for the rest of a frame or of an HTTP chunk, and not for each packet.
 //!
 //! etcd writes a message of 64 KiB in pieces of 4 KiB. Waking the reader for each piece costs more than the bytes.
 //! The length of a frame is only known at its end, so the reader predicts it, and a timer limits the damage of a wrong
-//! prediction.
+//! prediction. raftwire writes a whole batch as one chunk, whose length is known from its start.
 
 use crate::transport::BoxSocket;
 use crate::transport::socket::set_read_threshold;
@@ -15,8 +15,10 @@ use tokio::time::{Instant, Sleep, sleep};
 /// A missing part below this wakes the reader as it arrives.
 const BYTES_MIN: usize = 4 << 10;
 
-/// How many bytes may wait for the reader, so that it copies them while others arrive.
-const BYTES_MAX: usize = 256 << 10;
+/// How many bytes may wait for the reader: a full batch.
+///
+/// With 256 KiB, a receiver of entries of 64 KiB takes two fifths more CPU time (`raftwire bench stream`).
+const BYTES_MAX: usize = 1 << 20;
 
 /// How long received bytes may wait for the others.
 const WAIT_MAX: Duration = Duration::from_millis(1);

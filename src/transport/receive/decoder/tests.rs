@@ -77,6 +77,18 @@ fn pool(blocks_max: usize) -> Pool {
 
 type Frames = Vec<Frame<Message>>;
 
+impl StreamDecoder<Message> {
+    /// Returns the next message of any payload, as the reader does.
+    fn next(&mut self) -> Result<Option<Frame<Message>>, ConnectionError> {
+        loop {
+            let frame = self.decode()?;
+            if frame.is_some() || !self.advance()? {
+                return Ok(frame);
+            }
+        }
+    }
+}
+
 /// Receives `raw` in pieces that end at these offsets, followed by the end of the connection.
 fn receive(
     decoder: &mut StreamDecoder<Message>,
@@ -346,6 +358,19 @@ fn delivers_the_messages_of_a_chunk_with_an_invalid_end() {
         let (frames, end) = receive(&mut decoder, &raw, [raw.len()]);
         assert!(matches!(end, ConnectionError::Body(_)), "{}: {end:?}", bad.escape_ascii());
         assert_eq!(frames, expected[..1], "{}", bad.escape_ascii());
+    }
+}
+
+#[test]
+fn misses_the_rest_of_a_chunk_also_between_frames() {
+    let frame = large(StreamKind::Message, 100);
+    let raw = chunked([&frame.repeat(10)[..]]);
+    let head = raw.iter().position(|byte| *byte == b'\n').unwrap() + 1;
+    for (frames, missing) in [(1, Some(9 * frame.len())), (10, None)] {
+        let config = codec::CodecConfig::default();
+        let mut decoder = stream_decoder(StreamKind::Message, &config, &Body::chunked());
+        let (received, _) = receive(&mut decoder, &raw, [head + frames * frame.len()]);
+        assert_eq!((received.len(), decoder.missing_bytes()), (frames, missing));
     }
 }
 
