@@ -106,6 +106,7 @@ impl WriteQueue {
     }
 
     /// Returns how many bytes are not written yet.
+    #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         self.remaining
@@ -122,6 +123,19 @@ impl WriteQueue {
     #[must_use]
     pub fn slices(&self) -> usize {
         self.slices.len() + usize::from(self.open < self.used)
+    }
+
+    /// Returns the bytes that are not written yet, slice by slice.
+    #[inline]
+    pub(crate) fn unwritten(&self) -> impl Iterator<Item = &[u8]> {
+        let queued = self.slices.iter().map(|slice| match slice {
+            Slice::Buffered { start, end } => &self.buffer[*start..*end],
+            Slice::Payload(payload) => &payload[..],
+        });
+        let open = &self.buffer[self.open..self.used];
+        let all = queued.chain((!open.is_empty()).then_some(open));
+        let mut written = self.written;
+        all.map(move |slice| &slice[std::mem::take(&mut written)..])
     }
 
     /// Returns the size of the buffer.
@@ -273,6 +287,7 @@ impl WriteQueue {
         }
     }
 
+    #[inline]
     fn push(&mut self, slice: Slice, len: usize) {
         if self.open < self.used {
             self.slices.push_back(Slice::Buffered { start: self.open, end: self.used });
@@ -282,6 +297,7 @@ impl WriteQueue {
         self.remaining += len;
     }
 
+    #[inline]
     pub(crate) fn mark(&self) -> Mark {
         Mark {
             used: self.used,
@@ -303,6 +319,7 @@ impl WriteQueue {
 }
 
 impl Buf for WriteQueue {
+    #[inline]
     fn remaining(&self) -> usize {
         self.remaining
     }
@@ -316,16 +333,9 @@ impl Buf for WriteQueue {
     }
 
     fn chunks_vectored<'a>(&'a self, out: &mut [IoSlice<'a>]) -> usize {
-        let queued = self.slices.iter().map(|slice| match slice {
-            Slice::Buffered { start, end } => &self.buffer[*start..*end],
-            Slice::Payload(payload) => &payload[..],
-        });
-        let open = &self.buffer[self.open..self.used];
-        let all = queued.chain((!open.is_empty()).then_some(open));
         let mut filled = 0;
-        for (place, slice) in out.iter_mut().zip(all) {
-            let written = if filled == 0 { self.written } else { 0 };
-            *place = IoSlice::new(&slice[written..]);
+        for (place, slice) in out.iter_mut().zip(self.unwritten()) {
+            *place = IoSlice::new(slice);
             filled += 1;
         }
         filled

@@ -80,6 +80,7 @@ pub struct Entries {
 pub(super) static VECS: VecPool<Entry> = VecPool::new();
 
 impl Entries {
+    #[inline]
     pub(super) fn decoded(list: Vec<Entry>, charge: Option<Charge>) -> Self {
         Self { list: ManuallyDrop::new(list), charge: ManuallyDrop::new(charge) }
     }

@@ -147,6 +147,7 @@ impl Batch {
         self.bytes += self.buffer.len() - before;
     }
 
+    #[inline]
     pub(crate) fn is_full(&self) -> bool {
         self.bytes >= self.bytes_max || self.buffer.slices() >= BATCH_SLICES_MAX
     }

@@ -9,6 +9,7 @@
 
 mod batch;
 mod encoder;
+mod joined;
 mod pipeline;
 mod queue;
 mod snapshot;

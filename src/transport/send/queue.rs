@@ -141,6 +141,7 @@ impl SendQueue {
         Self { has_bulk_lane, limits, attached: AtomicU64::new(0), state: Mutex::default() }
     }
 
+    #[inline]
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(|poisoned| {
             // The embedder's message type panicked while it was encoded. Its incomplete frame must not be

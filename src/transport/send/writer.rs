@@ -5,6 +5,7 @@
 
 use super::batch::{BATCH_SLICES_MAX, Batch, BatchFormat};
 use super::encoder::Encoder;
+use super::joined::Joined;
 use super::queue::{Next, SendQueue, TakenBatch};
 use crate::buf::WriteQueue;
 use crate::http::LAST_CHUNK;
@@ -41,6 +42,8 @@ pub(crate) struct StreamWriter<'a> {
     format: BatchFormat,
     /// The batch that is being written.
     current: Option<TakenBatch>,
+    /// `None` if the socket is not TCP. TLS copies the slices anyway.
+    joined: Option<Joined>,
     /// A part of `current` is written, and the rest is not.
     is_within_batch: bool,
     /// The socket has not accepted the whole `current` at once.
@@ -69,6 +72,7 @@ impl<'a> StreamWriter<'a> {
         let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored() };
         Some(Self {
             number: queue.attach(format, encoder)?,
+            joined: (*socket).as_tcp().map(|_| Joined::default()),
             socket,
             queue,
             counters,
@@ -130,6 +134,9 @@ impl<'a> StreamWriter<'a> {
             self.timeout.progress();
         }
         while self.heartbeats.poll_tick(cx).is_ready() {
+            if let Some(joined) = &mut self.joined {
+                joined.free_if_unused();
+            }
             if self.current.is_none() {
                 self.current = self.queue.heartbeat(self.number);
             }
@@ -154,7 +161,11 @@ impl<'a> StreamWriter<'a> {
                     return Poll::Pending;
                 }
                 calls += 1;
-                let accepted = poll_write(&mut self.socket, batch, cx);
+                let joined = self.joined.as_mut().and_then(|joined| joined.front(batch.buffer()));
+                let accepted = match joined {
+                    Some(bytes) => Pin::new(&mut self.socket).poll_write(cx, bytes),
+                    None => poll_write(&mut self.socket, batch, cx),
+                };
                 if accepted.is_pending() && !self.is_blocked {
                     self.is_blocked = true;
                     self.counters.blocked_since(Some(Instant::now()));
@@ -163,6 +174,9 @@ impl<'a> StreamWriter<'a> {
                     0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                     bytes => {
                         batch.buffer().advance(bytes);
+                        if let Some(joined) = &mut self.joined {
+                            joined.advance(bytes);
+                        }
                         self.counters.wrote(bytes);
                         self.timeout.progress();
                         self.needs_flush = true;

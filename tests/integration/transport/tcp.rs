@@ -163,6 +163,23 @@ async fn short_entries_after_long_ones_are_delivered() {
     timeout(Duration::from_secs(4), receiving).await.unwrap();
 }
 
+/// The sockets take a part of each batch, and the writer joins its slices.
+#[tokio::test]
+async fn a_backlog_of_short_payloads_arrives_unchanged() {
+    let (members, _) = pair_over_tcp(|config| config.socket.send_bytes = Some(100_000)).await;
+    let sent: Vec<_> = (0..100).map(|at| append(10 + 64 * at, &[1024; 64])).collect();
+    members[0].send_all(&sent);
+    let receiving = async {
+        let mut received = Vec::new();
+        while received.len() < sent.len() {
+            sleep(ms(1)).await;
+            received.extend(members[1].recorder.messages());
+        }
+        assert!(received == sent);
+    };
+    timeout(Duration::from_secs(20), receiving).await.unwrap();
+}
+
 /// Sends useless requests, and reconnects whenever the member closes the connection.
 #[cfg(target_os = "linux")]
 async fn send_useless_requests(from: std::net::Ipv4Addr, to: std::net::SocketAddr) {
