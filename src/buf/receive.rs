@@ -79,6 +79,9 @@ impl<'a> Space<'a> {
 /// The maximum number of bytes between two items: the end of one frame and the prefix of the next.
 const BETWEEN_ITEMS: usize = 64;
 
+/// How much is read of an item that is expected to be larger than the current block.
+const PEEK_BYTES: usize = 4 << 10;
+
 impl ReceiveBuffer {
     /// Creates a buffer. It takes its first block from `pool` when [`space`](Self::space) is
     /// called.
@@ -143,6 +146,9 @@ impl ReceiveBuffer {
         let item = item.saturating_add(BETWEEN_ITEMS);
         match (have + room) / item * item {
             whole if whole > have => whole - have,
+            // The next item probably needs a larger block. What is read before its length is known
+            // has to be moved there.
+            0 if !self.slicer.is_large(needed) => room.min(PEEK_BYTES.max(needed - have)),
             _ => room,
         }
     }

@@ -136,6 +136,32 @@ fn moves_a_payload_longer_than_a_block_less_than_twice() {
 }
 
 #[test]
+fn moves_little_of_a_series_of_payloads_longer_than_a_block() {
+    let data = [payload(1 << 20)];
+    let mut encoder = msgappv2::Encoder::new(CodecConfig::default());
+    let mut queue = WriteQueue::new();
+    for index in 10..30 {
+        encoder.encode(&app(index, &data), &mut queue).unwrap();
+    }
+    let mut stream = queue.copy_to_bytes(queue.len());
+    let mut received = received();
+    let mut decoder = msgappv2::Decoder::<Message>::new(CodecConfig::default());
+    let mut moved = Vec::new();
+    #[allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
+    let now = Instant::now();
+    while !stream.is_empty() {
+        let mut room = received.space(decoder.needed(), now).unwrap().room().unwrap();
+        room.put(stream.split_to(room.remaining_mut().min(stream.len())));
+        while let Some(frame) = decoder.decode(&mut received).unwrap() {
+            assert!(frame.message.entries[0].data.as_ref() == data.first());
+            moved.push(received.stats().moved_bytes);
+        }
+    }
+    // The first payloads make the pool allocate a block of their size.
+    assert!(moved[19] - moved[9] < 10 * (8 << 10), "{moved:?}");
+}
+
+#[test]
 fn copies_small_payloads_out_of_a_nearly_unused_block() {
     // With contexts of 8 bytes, a seventh of the stream is payload.
     let message = Message {
