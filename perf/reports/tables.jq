@@ -1,4 +1,5 @@
 # The figures of a report as Markdown, for the file $file. publish.sh calls this.
+# The rows and promises of further reports are added to those of the first.
 
 def figure($digits):
     if . == null then ""
@@ -23,10 +24,12 @@ def cells($rows; $metric; $against):
 
 def line: "| " + join(" | ") + " |";
 
+def header: line, (map("---") | line);
+
 # $metrics: [name, unit, contenders to compare with].
 def table($part; $operations; $metrics):
     .rows as $rows
-    | (["operation", "input", ($metrics[] | .[1], "x \(.[2][])")] | line, (map("---") | line)),
+    | (["operation", "input", ($metrics[] | .[1], "x \(.[2][])")] | header),
     ($rows[] | select(.part == $part and .contender == "raftwire")
         | select(.operation as $operation | $operations | index([$operation]))
         | [.operation, .input + (if $part == "commit" or $part == "client" then ", \(.medium)" else "" end),
@@ -37,50 +40,106 @@ def summary($name; $operation; $input; $metric; $unit):
     | select(.contender == "raftwire" and .operation == $operation and .input == $input and .medium != "tmpfs")
     | [$name, (.metrics[$metric].value, best($rows; $metric; "etcd") | figure(3) + $unit)] | line;
 
+def words: {cpu: "CPU time", written: "bytes written", same_work_memory: "memory", first_read: "time",
+    syscalls: "system calls"}[.] // .;
+
+# One sentence with each load in which etcd is better. Loads that lose the same figures stand together.
+def etcd_is_better:
+    [.losses[] | select(.against == "etcd")]
+    | if length == 0 then "etcd is clearly better in no load of this run."
+    else group_by([.operation, .place])
+        | map({operation: .[0].operation, place: .[0].place, metrics: (map(.metric | words) | join(", "))})
+        | group_by([.operation, .metrics])
+        | map("`\(.[0].operation)` with \(map(.place | sub(", disk$"; "")) | join("; ")) (\(.[0].metrics))")
+        | "[etcd is better](BENCHMARKING.md#where-raftwire-loses) in " + join(", in ") + "."
+    end;
+
+def losses:
+    if .losses == [] then "No other contender is clearly better in a figure of this run."
+    else (["operation", "input", "metric", "better", "its figure", "raftwire's"] | header),
+        (.losses[] | [.operation, .place, (.metric | words), .against, (.theirs, .ours | figure(3))] | line)
+    end;
+
+def threads:
+    [.rows[] | select(.medium == "disk" and (.input | endswith("256 clients")))] as $rows
+    | ($rows[] | select(.metrics.computed_ceiling) | .metrics
+        | "For one put of 256 clients, the leader's threads take "
+        + ([$rows[] | select(.metrics.thread_cpu)] | sort_by(-.metrics.thread_cpu.value)
+            | map("\(.metrics.thread_cpu.value | figure(2)) µs (`\(.input | rtrimstr(": 256 clients"))`)") | join(", "))
+        + ". The computed ceiling is \(.computed_ceiling.value | figure(3)) puts a second.");
+
+def test_of: [.operation, .input, .medium];
+
+def with_further_reports:
+    reduce inputs as $more (. + {more: []};
+        if [.rows[] | test_of] - [$more.rows[] | test_of] != [.rows[] | test_of]
+        then error("two reports measure the same row") else . end
+        | .rows += $more.rows | .losses += $more.losses | .more += [$more.run.command_line | join(" ")]
+        | .verdicts += [$more.verdicts[] | select(.value != null)]);
+
 def outcomes($outcome): [.verdicts[] | select(.outcome == $outcome)] | length;
 
 def missed:
-    (["promise", "bound", "measured"] | line, (map("---") | line)),
-    (.verdicts[] | select(.outcome != "met")
-        | [.promise, (.bound | to_entries[0] | "\(.key | sub("_"; " ")) \(.value | figure(2))"),
-            (.value | if . == null then "no figure" else figure(3) end)] | line);
+    (["promise", "bound", "measured"] | header),
+    (.verdicts[] | select(.outcome == "not_met")
+        | [.promise, (.bound | to_entries[0] | "\(.key | sub("_"; " ")) \(.value | figure(3))"),
+            (.value | figure(3))] | line);
 
-if any(.rows[]; .contender | startswith("etcd")) | not then
+def measured: outcomes("met") + outcomes("not_met");
+
+if .losses == null then error("the report has no list of losses: measure again") else . end
+| with_further_reports
+| if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")
 elif $file == "README.md" then
-    (["", "raftwire", "etcd"] | line, (map("---") | line)),
+    (["", "raftwire", "etcd"] | header),
+    summary("Kubernetes: updates per second, 64 clients"; "kubernetes"; "64 clients of 4KiB, TLS"; "rate"; ""),
+    summary("Kubernetes: CPU time of three members for one of 500 updates a second"; "kubernetes";
+        "64 clients of 4KiB, 500/s, TLS"; "cpu"; " µs"),
     summary("Puts per second, 256 clients"; "put"; "256 clients"; "rate"; ""),
     summary("CPU time of three members for a put of 256 clients"; "put"; "256 clients"; "cpu"; " µs"),
     summary("Median latency of a put, 1 client"; "put"; "1 client"; "p50"; " µs"),
     summary("CPU time to send and answer one entry of 256 B"; "send"; "1x256"; "cpu"; " µs"),
     summary("Time to decode a message of 64 entries of 1 KiB"; "decode"; "64x1KiB"; "time"; " ns"),
+    "", etcd_is_better,
     "", "Machine: \(.machine.cpu), \(.machine.cores) cores. The run [misses \(outcomes("not_met")) of its"
-        + " \(.verdicts | length) promises of speed and memory](BENCHMARKING.md#missed-promises)."
+        + " \(measured) promises of speed and memory](BENCHMARKING.md#missed-promises)."
 else
     "Source: [\($report)](\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
     "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
     "Command: `\(.run.command_line | join(" "))`.",
+    (.more[] | "Further rows: `\(.)`."),
     (.run.used_by_others * 100 | round | select(. > 10)
         | "**Not reliable:** other programs took \(.) % of the processors' time."),
     "", "### Clients", "",
-    table("client"; ["put", "range"]; [["rate", "per second", ["etcd"]], ["p50", "p50 µs", ["etcd"]],
-        ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+    table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["rate", "per second", ["etcd"]],
+        ["p50", "p50 µs", ["etcd"]], ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]]]),
+    "",
+    table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["written", "written B", ["etcd"]],
+        ["context_switches", "context switches", ["etcd"]], ["same_work_memory", "memory B, same work", ["etcd"]],
+        ["memory", "memory B, same time", ["etcd"]]]),
+    "", threads,
     "", "### Codec", "",
     table("codec"; ["encode", "decode", "decode with copy"]; [["time", "ns", ["etcd", "plain"]]]),
     "", "### Streams", "",
     table("stream"; ["send"]; [["rate", "messages/s", ["etcd", "tonic", "plain"]],
-        ["cpu", "CPU µs", ["etcd", "tonic", "plain"]], ["syscalls", "system calls", ["etcd"]]]),
+        ["cpu", "CPU µs", ["etcd", "tonic", "plain", "bare"]], ["syscalls", "system calls", ["etcd"]]]),
     "",
-    table("stream"; ["round trip"]; [["p50", "p50 µs", ["etcd", "tonic", "plain"]],
-        ["cpu", "CPU µs", ["etcd", "tonic", "plain"]]]),
+    table("stream"; ["round trip"]; [["p50", "p50 µs", ["etcd", "tonic", "plain", "bare"]],
+        ["cpu", "CPU µs", ["etcd", "tonic", "plain", "bare"]]]),
     "", "### Commits", "",
-    table("commit"; ["commit"]; [["rate", "puts/s", ["etcd"]], ["p50", "p50 µs", ["etcd"]],
+    table("commit"; ["commit"]; [["rate", "puts/s", ["etcd", "bare"]], ["p50", "p50 µs", ["etcd", "bare"]],
         ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]], ["allocations", "allocations", ["etcd"]]]),
     "", "### Database", "",
     table("database"; ["bolt put", "bolt open", "bolt compaction", "mvcc put", "mvcc range", "mvcc scan", "mvcc watch"];
         [["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+    "", "### One member with much data", "",
+    table("database"; ["restart"]; [["first_read", "first read ms", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+    (select(any(.rows[]; .operation == "put when quiet")) | "",
+        table("database"; ["put when quiet", "put during a compaction", "put during a snapshot"];
+            [["p99", "p99 µs", ["etcd"]], ["max", "max µs", ["etcd"]], ["upkeep", "upkeep ms", ["etcd"]]])),
+    "", "### Where raftwire loses", "", losses,
     "", "### Missed promises", "",
-    "The run checks \(.verdicts | length) promises. It meets \(outcomes("met")), misses \(outcomes("not_met")),"
-        + " and has no figure for \(outcomes("no_figure")).",
+    "The run has a figure for \(measured) promises. It meets \(outcomes("met")), and misses \(outcomes("not_met")).",
     "", missed
 end

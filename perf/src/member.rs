@@ -15,7 +15,7 @@ use std::thread;
 pub(crate) const COMMAND: &str = "member";
 
 /// The addresses of a member.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Addresses {
     pub(crate) peer: SocketAddr,

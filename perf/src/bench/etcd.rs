@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 use serde::Deserialize;
 
@@ -25,13 +26,13 @@ pub(crate) fn contenders(
     if !settings.against_etcd() {
         return Vec::new();
     }
-    eprintln!("building etcd's programs (the first time takes a minute or two)");
     let contender = |folder: &Path, (name, version): (&str, &str)| {
         let program = folder.join(format!("{kind}-{version}"));
         let about = About::new(name, &version_of(&program)?, about);
         Ok(Contender { about, program, arguments: arguments.to_vec() })
     };
-    let built = build();
+    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    let built = BUILT.get_or_init(build).clone();
     let found = built.and_then(|folder| {
         let all = VERSIONS.into_iter();
         all.filter(|(_, version)| folder.join(format!("{kind}-{version}")).is_file())
@@ -48,6 +49,7 @@ pub(crate) fn contenders(
 
 /// Builds all programs, and returns their folder.
 fn build() -> Result<PathBuf, String> {
+    eprintln!("building etcd's programs (the first time takes a minute or two)");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/go/build.sh");
     if !script.is_file() {
         return Err(format!("{} is missing", script.display()));

@@ -31,7 +31,7 @@ use std::time::{Instant, SystemTime};
 use crate::allocator::{self, Allocator};
 use error::BenchError;
 use machine::{Machine, ProcessorTime, Versions};
-use report::{Report, Run, SCHEMA, compare};
+use report::{Report, Run, SCHEMA, View, compare};
 use turn::Settings;
 
 pub(crate) use commit::member::run as run_member;
@@ -41,7 +41,7 @@ pub(crate) use stream::end::{Args as EndArgs, run as run_end};
 /// Measures a cluster, the transport, the codec, and the database
 ///
 /// Without a command it measures all except snapshots, but the database only with `--full` or
-/// `--against`. Each command has options of its own.
+/// `--against`, and prints one screen. Each command prints its tables, and has options of its own.
 ///
 /// The codec is measured beside a plain prost codec. The transport is measured beside a tonic
 /// stream, and beside prost over a length-delimited codec. `--against etcd` adds etcd's own code to
@@ -74,7 +74,12 @@ pub(crate) struct Args {
     #[arg(long, global = true, value_name = "PCT", default_value_t = 10.0, requires = "compare")]
     threshold: f64,
 
-    /// Print the report as JSON instead of tables
+    /// Print all tables, the settings and each promise [default: one screen, or the tables of the
+    /// command]
+    #[arg(long, global = true, conflicts_with = "json")]
+    verbose: bool,
+
+    /// Print the report as JSON instead of text
     #[arg(long, global = true)]
     json: bool,
 }
@@ -94,6 +99,19 @@ enum PartArgs {
     Client(client::Options),
     /// Measures the database file, and the key-value store
     Database(database::Options),
+}
+
+impl PartArgs {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Codec(_) => "codec",
+            Self::Stream(_) => "stream",
+            Self::Snapshot(_) => "snapshot",
+            Self::Commit(_) => "commit",
+            Self::Client(_) => "client",
+            Self::Database(_) => "database",
+        }
+    }
 }
 
 /// Measures, and returns the command's exit status.
@@ -132,7 +150,10 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
     if settings.full || settings.against_etcd() {
         all.push(PartArgs::Database(database::Options::default()));
     }
-    for part in args.part.as_ref().map_or(&all[..], std::slice::from_ref) {
+    let parts = args.part.as_ref().map_or(&all[..], std::slice::from_ref);
+    for (number, part) in (1..).zip(parts) {
+        // A program that asks for JSON may take any line on standard error for a failure.
+        progress::begin_part(format!("[{number}/{}] {:<8}", parts.len(), part.name()), !args.json);
         let began = Instant::now();
         let mut run = match part {
             PartArgs::Codec(options) => codec::measure(settings, options, &mut report),
@@ -159,11 +180,18 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
     let printed = if args.json {
         serde_json::to_writer(&mut out, &report).map_err(Into::into).and_then(|()| writeln!(out))
     } else {
-        report.print(change.as_ref(), &mut out).and_then(|()| match &args.out {
-            Some(folder) => {
-                writeln!(out, "Written: {}/report.html and report.json", folder.display())
+        let view = match args.part {
+            _ if args.verbose => View::Everything,
+            Some(_) => View::Tables,
+            None => View::Answers,
+        };
+        out.write_all(report.text(view, change.as_ref()).as_bytes()).and_then(|()| {
+            match &args.out {
+                Some(folder) => {
+                    writeln!(out, "Written: {}/report.html and report.json", folder.display())
+                }
+                None => Ok(()),
             }
-            None => Ok(()),
         })
     };
     printed.map_err(|source| BenchError::io("standard output", source))?;

@@ -21,8 +21,9 @@ pub(crate) struct Settings {
     pub(crate) full: bool,
 
     /// Time of one measurement: one contender, operation, input and repetition [default: codec
-    /// 40ms, stream 100ms, commit and client 250ms; with --full 250ms, 1s and 3s. Clients take 1s
-    /// with --against, and twice as long for slow loads]
+    /// 40ms, stream 60ms, commit 150ms, client 250ms, database 3s; with --against stream 100ms,
+    /// commit 300ms, client 1s; with --full codec 250ms, stream 1s, others 3s. Slow loads of
+    /// clients take twice as long]
     #[arg(long, global = true, value_name = "TIME", value_parser = time)]
     duration: Option<Duration>,
 

@@ -39,7 +39,15 @@ fn expect(row: &Value, name: &str) -> f64 {
 #[test]
 fn measures_every_transport_between_two_processes() {
     let report = measure("stream", &["--shape", "1x64", "--duration", "5ms"]);
-    let all = ["raftwire", "plain prost", "tonic", "raftwire, polling", "raftwire, sleeping"];
+    let all = [
+        "raftwire",
+        "plain prost",
+        "tonic",
+        "bare socket",
+        "raftwire, polling",
+        "raftwire, sleeping",
+        "raftwire, adaptive",
+    ];
     let about = list(&report["parts"][0], "contenders").iter();
     assert_eq!(about.map(|about| text(about, "contender")).collect::<Vec<_>>(), all);
 
@@ -50,8 +58,7 @@ fn measures_every_transport_between_two_processes() {
         all.map(|contender| ("round trip", contender)).into();
     expected.insert(("send by requests", "raftwire"));
     for operation in ["send", "send, few answers"] {
-        expected
-            .extend(["raftwire", "plain prost", "tonic"].map(|contender| (operation, contender)));
+        expected.extend(all[..4].iter().map(|contender| (operation, *contender)));
     }
     assert_eq!(measured, expected);
     let has_syscalls = report["parts"][0]["conditions"]["syscalls_by"] != "not measured";
@@ -95,6 +102,12 @@ fn measures_commits_and_their_phases() {
     let report = measure_on_disk("commit", &options);
     let rows = list(&report, "rows");
     let commits = rows.iter().filter(|row| row["operation"] == "commit");
+    let (limits, commits): (Vec<_>, Vec<_>) =
+        commits.partition(|row| row["contender"] == "bare fsync");
+    for row in &limits {
+        assert!(["rate", "cpu"].iter().all(|name| expect(row, name) > 0.0), "{row}");
+    }
+    let commits = commits.into_iter();
     for row in commits.clone() {
         check_commit(row);
     }
@@ -103,7 +116,7 @@ fn measures_commits_and_their_phases() {
         check_phases(row);
     }
     let ours = commits.filter(|row| row["contender"] == "raftwire");
-    assert_eq!((ours.clone().count(), phases.count()), (ours.count(), rows.len().min(4)));
+    assert_eq!([ours.count(), phases.count(), limits.len()], [rows.len().min(4); 3]);
 
     // Nothing is decided without etcd.
     let verdicts = list(&report, "verdicts");
@@ -164,7 +177,8 @@ fn check_phases(row: &Value) {
 fn an_open_loop_keeps_its_rate_on_five_members() {
     let load = ["--members", "5", "--rate", "200", "--proposers", "32", "--value-bytes", "1000"];
     let report = measure_on_disk("commit", &[&load[..], &["--duration", "300ms"]].concat());
-    for row in list(&report, "rows").iter().filter(|row| row["operation"] == "commit") {
+    let commits = list(&report, "rows").iter().filter(|row| row["operation"] == "commit");
+    for row in commits.filter(|row| row["contender"] != "bare fsync") {
         assert_eq!(row["input"], "32 proposers of 1000, 5 members, 200/s");
         // Two repetitions of 300 ms. No operation that was due may be left out.
         assert_eq!(row["samples"], 120, "{row}");
@@ -191,6 +205,13 @@ fn measures_a_cluster_through_its_api() {
     }
     // Each put is in the logs of three members.
     assert!(expect(&rows[0], "written") >= 3.0 * 256.0, "{}", rows[0]);
+
+    let report =
+        measure_on_disk("client", &["--operation=put", "--clients=256", "--duration=50ms"]);
+    let (put, threads) = list(&report, "rows").split_first().unwrap();
+    let threads = threads.iter().map(|row| expect(row, "thread_cpu"));
+    assert!(expect(put, "serial_cpu") <= threads.sum::<f64>() * 1.001, "{report}");
+    assert!(expect(put, "computed_ceiling") > expect(put, "rate") / 2.0, "{put}");
 
     let options = ["--operation", "put", "--rate", "200", "--duration", "300ms"];
     let report = measure_on_disk("client", &options);
@@ -235,6 +256,38 @@ fn measures_the_database_and_the_store() {
 }
 
 #[test]
+fn measures_one_member_with_its_upkeep_and_restart() {
+    let report = measure_on_disk("database", &["--objects=10", "--data=1MB", "--duration=50ms"]);
+    let rows = list(&report, "rows");
+    let measured = rows.iter().map(|row| [text(row, "operation"), text(row, "input")]);
+    let expected = [
+        ["restart", "10x4KiB"],
+        ["put when quiet", "1MB"],
+        ["put during a compaction", "1MB"],
+        ["put during a snapshot", "1MB"],
+        ["restart", "1MB"],
+    ];
+    assert_eq!(measured.collect::<Vec<_>>(), expected);
+    for (at, name) in [(0, "first_read"), (1, "p50"), (2, "upkeep"), (3, "max"), (4, "memory")] {
+        assert!(expect(&rows[at], name) > 0.0, "{name}: {}", rows[at]);
+    }
+    // Two repetitions of at least 50 ms, at 2000 puts per second.
+    assert!(rows[1]["samples"].as_u64() >= Some(200), "{}", rows[1]);
+}
+
+#[test]
+fn a_part_prints_its_progress_and_its_tables() {
+    let printed = |more: &[&str]| {
+        let output =
+            run([&["bench", "codec", "--shape=1x64", "--duration=1ms"], more].concat(), b"");
+        assert!(stderr(&output).starts_with("[1/1] codec      0 % 1x64"), "{}", stderr(&output));
+        let text = String::from_utf8(output.stdout).unwrap();
+        ["ENCODE", "promised at most"].map(|words| text.contains(words))
+    };
+    assert_eq!((printed(&[]), printed(&["--verbose"])), ([true, false], [true, true]));
+}
+
+#[test]
 fn refuses_a_folder_on_the_wrong_medium() {
     for (options, said) in [
         (["--disk", "/dev/shm"], "/dev/shm: it is a tmpfs"),
@@ -248,7 +301,7 @@ fn refuses_a_folder_on_the_wrong_medium() {
 }
 
 /// Options, and the parts that have them.
-const OPTIONS: [(&str, &[&str]); 9] = [
+const OPTIONS: [(&str, &[&str]); 11] = [
     ("--tls", &["stream"]),
     ("--shape", &["codec", "stream"]),
     ("--captures", &["codec"]),
@@ -258,6 +311,8 @@ const OPTIONS: [(&str, &[&str]); 9] = [
     ("--clients", &["client"]),
     ("--disk", &["commit", "client", "database"]),
     ("--records", &["database"]),
+    ("--objects", &["client", "database"]),
+    ("--data", &["database"]),
 ];
 
 #[test]

@@ -1,6 +1,7 @@
 //! Measures commits in a cluster of processes, each with its log.
 
 mod cluster;
+mod limit;
 pub(crate) mod member;
 mod options;
 mod proposers;
@@ -20,13 +21,19 @@ use super::scratch;
 use super::syscalls::Counter;
 use super::turn::{Plan, Settings, summarize, take_turns};
 use cluster::Cluster;
+use limit::Limit;
 use options::Load;
 pub(crate) use options::Options;
 use protocol::Run;
 
-const QUICK: (u32, Duration) = (3, Duration::from_millis(250));
+const QUICK: (u32, Duration) = (3, Duration::from_millis(150));
+/// Published figures come from such runs.
+const AGAINST: (u32, Duration) = (3, Duration::from_millis(300));
 /// One proposer needs about 700 operations per second for a p99.
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));
+
+/// The bare fsync is steady, and gets only this part of the time of a turn.
+const LIMIT_PART: u32 = 5;
 
 /// States of this size are compared quickly, and proposers rarely put the same key.
 const KEYS_MAX: u32 = 10_000;
@@ -39,7 +46,7 @@ pub(super) fn measure(
 ) -> Result<PartRun, BenchError> {
     let places = options.folders.places(options.member_count(), &mut report.notes)?;
     scratch::remove_on_signals()?;
-    let plan = settings.plan(QUICK, FULL);
+    let plan = settings.plan(if settings.against_etcd() { AGAINST } else { QUICK }, FULL);
     let mut all = ours()?.to_vec();
     let about = "its own raft, WAL and rafthttp in their default configuration, without gRPC and \
                  the backend; values are proposed by goroutines in the leader";
@@ -65,7 +72,7 @@ pub(super) fn measure(
         repetitions: plan.repetitions,
         measurement_ms: plan.budget.as_secs_f64() * 1e3,
         conditions: scratch::conditions(&places).chain([syscalls]).collect(),
-        contenders: all.into_iter().map(|it| it.about).collect(),
+        contenders: all.into_iter().map(|it| it.about).chain([limit::about()]).collect(),
     })
 }
 
@@ -113,7 +120,11 @@ fn compete(
         seed: plan.seed,
         sample_every: 0,
     };
+    let mut limit = Limit::new(load, folder, plan.seed)?;
     let turns = take_turns(clusters.len(), plan.repetitions, |at| {
+        if at == 0 {
+            limit.turn(plan.budget / LIMIT_PART)?;
+        }
         // Other values in each turn, so that a state that does not change is noticed.
         run.seed = run.seed.wrapping_add(1);
         clusters[at].turn(run)
@@ -132,6 +143,7 @@ fn compete(
         row.set(&LEADER_SYSCALLS, counts().map(|[leader, _]| *leader));
         rows.push(row);
     }
+    rows.push(limit.row(medium));
     let traced = clusters.iter().filter_map(|cluster| cluster.paths.as_ref());
     rows.extend(traced.flat_map(|paths| paths.rows(&name, medium)));
     Ok(rows)

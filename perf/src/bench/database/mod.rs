@@ -1,37 +1,38 @@
 //! Measures the database beside bbolt, and the key-value store beside etcd's mvcc.
+//!
+//! One real member with much data is measured beside etcd.
 
+mod member;
+mod options;
 pub(crate) mod ours;
+mod upkeep;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::error::BenchError;
+use super::error::{BenchError, Fault};
 use super::etcd::contenders;
+use super::objects::Objects;
 use super::process::{Consumed, Contender, Process, anonymous_memory_bytes};
 use super::progress::Progress;
 use super::report::row::{
     ALLOCATED, ALLOCATIONS, BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, CPU, MEMORY, MVCC_PUT,
-    MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, Row,
+    MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, RESTART, Row,
 };
 use super::report::{About, PartRun, Report};
 use super::scratch::{DISK, Scratch, folder_on_disk, remove_on_signals};
+use super::server;
 use super::shape::Shape;
 use super::turn::{Plan, Settings, take_turns};
+use member::Member;
+use options::Data;
+pub(crate) use options::Options;
+use upkeep::Upkeep;
 
-#[derive(Debug, Default, clap::Args)]
-#[command(next_help_heading = "Options of database")]
-pub(crate) struct Options {
-    /// The number of records in the largest database, rounded up to a multiple of 10 000 [default:
-    /// 300 000; with --full 5 million]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=50_000_000))]
-    records: Option<u32>,
-
-    /// A folder on a disk for the databases [default: as for commit]
-    #[arg(long, value_name = "DIR")]
-    disk: Option<PathBuf>,
-}
+/// Only the puts into a quiet member run for a fixed time.
+const QUIET_PUTS: (u32, Duration) = (3, Duration::from_secs(3));
 
 /// The store needs this many keys for a scan, and gets as many events.
 const KEYS_MAX: usize = 100_000;
@@ -72,7 +73,7 @@ pub(super) fn measure(
 ) -> Result<PartRun, BenchError> {
     let folder = folder_on_disk(options.disk.as_deref())?;
     remove_on_signals()?;
-    let plan = settings.plan((3, Duration::ZERO), (3, Duration::ZERO));
+    let plan = settings.plan(QUIET_PUTS, QUIET_PUTS);
     let program =
         std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
     let about = "raftwire-bolt and raftwire-mvcc. Like etcd, the store commits after 100 ms or \
@@ -82,22 +83,69 @@ pub(super) fn measure(
     let about = "bbolt 1.5 and mvcc with etcd's settings, without raft and gRPC";
     all.extend(contenders(settings, "mvcc", &[], about, &mut report.notes));
 
-    let records = options.records.unwrap_or(if settings.full { 5_000_000 } else { 300_000 });
-    let processes = processes(records.next_multiple_of(10_000) as usize);
-    let progress = Progress::new(processes.len());
+    let processes = options.records(settings.full).map(processes).unwrap_or_default();
+    let members = options.members(settings.full);
+    let servers = match members[..] {
+        [] => Vec::new(),
+        _ => server::contenders(settings, &mut report.notes)?,
+    };
+    let progress = Progress::new(processes.len() + members.len() * servers.len());
     for steps in &processes {
         progress.show(format!("{} {}", steps[0].operation, steps[0].input));
         report.rows.extend(compete(steps, &folder, &all, &plan)?);
         progress.input_done();
     }
+    for data in &members {
+        for contender in &servers {
+            report.rows.extend(measure_member(data, &folder, contender, &plan, &progress)?);
+            progress.input_done();
+        }
+    }
     Ok(PartRun {
         part: Part::Database,
         elapsed_s: 0.0,
         repetitions: plan.repetitions,
-        measurement_ms: 0.0,
+        measurement_ms: if members.iter().any(|it| it.has_upkeep) {
+            plan.budget.as_secs_f64() * 1e3
+        } else {
+            0.0
+        },
         conditions: [(DISK.to_owned(), folder.display().to_string())].into(),
-        contenders: all.into_iter().map(|it| it.about).collect(),
+        contenders: all.into_iter().chain(servers).map(|it| it.about).collect(),
     })
+}
+
+/// Fills one member, and measures it.
+///
+/// The contenders do not take turns here, because their data would share the page cache.
+fn measure_member(
+    data: &Data,
+    folder: &Path,
+    contender: &Contender,
+    plan: &Plan,
+    progress: &Progress,
+) -> Result<Vec<Row>, BenchError> {
+    let name = &contender.about.contender;
+    let begin = |operation: &str| {
+        progress.show(format!("{operation} {}, {name}", data.name));
+        Row::new(Part::Database, operation, &data.name, DISK, name)
+    };
+    let mut member = Member::new(contender, folder, Objects::new(data.objects, plan.seed))?;
+    let measured = server::runtime()?.block_on(async {
+        progress.show(format!("storing {}, {name}", data.name));
+        let channel = member.fill().await?;
+        let mut rows = Vec::new();
+        for upkeep in Upkeep::ALL.into_iter().filter(|_| data.has_upkeep) {
+            let mut row = begin(upkeep.operation());
+            upkeep.measure(&member, &channel, plan, &mut row).await?;
+            rows.push(row);
+        }
+        let mut row = begin(RESTART);
+        member.restart(plan.repetitions, &mut row).await?;
+        rows.push(row);
+        Ok(rows)
+    });
+    measured.map_err(|fault: Fault| fault.of(name, &data.name, &member.scratch))
 }
 
 /// Returns the steps of each process.

@@ -1,19 +1,37 @@
 //! The change between two reports, row by row.
 
-use super::row::{ALLOCATIONS, Better, CPU, Measure, P50, Part, RATE, Row, TIME, TRACED};
+use super::row::{
+    ALLOCATIONS, Better, CPU, FIRST_READ, Measure, P50, Part, RATE, Row, TIME, TRACED,
+};
 use super::table::{Table, figure};
 use super::{Report, Run};
 
 #[derive(Debug)]
 pub(crate) struct Comparison {
     pub(crate) table: Table,
-    /// How many of raftwire's rows are worse.
+    /// Only raftwire's rows that are worse or better.
+    pub(crate) changed: Table,
+    /// How many of raftwire's rows were compared, and how many of them are worse.
+    compared: usize,
     pub(crate) worse: usize,
 }
 
+impl Comparison {
+    pub(crate) fn sentence(&self) -> String {
+        let Self { compared, worse, .. } = self;
+        let better = self.changed.groups.len() - worse;
+        format!("Of {compared} rows of raftwire, {worse} are worse and {better} better.")
+    }
+}
+
 /// The figures that decide, with the word for a change to the worse.
-const COMPARED: [(&Measure, &str); 4] =
-    [(&TIME, "slower"), (&RATE, "slower"), (&P50, "slower"), (&CPU, "more CPU")];
+const COMPARED: [(&Measure, &str); 5] = [
+    (&TIME, "slower"),
+    (&RATE, "slower"),
+    (&FIRST_READ, "slower"),
+    (&P50, "slower"),
+    (&CPU, "more CPU"),
+];
 
 /// Compares the rows that both reports have.
 ///
@@ -21,17 +39,19 @@ const COMPARED: [(&Measure, &str); 4] =
 /// repetitions do not overlap, or if it allocates more. Only raftwire's own rows count; the others
 /// show how much the machine itself has changed.
 pub(crate) fn compare(old: &Report, new: &Report, threshold_percent: f64) -> Comparison {
-    let mut worse = 0;
-    let mut groups = Vec::new();
+    let (mut compared, mut worse) = (0, 0);
+    let (mut groups, mut changed) = (Vec::new(), Vec::new());
     for row in &new.rows {
         let same = |old: &&Row| old.is_same_test(row) && old.contender == row.contender;
         let Some(before) = old.rows.iter().find(same) else { continue };
         let mark = judge(before, row, threshold_percent);
         let decides = row.is_ours() && row.contender != TRACED;
+        compared += usize::from(decides);
         worse += usize::from(decides && mark.is_some());
         let mut cells = vec![row.operation.clone(), row.place(), row.contender.clone()];
         // A row has either a time or a rate.
-        let speed = if row.get(&TIME).is_some() { &TIME } else { &RATE };
+        let speed =
+            [&TIME, &FIRST_READ].into_iter().find(|it| row.get(it).is_some()).unwrap_or(&RATE);
         cells.extend([speed, &P50, &CPU].map(|measure| {
             change_percent(before, row, measure)
                 .map_or_else(String::new, |percent| format!("{percent:+.0} %"))
@@ -44,6 +64,9 @@ pub(crate) fn compare(old: &Report, new: &Report, threshold_percent: f64) -> Com
             Some(mark) => format!("({mark})"),
             None => String::new(),
         });
+        if decides && mark.or_else(|| judge(row, before, threshold_percent)).is_some() {
+            changed.push(vec![cells.clone()]);
+        }
         groups.push(vec![cells]);
     }
     let header =
@@ -59,7 +82,8 @@ pub(crate) fn compare(old: &Report, new: &Report, threshold_percent: f64) -> Com
         header: header.map(str::to_owned).to_vec(),
         groups,
     };
-    Comparison { table: table.without_empty_columns(), worse }
+    let changed = Table { groups: changed, ..table.clone() }.without_empty_columns();
+    Comparison { table: table.without_empty_columns(), changed, compared, worse }
 }
 
 fn judge(old: &Row, new: &Row, threshold_percent: f64) -> Option<&'static str> {

@@ -1,9 +1,9 @@
-//! The headline of a report, and the three sentences below it.
+//! The headline of a report, and its sentences on the promises and the machine.
 
 use super::Report;
-use super::row::{Better, COMMIT, ENCODE, EVERY, Measure, OURS, PUT, RATE, Row, TIME, TRACED};
+use super::row::{Better, COMMIT, ENCODE, EVERY, Measure, OURS, PUT, RATE, Row, TIME};
 use super::table::figure;
-use super::verdict::{Outcome, worse_than_others};
+use super::verdict::Outcome;
 
 /// The candidates, the most interesting first.
 ///
@@ -15,26 +15,27 @@ const HEADLINES: [(&str, &str, &Measure, &str, &str); 4] = [
     (ENCODE, "64x1KiB", &TIME, "encodes a message in", "nanoseconds"),
 ];
 
-pub(super) struct Headline<'a> {
-    pub(super) measure: &'static Measure,
-    /// What is shown, with its unit.
-    pub(super) caption: String,
+struct Headline<'a> {
+    measure: &'static Measure,
     /// raftwire and its peers.
-    pub(super) rows: Vec<&'a Row>,
+    rows: Vec<&'a Row>,
     verb: &'static str,
     unit: &'static str,
 }
 
 /// Chooses the first headline that compares contenders, or else the first one.
-pub(super) fn headline(rows: &[Row]) -> Option<Headline<'_>> {
+fn headline(rows: &[Row]) -> Option<Headline<'_>> {
     let mut candidates = Vec::new();
     for (operation, input, measure, verb, unit) in HEADLINES {
         for row in rows.iter().filter(|row| row.contender == OURS && row.operation == operation) {
-            let same = |other: &&Row| other.is_same_test(row) && other.contender != TRACED;
+            let same = |other: &&Row| {
+                other.is_same_test(row)
+                    && (other.contender == OURS || !other.is_ours())
+                    && !other.is_limit()
+            };
             let same: Vec<&Row> = rows.iter().filter(same).collect();
             let rank = (same.len() > 1, row.input == input);
-            let caption = format!("{unit}, {}", row.place());
-            candidates.push((rank, Headline { measure, caption, rows: same, verb, unit }));
+            candidates.push((rank, Headline { measure, rows: same, verb, unit }));
         }
     }
     // The first of the best: `max_by_key` returns the last one.
@@ -43,7 +44,7 @@ pub(super) fn headline(rows: &[Row]) -> Option<Headline<'_>> {
 
 /// Returns the headline as a sentence.
 pub(super) fn title(report: &Report) -> String {
-    let doubt = if report.is_reliable() { "" } else { "NOT RELIABLE, the machine was busy: " };
+    let doubt = if report.is_reliable() { "" } else { "NOT RELIABLE: " };
     let Some(headline) = headline(&report.rows) else { return format!("{doubt}raftwire bench") };
     let Headline { measure, rows, verb, unit, .. } = &headline;
     let figures = |is_ours: bool| {
@@ -65,40 +66,23 @@ pub(super) fn title(report: &Report) -> String {
     format!("{doubt}raftwire {verb} {} {unit}{relation}", figure(ours))
 }
 
-/// Returns three sentences: on the promises, on the other contenders, and on the machine.
-pub(super) fn sentences(report: &Report) -> [String; 3] {
+/// Returns a sentence on the promises that the run has a figure for.
+pub(super) fn promises(report: &Report) -> Option<String> {
     let count = |outcome| report.verdicts.iter().filter(|it| it.outcome == outcome).count();
-    let mut promises =
-        format!("{} of {} promises are met", count(Outcome::Met), report.verdicts.len());
-    if count(Outcome::NotMet) > 0 {
-        promises += &format!(", {} are NOT", count(Outcome::NotMet));
+    match (count(Outcome::Met), count(Outcome::NotMet)) {
+        (0, 0) => None,
+        (1, 0) => Some("The measured promise is met.".to_owned()),
+        (met, 0) => Some(format!("All {met} measured promises are met.")),
+        (met, missed) => Some(format!("{met} of {} measured promises are met.", met + missed)),
     }
-    if count(Outcome::NoFigure) > 0 {
-        let undecided = count(Outcome::NoFigure);
-        promises += &format!(", {undecided} are not decided without --against etcd and --full");
-    }
+}
 
-    let others: Vec<String> = worse_than_others(&report.rows)
-        .iter()
-        .map(|(other, compared, worse)| {
-            format!("than {other} in {} of {compared} rows", worse.len())
-        })
-        .collect();
-    let others = match &others[..] {
-        [] => "No other contender was measured".to_owned(),
-        others => format!("raftwire is clearly worse {}", others.join(", ")),
-    };
-
+/// Returns a warning if the machine was busy.
+pub(super) fn doubt(report: &Report) -> Option<String> {
     let used = report.run.used_by_others * 100.0;
-    let machine = if report.is_reliable() {
-        format!("The times are reliable: other programs used {used:.0} % of the processors")
-    } else {
-        format!(
-            "The times are NOT RELIABLE: other programs used {used:.0} % of the processors; repeat \
-             the run on a quiet machine"
-        )
-    };
-    [promises, others, machine].map(|sentence| sentence + ".")
+    (!report.is_reliable()).then(|| {
+        format!("The times are NOT RELIABLE: other programs used {used:.0} % of the processors.")
+    })
 }
 
 #[cfg(test)]
@@ -126,9 +110,19 @@ mod tests {
     #[test]
     fn says_so_when_the_machine_was_busy() {
         let mut report = report();
-        assert!(sentences(&report)[2].starts_with("The times are reliable"));
+        assert_eq!(doubt(&report), None);
         report.run.used_by_others = 0.5;
         assert!(title(&report).starts_with("NOT RELIABLE"));
-        assert!(sentences(&report)[2].contains("used 50 % of the processors"));
+        assert!(doubt(&report).unwrap().contains("used 50 % of the processors"));
+    }
+
+    #[test]
+    fn counts_only_the_promises_that_were_measured() {
+        let mut report = report();
+        assert_eq!(promises(&report).unwrap(), "All 3 measured promises are met.");
+        report.verdicts[0].outcome = Outcome::NotMet;
+        assert_eq!(promises(&report).unwrap(), "2 of 3 measured promises are met.");
+        report.verdicts.clear();
+        assert_eq!(promises(&report), None);
     }
 }

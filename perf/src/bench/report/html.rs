@@ -1,32 +1,34 @@
 //! The report as one HTML file without scripts and without anything from elsewhere.
 
-use super::headline::{headline, sentences, title};
+use super::answer::{Answer, CONTENDERS, LIMIT_NOTE, answers};
+use super::headline::{doubt, promises, title};
 use super::row::{
-    Better, CPU, ETCD, Measure, OURS, P50, PHASES, PHASES_MEAN, PLAIN, RATE, Row, TIME, TONIC,
-    TRACED, operations,
+    Better, CPU, ETCD, LIMIT, Measure, OURS, P50, PHASES, PHASES_MEAN, PLAIN, RATE, Row, TIME,
+    TONIC, TRACED, operations,
 };
+use super::screen::short;
 use super::table::{Detail, capitalized, escape, figure, tables};
-use super::{Comparison, Report};
+use super::{Comparison, Report, loss};
 
 const STYLE: &str = include_str!("report.css");
 
 pub(super) fn page(report: &Report, change: Option<&Comparison>) -> String {
     let title = escape(&title(report));
     let mut body = format!("<h1>{title}</h1>\n");
-    let divided = report.rows.iter().filter(|row| row.operation == PHASES_MEAN).collect::<Vec<_>>();
-    match headline(&report.rows) {
-        Some(headline) if headline.rows.len() > 1 => {
-            let caption = capitalized(&headline.caption);
-            body += &bars(&caption, headline.measure, &[&headline.rows]);
-        }
-        _ if !divided.is_empty() => body += &phases(&divided),
-        _ => {}
+    body += &doubt(report).map(|doubt| format!("<p class=doubt>{doubt}</p>\n")).unwrap_or_default();
+    let pictured: String = answers(&report.rows).iter().map(answer).collect();
+    body += &format!("<div class=answers>\n{pictured}</div>\n");
+    if report.rows.iter().any(Row::is_limit) {
+        body += &format!("<small>{LIMIT_NOTE}</small>\n");
     }
-    let class = if report.is_reliable() { "" } else { " class=doubt" };
-    let sentences = sentences(report).map(|sentence| escape(&sentence));
-    body += &format!("<p{class}>{}</p>\n", sentences.join("<br>\n"));
-
-    body += &details("Promises and comparisons", &list(report.findings()));
+    if !report.losses.is_empty() {
+        body += &format!(
+            "<h2>Where raftwire loses</h2>\n{}",
+            list(loss::lines(&report.losses).into_iter())
+        );
+    }
+    let verdicts = report.verdicts.iter().map(|verdict| verdict.line(report.is_reliable()));
+    body += &details(&promises(report).unwrap_or_else(|| "Promises".to_owned()), &list(verdicts));
     for part in report.rows.chunk_by(|a, b| a.part == b.part) {
         let name = format!("{:?}", part[0].part);
         body += &details(&format!("{name}: pictures"), &pictures(part));
@@ -51,6 +53,35 @@ pub(super) fn page(report: &Report, change: Option<&Comparison>) -> String {
          <meta name=viewport content=\"width=device-width, initial-scale=1\">\n\
          <title>{title}</title>\n<style>\n{STYLE}</style>\n{body}</html>\n"
     )
+}
+
+/// Draws the contenders of each line of an answer, and the steps of a commit.
+fn answer(answer: &Answer) -> String {
+    let mut out = format!("<figure><h2>{}</h2>\n", escape(answer.question));
+    if !answer.steps.is_empty() {
+        let whole: f64 = answer.steps.iter().map(|(_, us)| us).sum();
+        out += &format!(
+            "<h4>one commit, mean {} us</h4>\n{}<p class=legend>",
+            figure(whole),
+            stack(&answer.steps)
+        );
+        for (at, (name, us)) in answer.steps.iter().enumerate() {
+            let color = color(at, answer.steps.len());
+            out += &format!(
+                "<span><i style=\"background:{color}\"></i>{name} {:.0} %</span> ",
+                us / whole * 100.0
+            );
+        }
+        out += "</p>\n";
+    }
+    for line in &answer.lines {
+        let figures = CONTENDERS.iter().zip(line.figures);
+        let figures =
+            figures.filter_map(|((name, heading), value)| Some((*heading, class(name), value?)));
+        out += &format!("<h4>{} <small>{}</small></h4>\n", line.label, better(line.measure));
+        out += &group(&figures.collect::<Vec<_>>(), short);
+    }
+    out + "</figure>\n"
 }
 
 fn details(summary: &str, body: &str) -> String {
@@ -84,37 +115,48 @@ fn pictures(rows: &[Row]) -> String {
 /// The longest bar leaves room for its figure, in percent.
 const BAR_PERCENT_MAX: f64 = 72.0;
 
-/// Draws horizontal bars. Each group has a linear scale of its own, which begins at zero.
-fn bars(caption: &str, measure: &Measure, groups: &[&[&Row]]) -> String {
+/// Draws the contenders of each test.
+fn bars(caption: &str, measure: &Measure, tests: &[&[&Row]]) -> String {
     let mut out = String::new();
-    for group in groups {
-        let figures = group.iter().filter_map(|row| Some((row, row.get(measure)?)));
-        let most = figures.clone().map(|(_, metric)| metric.value).fold(0.0, f64::max);
+    for test in tests {
+        let figures = test
+            .iter()
+            .filter_map(|row| Some((&*row.contender, class(&row.contender), row.value(measure)?)));
+        let figures: Vec<_> = figures.collect();
         // A single bar compares nothing.
-        if most == 0.0 || figures.clone().count() < 2 {
-            continue;
-        }
-        if groups.len() > 1 {
-            out += &format!("<h4>{}</h4>\n", escape(&group[0].place()));
-        }
-        for (row, metric) in figures {
-            out += &format!(
-                "<div class=bar><span>{}</span><div><i class={} style=\"width:{:.1}%\"></i><b>{}</b></div></div>\n",
-                escape(&row.contender),
-                class(&row.contender),
-                metric.value / most * BAR_PERCENT_MAX,
-                figure(metric.value)
-            );
+        if figures.len() > 1 {
+            out += &format!("<h4>{}</h4>\n{}", escape(&test[0].place()), group(&figures, figure));
         }
     }
     if out.is_empty() {
         return out;
     }
-    let better = match measure.better {
+    format!(
+        "<figure><figcaption>{} ({})</figcaption>\n{out}</figure>\n",
+        escape(caption),
+        better(measure)
+    )
+}
+
+/// Draws a horizontal bar for each name, class and figure, on a linear scale from zero.
+fn group(figures: &[(&str, &str, f64)], written: fn(f64) -> String) -> String {
+    let most = figures.iter().map(|(.., value)| *value).fold(f64::MIN_POSITIVE, f64::max);
+    let bar = |(name, class, value): &(&str, &str, f64)| {
+        format!(
+            "<div class=bar><span>{}</span><div><i class={class} style=\"width:{:.1}%\"></i><b>{}</b></div></div>\n",
+            escape(name),
+            value / most * BAR_PERCENT_MAX,
+            written(*value)
+        )
+    };
+    figures.iter().map(bar).collect()
+}
+
+fn better(measure: &Measure) -> &'static str {
+    match measure.better {
         Better::Lower => "shorter is better",
         Better::Higher => "longer is better",
-    };
-    format!("<figure><figcaption>{} ({better})</figcaption>\n{out}</figure>\n", escape(caption))
+    }
 }
 
 fn class(contender: &str) -> &'static str {
@@ -123,6 +165,7 @@ fn class(contender: &str) -> &'static str {
         PLAIN => "plain",
         TONIC => "tonic",
         other if other.starts_with(ETCD) => "etcd",
+        other if other.starts_with(LIMIT) => "limit",
         _ => "variant",
     }
 }
@@ -132,27 +175,32 @@ fn phases(rows: &[&Row]) -> String {
     let mut out = String::new();
     for row in rows {
         let phases = PHASES.iter().filter_map(|phase| Some((phase.name, row.value(phase)?)));
-        let whole: f64 = phases.clone().map(|(_, us)| us).sum();
-        out +=
-            &format!("<h4>{}: {} us</h4>\n<div class=stack>", escape(&row.place()), figure(whole));
-        for (at, (name, us)) in phases.enumerate() {
-            let percent = us / whole * 100.0;
-            let label = if percent >= 12.0 { name } else { "" };
-            out += &format!(
-                "<i style=\"width:{percent:.1}%; background:hsl({} 40% 42%)\" title=\"{name}: {} \
-                 us\">{label}</i>",
-                at * 36,
-                figure(us)
-            );
-        }
-        out += "</div>\n";
+        let phases: Vec<_> = phases.collect();
+        let whole = figure(phases.iter().map(|(_, us)| us).sum());
+        out += &format!("<h4>{}: {whole} us</h4>\n{}", escape(&row.place()), stack(&phases));
     }
     format!("<figure><figcaption>Where the latency of a commit goes</figcaption>\n{out}</figure>\n")
 }
 
+/// Draws consecutive times in microseconds as one bar.
+fn stack(parts: &[(&str, f64)]) -> String {
+    let whole: f64 = parts.iter().map(|(_, us)| us).sum();
+    let drawn = parts.iter().enumerate().map(|(at, &(name, us))| {
+        let percent = us / whole * 100.0;
+        let label = if percent >= 15.0 { name } else { "" };
+        let (color, us) = (color(at, parts.len()), figure(us));
+        format!("<i style=\"width:{percent:.1}%; background:{color}\" title=\"{name}: {us} us\">{label}</i>")
+    });
+    format!("<div class=stack>{}</div>\n", drawn.collect::<String>())
+}
+
+fn color(at: usize, count: usize) -> String {
+    format!("hsl({}, 40%, 42%)", at * 360 / count)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::tests::report;
+    use super::super::tests::{published, report};
     use super::*;
 
     #[test]
@@ -163,6 +211,16 @@ mod tests {
         }
         assert!(page.contains("a &lt; b"), "the note is escaped");
         assert_eq!(page.matches("<details>").count(), page.matches("</details>").count());
+    }
+
+    #[test]
+    fn begins_with_the_answers_as_pictures() {
+        let page = page(&published(), None);
+        let (first, _) = page.split_once("<details>").unwrap();
+        assert_eq!(first.matches("<figure><h2>").count(), 4);
+        assert!(
+            first.contains("fsync 59 %") && !first.contains("NaN") && !first.contains("<table")
+        );
     }
 
     #[test]

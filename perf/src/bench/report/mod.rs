@@ -3,12 +3,16 @@
 //! Each part of the benchmark adds [`row::Row`]s. Tables, the page, verdicts and comparisons read
 //! nothing else.
 
+mod answer;
 mod baseline;
 mod compare;
 mod headline;
 mod html;
+mod loss;
 mod old;
+mod promise;
 pub(crate) mod row;
+mod screen;
 mod table;
 mod verdict;
 
@@ -22,7 +26,9 @@ use serde::{Deserialize, Serialize};
 use super::error::BenchError;
 use super::machine::{Machine, Versions};
 pub(crate) use compare::{Comparison, compare};
+use loss::Loss;
 use row::{Part, Row};
+pub(crate) use screen::View;
 pub(crate) use table::escape;
 use verdict::Verdict;
 
@@ -38,6 +44,8 @@ pub(crate) struct Report {
     pub(crate) parts: Vec<PartRun>,
     pub(crate) rows: Vec<Row>,
     pub(crate) verdicts: Vec<Verdict>,
+    #[serde(default)]
+    pub(crate) losses: Vec<Loss>,
     pub(crate) notes: Vec<String>,
 }
 
@@ -86,9 +94,10 @@ impl About {
 pub(crate) const USED_BY_OTHERS_MAX: f64 = 0.1;
 
 impl Report {
-    /// Derives the verdicts and the last notes, once all rows are there.
+    /// Derives the verdicts, the losses and the last notes, once all rows are there.
     pub(crate) fn conclude(&mut self) {
         self.verdicts = verdict::verdicts(&self.rows);
+        self.losses = loss::losses(&self.rows);
         self.notes.extend(baseline::notes(&self.rows));
     }
 
@@ -131,47 +140,6 @@ impl Report {
             }
         };
         read.map_err(|error| refuse(error.to_string()))
-    }
-
-    /// Prints the report as text, the conclusions last.
-    pub(crate) fn print(
-        &self,
-        change: Option<&Comparison>,
-        out: &mut impl Write,
-    ) -> std::io::Result<()> {
-        for (name, value) in self.conditions() {
-            writeln!(out, "{name:<10} {value}")?;
-        }
-        for table in table::tables(&self.rows, table::Detail::Terminal) {
-            write!(out, "\n{table}")?;
-        }
-        if let Some(change) = change {
-            let doubt =
-                if self.is_reliable() { "" } else { " NOT RELIABLE, the machine was busy." };
-            writeln!(out, "\n{}\n{} of our rows are worse.{doubt}", change.table, change.worse)?;
-        }
-        writeln!(out)?;
-        for line in self.findings().filter(|line| !line.ends_with("not decided")) {
-            writeln!(out, "{line}")?;
-        }
-        for note in &self.notes {
-            writeln!(out, "Note: {note}")?;
-        }
-        writeln!(out, "\n{}", headline::title(self))?;
-        for sentence in headline::sentences(self) {
-            writeln!(out, "{sentence}")?;
-        }
-        Ok(())
-    }
-
-    /// Returns the verdicts, and the rows in which another contender is better.
-    fn findings(&self) -> impl Iterator<Item = String> {
-        let verdicts = self.verdicts.iter().map(|verdict| verdict.line(self.is_reliable()));
-        let worse = verdict::worse_than_others(&self.rows).into_iter();
-        let worse = worse.flat_map(|(other, _, rows)| {
-            rows.into_iter().map(move |row| format!("worse than {other}: {row}"))
-        });
-        verdicts.chain(worse)
     }
 
     /// Describes the machine and the settings.
@@ -242,6 +210,14 @@ pub(crate) mod tests {
         report
     }
 
+    /// A real report with etcd, concluded again.
+    pub(crate) fn published() -> Report {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-25.json");
+        let mut report = Report { notes: Vec::new(), ..Report::read(path.as_ref()).unwrap() };
+        report.conclude();
+        report
+    }
+
     #[test]
     fn is_read_as_it_was_written() {
         let folder = tempfile::tempdir().unwrap();
@@ -254,16 +230,5 @@ pub(crate) mod tests {
         assert!(Report::read(&path).unwrap_err().to_string().contains("raftwire-bench/1"));
         std::fs::write(&path, "{").unwrap();
         assert!(Report::read(&path).unwrap_err().to_string().contains("not a report"));
-    }
-
-    #[test]
-    fn prints_tables_and_conclusions() {
-        let mut text = Vec::new();
-        report().print(None, &mut text).unwrap();
-        let text = String::from_utf8(text).unwrap();
-        assert!(text.contains("Note: a < b"), "{text}");
-        for line in text.lines() {
-            assert!(line.chars().count() <= 112 || !line.contains("   "), "{line}");
-        }
     }
 }

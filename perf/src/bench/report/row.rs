@@ -11,6 +11,10 @@ pub(crate) const PLAIN: &str = "plain prost";
 pub(crate) const TONIC: &str = "tonic";
 /// The beginning of every etcd's name: `etcd 3.6`, `etcd 3.7`.
 pub(crate) const ETCD: &str = "etcd";
+/// The beginning of the name of each limit. A limit moves the same bytes, and does nothing else.
+pub(crate) const LIMIT: &str = "bare";
+pub(crate) const BARE_SOCKET: &str = "bare socket";
+pub(crate) const BARE_FSYNC: &str = "bare fsync";
 /// raftwire at one end, and etcd at the other. The direction is that of the MsgApps.
 pub(crate) const TO_ETCD: &str = "raftwire, to etcd";
 pub(crate) const FROM_ETCD: &str = "raftwire, from etcd";
@@ -52,6 +56,12 @@ pub(crate) const MVCC_PUT: &str = "mvcc put";
 pub(crate) const MVCC_RANGE: &str = "mvcc range";
 pub(crate) const MVCC_SCAN: &str = "mvcc scan";
 pub(crate) const MVCC_WATCH: &str = "mvcc watch";
+
+/// The operations of one member with much data.
+pub(crate) const RESTART: &str = "restart";
+pub(crate) const QUIET: &str = "put when quiet";
+pub(crate) const DURING_COMPACTION: &str = "put during a compaction";
+pub(crate) const DURING_SNAPSHOT: &str = "put during a snapshot";
 
 /// The name of the operation that encodes a message for each follower of a cluster.
 pub(crate) fn encode_for(members: u64) -> String {
@@ -158,6 +168,10 @@ pub(crate) const THREAD_CPU: Measure = lower("thread_cpu", "us");
 pub(crate) const SERIAL_CPU: Measure = lower("serial_cpu", "us");
 /// The rate at which that thread would be busy all the time.
 pub(crate) const CEILING: Measure = higher("computed_ceiling", "1/s");
+/// The time from the start of a member's process until it has answered a read.
+pub(crate) const FIRST_READ: Measure = lower("first_read", "ms");
+/// The time of a compaction or of a snapshot.
+pub(crate) const UPKEEP: Measure = lower("upkeep", "ms");
 
 /// The latency of commits that were sampled.
 pub(crate) const LATENCY: Measure = lower("latency", "us");
@@ -234,6 +248,10 @@ impl Row {
         self.contender.starts_with(OURS)
     }
 
+    pub(crate) fn is_limit(&self) -> bool {
+        self.contender.starts_with(LIMIT)
+    }
+
     /// Returns true if both rows measure the same thing, whoever the contender is.
     pub(crate) fn is_same_test(&self, other: &Self) -> bool {
         (&self.operation, &self.input, &self.medium)
@@ -263,22 +281,31 @@ pub(crate) fn operations(rows: &[Row]) -> Vec<&str> {
     operations
 }
 
-/// Divides a figure of `row` by the best figure of other contenders.
-///
-/// The names of the others begin with `against`.
-pub(crate) fn ratio(rows: &[Row], row: &Row, measure: &Measure, against: &str) -> Option<f64> {
+/// Returns the best figure in the test of `row`, of the contenders whose names begin with `against`.
+pub(crate) fn best<'a>(
+    rows: &'a [Row],
+    row: &Row,
+    measure: &Measure,
+    against: &str,
+) -> Option<&'a Metric> {
     // etcd's decoder always copies out of a reader, so both ways to decode are compared with that.
-    let copied = Row { operation: DECODE_COPIED.to_owned(), ..row.clone() };
-    let test = if row.operation == DECODE && against.starts_with(ETCD) { &copied } else { row };
-    let others = rows
-        .iter()
-        .filter(|other| other.contender.starts_with(against) && other.is_same_test(test));
-    let figures = others.filter_map(|other| other.value(measure));
-    let best = match measure.better {
-        Better::Lower => figures.min_by(f64::total_cmp),
-        Better::Higher => figures.max_by(f64::total_cmp),
-    };
-    Some(row.value(measure)? / best.filter(|best| *best > 0.0)?)
+    let is_copied = row.operation == DECODE && against.starts_with(ETCD);
+    let test = (if is_copied { DECODE_COPIED } else { &row.operation }, &row.input, &row.medium);
+    let others = rows.iter().filter(|other| {
+        other.contender.starts_with(against)
+            && (&*other.operation, &other.input, &other.medium) == test
+    });
+    let figures = others.filter_map(|other| other.get(measure));
+    match measure.better {
+        Better::Lower => figures.min_by(|a, b| a.value.total_cmp(&b.value)),
+        Better::Higher => figures.max_by(|a, b| a.value.total_cmp(&b.value)),
+    }
+}
+
+/// Divides a figure of `row` by the [`best`] figure of other contenders.
+pub(crate) fn ratio(rows: &[Row], row: &Row, measure: &Measure, against: &str) -> Option<f64> {
+    let best = best(rows, row, measure, against).filter(|best| best.value > 0.0)?;
+    Some(row.value(measure)? / best.value)
 }
 
 #[cfg(test)]

@@ -5,11 +5,12 @@ use std::fmt;
 use comfy_table::{CellAlignment, TableStyle};
 
 use super::row::{
-    ALLOCATED, ALLOCATIONS, CEILING, CLOSED_BY_LEADER, COPIED, CPU, ETCD, FOLLOWER_FSYNCS,
-    FOLLOWER_MEMORY, INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS,
-    LEADER_MEMORY, LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL,
-    OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, RATE, Row, SAME_WORK_MEMORY,
-    SERIAL_CPU, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, WRITTEN,
+    ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_SOCKET, CEILING, CLOSED_BY_LEADER, COPIED, CPU,
+    DURING_COMPACTION, DURING_SNAPSHOT, ETCD, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY,
+    INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY,
+    LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99,
+    P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY,
+    SERIAL_CPU, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN,
     operations, ratio,
 };
 
@@ -31,9 +32,15 @@ pub(crate) enum Detail {
     All,
 }
 
+/// The width of running text.
+pub(crate) const SCREEN_COLUMNS: usize = 100;
+
+const UPKEEPS: [&str; 3] = [QUIET, DURING_COMPACTION, DURING_SNAPSHOT];
+
 /// The columns in their order, and whether a terminal shows them.
-const COLUMNS: [(&str, &Measure, bool); 27] = [
+const COLUMNS: [(&str, &Measure, bool); 29] = [
     ("ns", &TIME, true),
+    ("first read ms", &FIRST_READ, true),
     ("per s", &RATE, true),
     ("MB/s", &THROUGHPUT, true),
     ("p50 us", &P50, true),
@@ -57,6 +64,7 @@ const COLUMNS: [(&str, &Measure, bool); 27] = [
     ("of leader", &LEADER_MEMORY, false),
     ("of follower", &FOLLOWER_MEMORY, false),
     ("latency", &LATENCY, true),
+    ("upkeep ms", &UPKEEP, true),
     ("CPU us", &THREAD_CPU, true),
     ("serial us", &SERIAL_CPU, true),
     ("ceiling", &CEILING, true),
@@ -71,8 +79,9 @@ const OFF_PATH: [(&str, &Measure); 4] = [
 ];
 
 /// The columns of the table of ratios.
-const RATIOS: [(&str, &Measure); 13] = [
+const RATIOS: [(&str, &Measure); 14] = [
     ("time", &TIME),
+    ("first read", &FIRST_READ),
     ("rate", &RATE),
     ("p50", &P50),
     ("p99", &P99),
@@ -109,7 +118,9 @@ pub(crate) fn tables(rows: &[Row], detail: Detail) -> Vec<Table> {
 
 fn figures(rows: &[Row], operation: &str, detail: Detail) -> Table {
     let rows: Vec<&Row> = rows.iter().filter(|row| row.operation == operation).collect();
-    let shown = COLUMNS.iter().filter(|column| column.2 || detail == Detail::All);
+    // A short upkeep has too few puts for a p99, and a single stall matters there.
+    let has_max = |measure: &Measure| *measure == MAX && UPKEEPS.contains(&operation);
+    let shown = COLUMNS.iter().filter(|it| it.2 || has_max(it.1) || detail == Detail::All);
     let phases = PHASES.iter().map(|phase| (phase.name, phase));
     let off_path = OFF_PATH.into_iter().filter(|_| detail == Detail::All);
     let columns: Vec<(&str, &Measure)> =
@@ -161,6 +172,13 @@ fn note(part: Part, operation: &str) -> &'static str {
              later."
         }
         _ if operation == THREADS => "For one put. Threads with the same name are added up.",
+        _ if operation == RESTART => {
+            "One member after kill -9, from its start until it has answered a read. MiB: the peak of \
+             anonymous memory."
+        }
+        _ if UPKEEPS.contains(&operation) => {
+            "One member. Puts of 4 KiB at a fixed rate, and their latency since they were due."
+        }
         Part::Codec => {
             "For one message. etcd's decoder copies out of a reader, so compare it with \"decode \
              with copy\". \"decode\" starts with the bytes where a socket read left them."
@@ -193,7 +211,7 @@ fn ratios(rows: &[Row]) -> Table {
     let mut groups = Vec::new();
     for row in rows.iter().filter(|row| row.contender == OURS) {
         let mut group = Vec::new();
-        for against in [ETCD, TONIC, PLAIN] {
+        for against in [ETCD, TONIC, PLAIN, BARE_SOCKET, BARE_FSYNC] {
             let figures = RATIOS.map(|(_, measure)| ratio(rows, row, measure, against));
             if figures.iter().any(Option::is_some) {
                 let mut cells = vec![row.operation.clone(), row.place(), against.to_owned()];
@@ -275,9 +293,21 @@ impl fmt::Display for Table {
                 column.set_cell_alignment(CellAlignment::Right);
             }
         }
-        let note = if self.note.is_empty() { String::new() } else { format!("{}\n\n", self.note) };
+        let note = if self.note.is_empty() { String::new() } else { wrapped(&self.note) + "\n" };
         writeln!(f, "{}\n{note}{}", self.title.to_uppercase(), table.trim_fmt())
     }
+}
+
+/// Breaks running text into lines that fit the screen. Each line ends with a line feed.
+pub(crate) fn wrapped(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < SCREEN_COLUMNS => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.into_iter().map(|line| line + "\n").collect()
 }
 
 /// Replaces the characters that HTML gives a meaning to.
@@ -331,6 +361,13 @@ mod tests {
         let text = tables[1].to_string();
         assert!(text.contains("1x64   raftwire   900 000   ±5 %       0\n"), "{text}");
         assert_eq!(tables[4].groups[0][0], ["commit", "256 proposers, disk", "etcd", "3.00", "0"]);
+    }
+
+    #[test]
+    fn wraps_between_words() {
+        let long = "x".repeat(SCREEN_COLUMNS - 2);
+        assert_eq!(wrapped(&format!("{long} a b c")), format!("{long} a\nb c\n"));
+        assert_eq!(wrapped(""), "");
     }
 
     #[test]

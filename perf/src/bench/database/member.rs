@@ -1,0 +1,134 @@
+//! One real member with much data: how it is filled, and how long it takes to restart.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
+use tokio::time::{sleep, timeout};
+
+use crate::bench::error::{BenchError, Fault};
+use crate::bench::objects::{OBJECT_BYTES, Objects, PREFIX, PREFIX_END, key};
+use crate::bench::process::Contender;
+use crate::bench::report::row::{CPU, FIRST_READ, MEMORY, Row};
+use crate::bench::scratch::{Scratch, expect_room_for_data};
+use crate::bench::server::Server;
+use crate::bench::usage::{MemoryWatch, Usage};
+use crate::grpc::Channel;
+use crate::member::{Addresses, founder_flags};
+
+/// Transactions with so many objects fill a member faster than single puts.
+pub(super) const BATCH_OBJECTS: usize = 16;
+/// The last objects are put one by one, so that a restart finds the log of an ordinary member.
+/// This is more than twice the distance of etcd's snapshots.
+const SINGLE_OBJECTS: usize = 25_000;
+
+const START_TIME_MAX: Duration = Duration::from_secs(900);
+const START_PAUSE: Duration = Duration::from_millis(2);
+
+/// A cluster of one member.
+#[derive(Debug)]
+pub(super) struct Member<'a> {
+    contender: &'a Contender,
+    flags: Vec<String>,
+    server: Option<Server>,
+    pub(super) addresses: Addresses,
+    pub(super) objects: Objects,
+    // Dropped after the process has ended.
+    pub(super) scratch: Scratch,
+}
+
+impl<'a> Member<'a> {
+    /// Prepares a member with its data inside `folder`.
+    pub(super) fn new(
+        contender: &'a Contender,
+        folder: &Path,
+        objects: Objects,
+    ) -> Result<Self, BenchError> {
+        // The database needs whole pages for each object, and the log may hold all objects too.
+        let room_bytes = 3 * objects.count() as u64 * u64::from(OBJECT_BYTES);
+        expect_room_for_data(folder, 1, room_bytes)?;
+        let scratch = Scratch::inside(folder)?;
+        let addresses =
+            Addresses::find(1).map_err(|source| BenchError::io("a free port", source))?;
+        let mut flags =
+            founder_flags(&addresses, "http", |_| scratch.path().join("member")).concat();
+        flags.push(format!("--quota-backend-bytes={}", room_bytes + (2 << 30)));
+        Ok(Self { contender, flags, server: None, addresses: addresses[0], objects, scratch })
+    }
+
+    /// Starts the member, and stores all objects.
+    pub(super) async fn fill(&mut self) -> Result<Channel, Fault> {
+        self.start()?;
+        let (channel, _) = self.first_read().await?;
+        let count = self.objects.count();
+        let batched = count.saturating_sub(SINGLE_OBJECTS);
+        self.objects.write(&channel, 0..batched, 1, BATCH_OBJECTS).await?;
+        self.objects.write(&channel, batched..count, 1, 1).await?;
+        Ok(channel)
+    }
+
+    /// Kills the member and starts it again, several times. Adds the figures to `row`.
+    pub(super) async fn restart(&mut self, repetitions: u32, row: &mut Row) -> Result<(), Fault> {
+        let last = self.objects.count() - 1;
+        let (mut channel, _) = self.first_read().await?;
+        let mut turns = Vec::new();
+        for _ in 0..repetitions {
+            // The first read must return this put, which the member has only in its log so far.
+            self.objects.put(&mut channel.method("KV/Put")?, last).await?;
+            self.server = None;
+            let began = Instant::now();
+            let process = self.start()?;
+            let memory = MemoryWatch::start(vec![process]);
+            let read;
+            (channel, read) = self.first_read().await?;
+            let ms = began.elapsed().as_secs_f64() * 1e3;
+            let cpu_us = Usage::of(process)?.since(&Usage::default()).cpu_us;
+            let pair = read.kvs.into_iter().next();
+            let pair = pair.ok_or_else(|| Fault::Wrong("the last put is lost".to_owned()))?;
+            self.objects.expect(pair, last)?;
+            self.expect_all(&channel).await?;
+            turns.push([ms, cpu_us, memory.end()?[0] as f64]);
+        }
+        row.samples = repetitions.into();
+        for (at, measure) in [&FIRST_READ, &CPU, &MEMORY].into_iter().enumerate() {
+            row.set(measure, turns.iter().map(|turn| turn[at]));
+        }
+        Ok(())
+    }
+
+    fn start(&mut self) -> Result<u32, String> {
+        let server = Server::start(self.contender, &self.flags, &self.scratch.log_of(1))?;
+        Ok(self.server.insert(server).id())
+    }
+
+    /// Tries a linearizable read of the last object until the member answers it.
+    async fn first_read(&mut self) -> Result<(Channel, RangeResponse), String> {
+        let request =
+            RangeRequest { key: key(self.objects.count() - 1).into(), ..Default::default() };
+        let read = async {
+            loop {
+                if let Ok(channel) = Channel::connect(self.addresses.clients).await
+                    && let Ok(response) = channel.ask("KV/Range", &request).await
+                {
+                    return Ok((channel, response));
+                }
+                if self.server.as_mut().is_none_or(Server::has_ended) {
+                    return Err("the member has ended".to_owned());
+                }
+                sleep(START_PAUSE).await;
+            }
+        };
+        let read = timeout(START_TIME_MAX, read).await;
+        read.unwrap_or_else(|_| Err(format!("the member answers no read after {START_TIME_MAX:?}")))
+    }
+
+    async fn expect_all(&self, channel: &Channel) -> Result<(), Fault> {
+        let (key, range_end) = (PREFIX.into(), PREFIX_END.into());
+        let request = RangeRequest { key, range_end, count_only: true, ..Default::default() };
+        let RangeResponse { count, .. } = channel.ask("KV/Range", &request).await?;
+        if usize::try_from(count) == Ok(self.objects.count()) {
+            return Ok(());
+        }
+        Err(Fault::Wrong(format!("{count} of {} objects are left", self.objects.count())))
+    }
+}
