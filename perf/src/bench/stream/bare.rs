@@ -17,7 +17,6 @@ use super::protocol::{LEADER, Start};
 use super::stub::Stub;
 use super::transport::Transport;
 
-pub(crate) const NAME: &str = "bare socket";
 pub(crate) const ABOUT: &str = "The limit: one blocking connection for both directions, nodelay, \
     no codec and no runtime. A message is a head of 32 bytes and the same payloads as raftwire's. \
     The sender copies small payloads together and gathers large ones. The receiver sleeps until a \

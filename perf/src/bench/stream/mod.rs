@@ -22,8 +22,8 @@ use super::etcd::contenders;
 use super::process::Contender;
 use super::progress::Progress;
 use super::report::row::{
-    BY_REQUESTS, EVERY, FROM_ETCD, OURS, PLAIN, Part, RATE, ROUND_TRIP, Row, SPARSE, SYSCALLS,
-    THROUGHPUT, TLS, TO_ETCD, TONIC,
+    BARE_SOCKET, BY_REQUESTS, EVERY, FROM_ETCD, OURS, PLAIN, Part, RATE, ROUND_TRIP, Row, SPARSE,
+    SYSCALLS, THROUGHPUT, TLS, TO_ETCD, TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::scratch::{Scratch, remove_on_signals};
@@ -162,7 +162,7 @@ fn rust() -> Result<[Vec<Contender>; 2], BenchError> {
             contender(OURS, "raftwire", raftwire, ours::ABOUT),
             contender(PLAIN, "plain", &prost, plain::ABOUT),
             contender(TONIC, "tonic", &grpc, tonic::ABOUT),
-            contender(bare::NAME, "bare", raftwire, bare::ABOUT),
+            contender(BARE_SOCKET, "bare", raftwire, bare::ABOUT),
         ],
         vec![
             contender("raftwire, polling", "raftwire-polling", raftwire, ours::ABOUT_POLLING),
