@@ -277,12 +277,15 @@ fn measures_one_member_with_its_upkeep_and_restart() {
 
 #[test]
 fn a_part_prints_its_progress_and_its_tables() {
+    let folder = folder_on_disk();
+    let disk = folder.path().to_str().unwrap();
     let printed = |more: &[&str]| {
-        let output =
-            run([&["bench", "codec", "--shape=1x64", "--duration=1ms"], more].concat(), b"");
-        assert!(stderr(&output).starts_with("[1/1] codec      0 % 1x64"), "{}", stderr(&output));
+        let part = ["bench", "database", "--objects=1", "--repetitions=1", "--disk", disk];
+        let output = run([&part, more].concat(), b"");
+        let progress = stderr(&output);
+        assert!(progress.starts_with("[1/1] database   0 % storing 1x4KiB"), "{progress}");
         let text = String::from_utf8(output.stdout).unwrap();
-        ["ENCODE", "promised at most"].map(|words| text.contains(words))
+        ["RESTART", "1 repetitions of"].map(|words| text.contains(words))
     };
     assert_eq!((printed(&[]), printed(&["--verbose"])), ([true, false], [true, true]));
 }
