@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::{
-    ALLOCATIONS, Better, CPU, ETCD, FIRST_READ, MEMORY, Measure, OURS, P50, P99, PLAIN, Part, RATE,
-    Row, SAME_WORK_MEMORY, SYSCALLS, TIME, TONIC, WRITTEN, best,
+    ALLOCATIONS, Better, CPU, ETCD, FIRST_READ, MEMORY, Measure, Metric, OURS, P50, P99, PLAIN,
+    Part, RATE, Row, SAME_WORK_MEMORY, SYSCALLS, TIME, TONIC, WRITTEN, best,
 };
 use super::table::figure;
 
@@ -36,6 +36,9 @@ const COMPARED: [(&Measure, &str, f64); 11] = [
     (&MEMORY, "memory", 1.05),
 ];
 
+/// Medians that differ by more than this factor count even if the ranges overlap.
+const LARGE_FACTOR: f64 = 1.25;
+
 /// A pool that grows once more is no difference.
 const ALLOCATIONS_SPREAD: f64 = 0.01;
 
@@ -54,8 +57,8 @@ pub(super) fn losses(rows: &[Row]) -> Vec<Loss> {
                     _ if *measure == ALLOCATIONS => ours.value > theirs.value + ALLOCATIONS_SPREAD,
                     // A load that only reads writes nothing, except for what is left from before.
                     _ if *measure == WRITTEN && theirs.value < 256.0 => false,
-                    Better::Lower => ours.min > theirs.max && ours.value > theirs.value * spread,
-                    Better::Higher => ours.max < theirs.min && ours.value * spread < theirs.value,
+                    Better::Lower => exceeds(ours, theirs, spread),
+                    Better::Higher => exceeds(theirs, ours, spread),
                 };
                 is_worse.then(|| Loss {
                     part: row.part,
@@ -70,6 +73,11 @@ pub(super) fn losses(rows: &[Row]) -> Vec<Loss> {
         }
     }
     losses
+}
+
+/// Returns true if `high` is clearly above `low`.
+fn exceeds(high: &Metric, low: &Metric, spread: f64) -> bool {
+    high.value > low.value * if high.min > low.max { spread } else { LARGE_FACTOR }
 }
 
 /// Returns one line for each place and contender, the largest loss first.
@@ -114,6 +122,16 @@ mod tests {
         assert_eq!(lost(4.6e5, TONIC), "");
         assert_eq!(lost(3e5, TONIC), "send, 1x64: 0.60 x the rate of tonic");
         assert_eq!(lost(3e5, BARE_SOCKET), "", "a limit is no contender");
+    }
+
+    #[test]
+    fn one_good_repetition_does_not_hide_a_large_loss() {
+        let lost = |median| {
+            let mut ours = row(PUT, OURS, &CPU, 0.0);
+            ours.set(&CPU, [9.0, median, 20.0]);
+            losses(&[ours, row(PUT, "etcd 3.6", &CPU, 10.0)]).len()
+        };
+        assert_eq!([12.0, 14.0].map(lost), [0, 1]);
     }
 
     #[test]

@@ -59,7 +59,8 @@ impl Report {
         let mut lines = loss::lines(&self.losses);
         if lines.is_empty() {
             let has_others = self.rows.iter().any(|row| !row.is_ours() && !row.is_limit());
-            return if has_others { "raftwire loses nowhere.\n" } else { "" }.to_owned();
+            return if has_others { "No other contender is clearly better.\n" } else { "" }
+                .to_owned();
         }
         if view == View::Answers && lines.len() > LOSSES_MAX {
             let more = lines.drain(LOSSES_MAX - 1..).count();
