@@ -165,6 +165,17 @@ pub trait File: Send + fmt::Debug {
     /// An I/O error.
     fn truncate(&mut self, length: u64) -> Result<(), DiskError>;
 
+    /// Makes the file longer, and reserves room on the disk if the file system can. New bytes are zero.
+    ///
+    /// `length` must not be below that of the file.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error.
+    fn allocate(&mut self, length: u64) -> Result<(), DiskError> {
+        self.truncate(length)
+    }
+
     /// Sets the path for error messages after the file was renamed.
     fn renamed(&mut self, path: &Path);
 }

@@ -17,7 +17,7 @@
 use super::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
-use rustix::fs::{FlockOperation, OFlags};
+use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice};
@@ -263,6 +263,14 @@ impl File for OsFile {
 
     fn truncate(&mut self, length: u64) -> Result<(), DiskError> {
         self.file.set_len(length).map_err(|error| self.error(DiskOperation::Truncate, error))
+    }
+
+    fn allocate(&mut self, length: u64) -> Result<(), DiskError> {
+        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length) {
+            // As in etcd, a full disk then shows only at a write.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INTR) => self.truncate(length),
+            allocated => allocated.map_err(|error| self.error(DiskOperation::Write, error)),
+        }
     }
 
     fn renamed(&mut self, path: &Path) {

@@ -63,8 +63,14 @@ impl Batch {
 
     /// Writes the batch and waits until it is durable.
     pub(super) fn write(&mut self, file: &mut dyn File) -> Result<(), DiskError> {
+        self.write_up_to(file, self.end())
+    }
+
+    /// Writes the batch, and zeros after it up to the offset `end`. Waits until they are durable.
+    pub(super) fn write_up_to(&mut self, file: &mut dyn File, end: u64) -> Result<(), DiskError> {
         let len = self.bytes.len();
-        self.bytes.extend_with_zeros(len.next_multiple_of(BLOCK_BYTES));
+        let padded = usize::try_from(end - self.base).unwrap_or(len);
+        self.bytes.extend_with_zeros(padded.next_multiple_of(BLOCK_BYTES));
         let written = file.write_durably_at(self.bytes.as_slice(), self.base);
         self.bytes.truncate(len);
         written?;

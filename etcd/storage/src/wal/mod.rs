@@ -53,6 +53,7 @@ mod replay;
 mod segment;
 mod spare;
 mod writer;
+mod zeros;
 
 pub use error::{Corruption, CorruptionKind, WalError};
 pub use options::WalOptions;

@@ -71,7 +71,7 @@ impl Wal {
 
         let name = SegmentName { sequence: 0, index: 0 };
         let path = unfinished.join(name.to_string());
-        let mut file = spare::make(&*disk, &path, options.segment_bytes, |_| Ok(()))?;
+        let mut file = spare::make(&*disk, &path, options.segment_bytes)?;
         let mut batch = Batch::new(&[], 0, 0);
         let metadata = metadata.encode();
         batch.put(RecordKind::CRC, &[]);

@@ -163,6 +163,7 @@ impl EncodedFields {
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "each byte of a varint has seven bits")]
+    #[inline(always)]
     fn varint(mut self, mut value: u64) -> Self {
         while value >= 0x80 {
             self.bytes[self.len] = value as u8 | 0x80;
@@ -175,6 +176,7 @@ impl EncodedFields {
     }
 
     /// Adds field `number` (up to 15) with a varint.
+    #[inline(always)]
     fn number(self, number: u64, value: u64) -> Self {
         self.varint(number << 3).varint(value)
     }

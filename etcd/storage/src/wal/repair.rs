@@ -3,10 +3,12 @@
 
 use super::reader::Tail;
 use super::segment::Segment;
-use super::spare::{PIECE_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+
+/// The size of a read.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// How a torn record was cut off.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,12 +95,10 @@ pub(super) fn zero_after(
     let all_zero = is_zero_after(file, end)?;
     if !all_zero || length < whole {
         // Truncating first makes sure that a crash leaves no old bytes.
-        let from = if all_zero { length } else { end };
-        file.truncate(from)?;
-        let first_block = from - from % block;
-        let head = file.read_at(first_block, usize::try_from(from - first_block).unwrap_or(0))?;
-        file.write_whole_blocks();
-        write_zeros(file, &head, first_block, whole, |_| Ok(()))?;
+        if !all_zero {
+            file.truncate(end)?;
+        }
+        file.allocate(whole)?;
         file.sync()?;
     }
     file.write_whole_blocks();

@@ -7,6 +7,7 @@ use super::error::WalError;
 use super::record::{EncodedFields, RecordKind, SnapshotRecord};
 use super::segment::{Segment, SegmentName};
 use super::spare::Spares;
+use super::zeros::Zeros;
 use crate::disk::{Disk, DiskError};
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -42,6 +43,7 @@ pub struct Wal {
     held: VecDeque<Segment>,
     last: Segment,
     batch: Batch,
+    zeros: Zeros,
     spares: Spares,
     /// The last hard state in the log or the batch.
     hard_state: HardState,
@@ -75,6 +77,7 @@ impl Wal {
             held: held.into(),
             last,
             batch,
+            zeros: Zeros::default(),
             spares: Spares::new(spares_disk, spares_dir, options.segment_bytes, options.prepare),
             hard_state: HardState::default(),
             next_hard_state: None,
@@ -204,10 +207,11 @@ impl Wal {
         if bytes == 0 {
             return Ok(());
         }
-        self.batch.write(&mut *self.last.file)?;
+        let end = self.batch.end();
+        let written = self.zeros.end_of_write(bytes, end, self.options.segment_bytes);
+        self.batch.write_up_to(&mut *self.last.file, written)?;
         self.stats.syncs += 1;
         self.stats.bytes += bytes as u64;
-        let end = self.batch.end();
         if end >= self.options.segment_bytes {
             return self.cut(end);
         }
@@ -231,6 +235,7 @@ impl Wal {
 
         let mut spare = self.spares.take()?;
         self.batch.begin_segment();
+        self.zeros.begin_segment();
         self.batch.put(RecordKind::CRC, &[]);
         self.batch.put(RecordKind::METADATA, &[&self.metadata]);
         if self.hard_state != HardState::default() {
@@ -258,7 +263,7 @@ impl Wal {
         let oldest_held = self.held.front().unwrap_or(&self.last).name;
         let surplus = names.len().saturating_sub(self.options.kept_segments.max(1));
         for name in names.iter().take(surplus).take_while(|name| **name < oldest_held) {
-            self.disk.remove_if_exists(&self.dir.join(name.to_string()))?;
+            self.spares.remove(&self.dir.join(name.to_string()))?;
         }
         Ok(())
     }
