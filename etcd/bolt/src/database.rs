@@ -6,7 +6,7 @@ use crate::edit::{BUFFER_BYTES, Editor};
 use crate::file::open_file;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
 use crate::page::{self, Content, HEADER_BYTES, Page, u64_at};
-use crate::scan::scan;
+use crate::scan::{Depth, scan};
 use crate::shrink::Sweep;
 use crate::snapshot::Version;
 use crate::space::{Run, Space};
@@ -45,11 +45,16 @@ pub struct Options {
     /// Opening a database then reads the whole file. If this is false, it reads only the branches.
     /// It must be true if the file has such buckets. Otherwise commits overwrite them.
     pub is_nested: bool,
+    /// Whether opening for writing brings the file into the system's cache, in large pieces. False by default.
+    ///
+    /// Set it if all data is read next. From a cold cache, the order of the file is several times as fast
+    /// as that of the keys.
+    pub reads_ahead: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { cache_bytes: 16 << 20, page_bytes: 4096, is_nested: true }
+        Self { cache_bytes: 16 << 20, page_bytes: 4096, is_nested: true, reads_ahead: false }
     }
 }
 
@@ -103,7 +108,8 @@ impl Database {
         // If the sync of this page failed, only the system's cache has it, and another sync does not
         // write it.
         write_meta(&*file, &meta)?;
-        Self::at(file, meta, options)
+        let depth = if options.reads_ahead { Depth::WarmHeaders } else { Depth::Headers };
+        Self::at(file, meta, options, depth)
     }
 
     /// Returns the last commit of the database in an open file, without changing a byte of it.
@@ -115,11 +121,16 @@ impl Database {
     /// An I/O error, or the damage that was found.
     pub fn read_only(file: Box<dyn File>, options: &Options) -> Result<Option<Snapshot>, Error> {
         let Some(meta) = find_meta(&*file)? else { return Ok(None) };
-        Ok(Some(Self::at(file, meta, options)?.snapshot()))
+        Ok(Some(Self::at(file, meta, options, Depth::Branches)?.snapshot()))
     }
 
-    /// Reads the database that has this meta page.
-    fn at(file: Box<dyn File>, mut meta: Meta, options: &Options) -> Result<Self, Error> {
+    /// Reads the database that has this meta page. `depth` applies unless buckets may be nested.
+    fn at(
+        file: Box<dyn File>,
+        mut meta: Meta,
+        options: &Options,
+        depth: Depth,
+    ) -> Result<Self, Error> {
         let (page_bytes, file_bytes) = (u64::from(meta.page_bytes), file.length()?);
         // A damaged file may name more pages than it has.
         meta.page_count = meta.page_count.min(file_bytes / page_bytes).min(u64::from(u32::MAX / 4));
@@ -127,7 +138,7 @@ impl Database {
         let store =
             Store::new(file, meta.page_bytes as usize, meta.page_count, options.cache_bytes);
         let store = Arc::new(store);
-        let scan = scan(&store, &meta, options.is_nested)?;
+        let scan = scan(&store, &meta, if options.is_nested { Depth::All } else { depth })?;
         let free_list_pages = scan.free_list.map_or(0, |(_, count)| count);
         let used_pages = scan.space.used() - u64::from(free_list_pages);
         let current = Arc::new(Version { store: store.clone(), meta, used_pages });
@@ -193,7 +204,7 @@ impl Database {
             Ok(root) => root,
             Err(error) => {
                 for (page, count) in written {
-                    self.store.sums.forget((page, count));
+                    self.store.release((page, count));
                     writer.has_failed |= !writer.space.release(page, count);
                 }
                 return Err(error);
@@ -289,7 +300,7 @@ impl Writer {
     fn reuse_old_pages(&mut self, store: &Store) -> Result<(), Error> {
         while self.old.front().is_some_and(|(version, _)| version.strong_count() == 0) {
             for (page, count) in self.old.pop_front().into_iter().flat_map(|(_, pages)| pages) {
-                store.sums.forget((page, count));
+                store.release((page, count));
                 if !self.space.release(page, count) {
                     self.has_failed = true;
                     return Err(Error::InvalidPage { page, problem: "freed twice" });

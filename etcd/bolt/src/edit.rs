@@ -7,14 +7,22 @@
 
 use crate::Error;
 use crate::batch::{Action, Change};
-use crate::page::{self, Content, HEADER_BYTES, Item, Page};
+use crate::page::{self, Content, HEADER_BYTES, Item, Page, SHARED_LEAF_BYTES_MAX};
 use crate::space::{Run, Space};
 use crate::store::Store;
 use crate::tree::{Cursor, Tree};
-use std::iter::Peekable;
+use bytes::Bytes;
+use std::vec::IntoIter;
 
-/// Writes the buffer when it has this size, which fits into the processor's cache.
+/// How much memory the items of a group take, and the buffer keeps between two commits.
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
+
+/// Writes the buffer when it has this size. Linux caches the pages of one write as a unit, and counts all of it
+/// as dirty when a later commit uses one of them again.
+const WRITE_BYTES: usize = 32 << 10;
+
+/// Waits for the disk after this many bytes. An fsync of another file may have to wait for all of them.
+const UNSYNCED_BYTES_MAX: usize = 2 << 20;
 
 /// The changes of one commit.
 #[derive(Debug)]
@@ -29,6 +37,7 @@ pub(crate) struct Editor<'a> {
     buffer: &'a mut Vec<u8>,
     /// The first page of the buffer.
     buffer_page: u64,
+    unsynced_bytes: usize,
 }
 
 /// The items of neighbouring nodes that are written again.
@@ -47,7 +56,7 @@ impl<'a> Editor<'a> {
     pub(crate) fn new(store: &'a Store, space: &'a mut Space, buffer: &'a mut Vec<u8>) -> Self {
         buffer.clear();
         let (written, freed) = (Vec::new(), Vec::new());
-        Self { store, space, written, freed, buffer, buffer_page: 0 }
+        Self { store, space, written, freed, buffer, buffer_page: 0, unsynced_bytes: 0 }
     }
 
     /// Changes a tree. Returns the new root page.
@@ -62,7 +71,7 @@ impl<'a> Editor<'a> {
         }
         sort(&mut changes);
         let mut root = Group::default();
-        root.merge(&tree.root, &mut changes.into_iter().peekable(), None)?;
+        root.merge(&tree.root, &mut changes.into_iter(), None)?;
         self.free(&tree.root);
         let mut items = root.items;
         loop {
@@ -81,38 +90,79 @@ impl<'a> Editor<'a> {
         changes: Vec<Change>,
     ) -> Result<Vec<Change>, Error> {
         let (store, mut above) = (self.store, Vec::new());
-        let mut changes = changes.into_iter().peekable();
-        while let Some(Change { key, .. }) = changes.peek() {
+        let mut changes = changes.into_iter();
+        // The page of the last node that was changed.
+        let mut done = None;
+        while let Some(Change { key, .. }) = changes.as_slice().first() {
             let mut group = Group::default();
             let first = Cursor::seek(store, tree, level, Some(key))?;
+            if level == 0 && self.change_large_leaf(tree, &first, &mut changes, &mut above)? {
+                done = first.page();
+                continue;
+            }
             let mut cursor = first.clone();
             loop {
                 let node = self.remove(tree, &cursor, &mut above)?;
                 group.merge(&node, &mut changes, cursor.end())?;
-                let is_small = group.is_small(level, store.page_bytes);
-                if !is_small && changes.peek().is_none() {
+                let (is_small, page) = (group.is_small(level, store.page_bytes), cursor.page());
+                if !is_small && changes.as_slice().is_empty() {
                     break;
                 }
                 if !cursor.step(store, tree, true)? {
                     let mut before = first;
-                    if is_small && before.step(store, tree, false)? {
+                    if is_small && before.step(store, tree, false)? && before.page() != done {
                         let node = self.remove(tree, &before, &mut above)?;
                         group.items.splice(..0, (0..node.count).map(|index| node.item(index)));
                     }
                     break;
                 }
-                let is_next = changes.peek().is_some_and(|change| cursor.covers(&change.key));
-                if !is_small && !is_next {
+                let is_next = changes.as_slice().first().is_some_and(|it| cursor.covers(&it.key));
+                // A group keeps its old pages in memory. A small branch must be able to join the one before it.
+                let is_full = level == 0 && group.bytes >= BUFFER_BYTES;
+                if !is_small && (!is_next || is_full) {
+                    done = page;
                     break;
                 }
             }
-            if !group.items.is_empty() {
-                let nodes = self.write_nodes(&group.items, group.is_append && !group.has_shrunk)?;
-                let put = |node: Item| Change { key: node.key, action: Action::Put(node.content) };
-                above.extend(nodes.into_iter().map(put));
-            }
+            self.write_group(&group, &mut above)?;
         }
         Ok(above)
+    }
+
+    /// Makes the changes of a leaf with one large value, without reading that value or writing it again.
+    ///
+    /// Returns false and changes nothing if the leaf is of another kind, has to move, or gets a lower key.
+    fn change_large_leaf(
+        &mut self,
+        tree: &Tree,
+        cursor: &Cursor,
+        changes: &mut IntoIter<Change>,
+        above: &mut Vec<Change>,
+    ) -> Result<bool, Error> {
+        let Some(id) = cursor.page() else { return Ok(false) };
+        let Some((key, pages)) = self.store.large_leaf(id, tree.end)? else { return Ok(false) };
+        let own = || changes.as_slice().iter().take_while(|change| cursor.covers(&change.key));
+        if own().any(|change| change.key < key || matches!(change.action, Action::Move)) {
+            return Ok(false);
+        }
+        if own().any(|change| change.key == key) {
+            self.freed.push(pages);
+            above.extend(cursor.key().map(|key| Change { key, action: Action::Delete }));
+        }
+        let mut group = Group::default();
+        group.merge(&Page::empty(), changes, cursor.end())?;
+        self.write_group(&group, above)?;
+        Ok(true)
+    }
+
+    /// Writes the items of a group to new nodes, and adds these to their parent.
+    fn write_group(&mut self, group: &Group, above: &mut Vec<Change>) -> Result<(), Error> {
+        if !group.items.is_empty() {
+            let nodes = self.write_nodes(&group.items, group.is_append && !group.has_shrunk)?;
+            let put = |node: Item| Change { key: node.key, action: Action::Put(node.content) };
+            above.extend(nodes.into_iter().map(put));
+        }
+        Ok(())
     }
 
     /// Returns a node below the root, and removes it from its parent.
@@ -122,7 +172,7 @@ impl<'a> Editor<'a> {
         cursor: &Cursor,
         above: &mut Vec<Change>,
     ) -> Result<Page, Error> {
-        let node = cursor.node(self.store, tree)?;
+        let node = cursor.node_once(self.store, tree)?;
         self.free(&node);
         above.extend(cursor.key().map(|key| Change { key, action: Action::Delete }));
         Ok(node)
@@ -145,7 +195,7 @@ impl<'a> Editor<'a> {
         let page_bytes = self.store.page_bytes;
         let mut parents = Vec::new();
         let mut start = 0;
-        for end in split(items, page_bytes - HEADER_BYTES, is_append) {
+        for end in split(items, page_bytes, is_append) {
             let node = &items[start..end];
             start = end;
             debug_assert!(
@@ -158,15 +208,17 @@ impl<'a> Editor<'a> {
             let id = self.space.allocate(count);
             self.written.push((id, count));
             self.store.forget(id, count);
+            self.store.lengths.add((id, count));
             let buffered = self.buffer.len() / page_bytes;
-            if id != self.buffer_page + buffered as u64 || self.buffer.len() >= BUFFER_BYTES {
+            if id != self.buffer_page + buffered as u64 || self.buffer.len() >= WRITE_BYTES {
                 self.flush()?;
                 self.buffer_page = id;
             }
             let end = self.buffer.len() + pages * page_bytes;
             page::write_node(self.buffer, id, count - 1, node);
             self.buffer.resize(end, 0);
-            let key = node.first().map(|item| item.key.clone()).unwrap_or_default();
+            // The key must not keep the old page in memory until the end of the commit.
+            let key = Bytes::copy_from_slice(node.first().map_or(&[], |item| &item.key));
             parents.push(Item { key, content: Content::Child(id) });
         }
         Ok(parents)
@@ -175,7 +227,13 @@ impl<'a> Editor<'a> {
     /// Writes the buffered pages to the file.
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
         if !self.buffer.is_empty() {
+            if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
+                // After an error the commit frees its pages, so no lost write matters.
+                self.store.file.sync()?;
+                self.unsynced_bytes = 0;
+            }
             self.store.write(self.buffer_page, self.buffer)?;
+            self.unsynced_bytes += self.buffer.len();
             self.buffer.clear();
         }
         Ok(())
@@ -196,21 +254,27 @@ fn sort(changes: &mut Vec<Change>) {
 
 /// Splits items into nodes. Returns the end of each node. Without items there is one empty node.
 ///
-/// Each node has up to `capacity` bytes, or the fewest items that it may have. If keys are only
-/// appended, full nodes save space. Otherwise the last two nodes are made equally large.
-fn split(items: &[Item], capacity: usize, is_append: bool) -> Vec<usize> {
+/// A node takes the fewest pages that it can. But a leaf whose pages would be more than a third empty takes
+/// further items, so that a value of 4 KiB does not need 8. If keys are only appended, full nodes save space.
+/// Otherwise the last two nodes are made equally large.
+fn split(items: &[Item], page_bytes: usize, is_append: bool) -> Vec<usize> {
     let is_branch = matches!(items.first(), Some(Item { content: Content::Child(_), .. }));
     let items_min = if is_branch { 2 } else { 1 };
     let (mut ends, mut start, mut bytes, mut last_bytes) = (Vec::new(), 0, 0, 0);
     for (index, item) in items.iter().enumerate() {
         let has_enough = index - start >= items_min && items.len() - index >= items_min;
-        if has_enough && bytes + item.size() > capacity {
+        let room = (HEADER_BYTES + bytes).next_multiple_of(page_bytes);
+        let joined = HEADER_BYTES + bytes + item.size();
+        let is_sparse = !is_branch && 3 * (HEADER_BYTES + bytes) < 2 * room;
+        let fits = joined <= page_bytes
+            || !is_branch && joined <= SHARED_LEAF_BYTES_MAX && (joined <= room || is_sparse);
+        if has_enough && !fits {
             ends.push(index);
             (start, last_bytes, bytes) = (index, bytes, 0);
         }
         bytes += item.size();
     }
-    if let (false, Some(end)) = (is_append, ends.pop()) {
+    if let Some(end) = ends.pop_if(|_| !is_append && HEADER_BYTES + last_bytes <= page_bytes) {
         let first = ends.last().copied().unwrap_or_default();
         let mut end = end;
         while end - first > items_min {
@@ -231,11 +295,13 @@ impl Group {
     fn merge(
         &mut self,
         node: &Page,
-        changes: &mut Peekable<impl Iterator<Item = Change>>,
+        changes: &mut IntoIter<Change>,
         end: Option<&[u8]>,
     ) -> Result<(), Error> {
         let mut index = 0;
-        while let Some(change) = changes.next_if(|change| end.is_none_or(|end| change.key < end)) {
+        let own = changes.as_slice().iter().take_while(|it| end.is_none_or(|end| it.key < end));
+        let count = own.count();
+        for change in changes.take(count) {
             while index < node.count && node.key(index) < &change.key[..] {
                 self.push(node.item(index));
                 index += 1;

@@ -57,12 +57,14 @@
 
 #![forbid(unsafe_code)]
 
+mod ahead;
 mod batch;
 mod checked;
 mod database;
 mod edit;
 mod error;
 mod file;
+mod lengths;
 mod meta;
 mod page;
 mod scan;

@@ -18,6 +18,9 @@ pub(crate) const HEADER_BYTES: usize = 16;
 /// The size of an item without its key and value.
 pub(crate) const ITEM_BYTES: usize = 16;
 
+/// The largest leaf that is written for several values. A reader of one value reads the whole leaf.
+pub(crate) const SHARED_LEAF_BYTES_MAX: usize = 16 << 10;
+
 const BRANCH: u16 = 1;
 pub(crate) const LEAF: u16 = 2;
 pub(crate) const META: u16 = 4;
@@ -210,6 +213,16 @@ impl Page {
     pub(crate) fn child_index(&self, key: &[u8]) -> usize {
         self.search(key).unwrap_or_else(|index| index.saturating_sub(1))
     }
+}
+
+/// Returns the key of a leaf that has one value and nothing else, if the key is in `first_page`.
+pub(crate) fn only_key(first_page: &Bytes) -> Option<Bytes> {
+    let header = Header::read(first_page.get(..HEADER_BYTES + ITEM_BYTES)?);
+    let [flags, position, key_bytes] = [0, 4, 8].map(|at| u32_at(first_page, HEADER_BYTES + at));
+    let start = HEADER_BYTES.saturating_add(position as usize);
+    let end = start.saturating_add(key_bytes as usize);
+    let is_valid = (header.kind, header.count, flags) == (LEAF, 1, 0) && end <= first_page.len();
+    is_valid.then(|| first_page.slice(start..end))
 }
 
 /// Appends a node. The caller adds zeros up to the end of the last page.

@@ -33,12 +33,28 @@ struct Node {
     end: Option<Bytes>,
 }
 
+/// How much a scan reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Only branches. The scan then finds only the first page of each leaf.
+    Branches,
+    /// Branches, and the headers of leaves.
+    Headers,
+    /// The same. Before that, the scan brings the file into the system's cache in large pieces.
+    WarmHeaders,
+    /// All pages, which it checks.
+    All,
+}
+
+/// The size of a piece that [`Depth::WarmHeaders`] reads.
+const WARM_BYTES: usize = 1 << 20;
+
 /// Finds the pages that a commit uses.
 ///
-/// If `is_full`, it reads and checks all pages. Otherwise it assumes that buckets have no buckets,
-/// and records the leaves in the store, which checks them when it reads them.
-pub(crate) fn scan(store: &Store, meta: &Meta, is_full: bool) -> Result<Scan, Error> {
-    let end = meta.page_count;
+/// Unless it reads all pages, it assumes that buckets have no buckets. It then records the leaves in the
+/// store, which checks them when it reads them.
+pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Error> {
+    let (end, is_full) = (meta.page_count, depth == Depth::All);
     let mut scan = Scan { space: Space::new(), free_list: None, end };
     scan.take(0, 2)?;
     if meta.free_list != NO_FREE_LIST {
@@ -65,6 +81,7 @@ pub(crate) fn scan(store: &Store, meta: &Meta, is_full: bool) -> Result<Scan, Er
         };
         node.check(&page, level)?;
         scan.take(node.id + 1, page.pages - 1)?;
+        store.lengths.add((node.id, page.pages));
         for index in 0..page.count {
             match page.content(index) {
                 Content::Value(_) => {}
@@ -88,13 +105,20 @@ pub(crate) fn scan(store: &Store, meta: &Meta, is_full: bool) -> Result<Scan, Er
         }
     }
 
-    if is_full {
+    if is_full || depth == Depth::Branches {
         return Ok(scan);
     }
+    let mut piece = (depth == Depth::WarmHeaders).then(|| vec![0; WARM_BYTES]);
+    let mut warm_end = 0;
     for id in (2..end.saturating_sub(1)).filter(|&id| store.is_old_node(id)) {
+        if let Some(piece) = piece.as_mut().filter(|_| id >= warm_end) {
+            warm_end = id + (WARM_BYTES / store.page_bytes) as u64;
+            store.warm(id, warm_end.min(end) - 1, piece)?;
+        }
         if !scan.space.is_used(id + 1) {
             let overflow = store.header(id, end)?.overflow;
             scan.take(id + 1, overflow)?;
+            store.lengths.add((id, overflow + 1));
         }
     }
     Ok(scan)

@@ -1,9 +1,10 @@
 //! Reading one state of a database.
 
 use crate::Error;
+use crate::ahead::Ahead;
 use crate::meta::Meta;
 use crate::page::{Content, Item, Page};
-use crate::scan::scan;
+use crate::scan::{Depth, scan};
 use crate::store::{OnMiss, Store};
 use crate::tree::{Cursor, Tree, open_bucket};
 use bytes::Bytes;
@@ -53,7 +54,7 @@ impl Snapshot {
     /// An I/O error, or the damage that was found.
     pub fn check(&self) -> Result<(), Error> {
         let Version { store, meta, .. } = &*self.version;
-        let scan = scan(store, meta, true)?;
+        let scan = scan(store, meta, Depth::All)?;
         store.check_seal(meta, &scan.space, &scan.free_list).map(drop)
     }
 
@@ -106,7 +107,33 @@ impl Bucket {
         Lookup { bucket: self, leaf: None }
     }
 
-    /// Iterates over the keys and values in a range, in order.
+    /// Returns keys that divide the bucket into parts of about `bytes` each, in order. Reads only branches.
+    ///
+    /// Several threads can then read a [`range`](Self::range) each.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the damage that was found.
+    pub fn dividers(&self, bytes: usize) -> Result<Vec<Bytes>, Error> {
+        let (store, tree) = (&self.version.store, &self.tree);
+        let mut cursor = Cursor::seek(store, tree, 0, Some(&[]))?;
+        let (mut dividers, mut part_bytes) = (Vec::new(), 0_usize);
+        while let Some(leaf) = cursor.page() {
+            let leaf_bytes = store.lengths.get(leaf) as usize * store.page_bytes;
+            part_bytes = part_bytes.saturating_add(leaf_bytes);
+            if !cursor.step(store, tree, true)? {
+                break;
+            }
+            if part_bytes >= bytes {
+                dividers.extend(cursor.key().map(|key| Bytes::copy_from_slice(&key)));
+                part_bytes = 0;
+            }
+        }
+        Ok(dividers)
+    }
+
+    /// Iterates over the keys and values in a range, in order. Each keeps its page in memory, and up to
+    /// 128 KiB of the pages around it.
     #[must_use]
     pub fn range<'a>(&self, range: impl RangeBounds<&'a [u8]>) -> Range {
         let copy = |bound: Bound<&&[u8]>| bound.map(|key| Bytes::copy_from_slice(key));
@@ -166,7 +193,11 @@ impl Lookup {
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let leaf = match self.leaf.take() {
             Some(leaf) if leaf.spans(key) => leaf,
-            _ => self.bucket.tree.leaf(&self.bucket.version.store, key)?,
+            last => {
+                // The next leaf then gets the same memory, which is in the processor's cache.
+                drop(last);
+                self.bucket.tree.leaf(&self.bucket.version.store, key)?
+            }
         };
         Ok(self.leaf.insert(leaf).get(key).and_then(Content::into_value))
     }
@@ -190,6 +221,7 @@ struct Position {
     cursor: Cursor,
     leaf: Page,
     index: usize,
+    ahead: Ahead,
 }
 
 impl Range {
@@ -214,7 +246,12 @@ impl Range {
             if !position.cursor.step(store, tree, forward)? {
                 return Ok(None);
             }
-            position.leaf = position.cursor.node(store, tree)?;
+            let Position { cursor, leaf, ahead, .. } = position;
+            *leaf = Page::empty();
+            *leaf = cursor.check_keys(match forward {
+                true => ahead.leaf(store, tree, cursor)?,
+                false => cursor.node_once(store, tree)?,
+            })?;
             position.index = if forward { 0 } else { position.leaf.count };
         };
         let is_left = match (forward, &self.start, &self.end) {
@@ -262,7 +299,7 @@ impl Position {
             Bound::Unbounded => forward.then_some(&[][..]),
         };
         let cursor = Cursor::seek(store, tree, 0, key)?;
-        let leaf = cursor.node(store, tree)?;
+        let leaf = cursor.check_keys(cursor.node(store, tree)?)?;
         let index = match key.map(|key| leaf.search(key)) {
             None => leaf.count,
             Some(Err(index)) => index,
@@ -271,7 +308,7 @@ impl Position {
                 index + usize::from(matches!(bound, Bound::Included(_)) != forward)
             }
         };
-        Ok(Self { cursor, leaf, index })
+        Ok(Self { cursor, leaf, index, ahead: Ahead::default() })
     }
 }
 

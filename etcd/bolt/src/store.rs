@@ -1,7 +1,9 @@
 //! Reading pages from the file, through a cache of branch pages.
 
-use crate::page::{HEADER_BYTES, Header, LEAF, Page};
-use crate::sums::Sums;
+use crate::lengths::Lengths;
+use crate::page::{HEADER_BYTES, Header, LEAF, Page, SHARED_LEAF_BYTES_MAX, only_key};
+use crate::space::Run;
+use crate::sums::{Sums, UNKNOWN};
 use crate::{Error, File};
 use bytes::Bytes;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -13,6 +15,7 @@ pub(crate) struct Store {
     pub(crate) file: Box<dyn File>,
     pub(crate) page_bytes: usize,
     pub(crate) sums: Sums,
+    pub(crate) lengths: Lengths,
     /// Each page has one slot that it can be in. A page that is loaded replaces the page before it,
     /// but a leaf does not replace a branch, because each lookup reads several branches.
     slots: Vec<Mutex<Option<Page>>>,
@@ -46,7 +49,15 @@ impl Store {
         let slots = (0..slots).map(|_| Mutex::default()).collect();
         let old_nodes = (0..page_count.div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
         let (sums, has_cached_reads) = (Sums::default(), AtomicBool::new(true));
-        Self { file, page_bytes, sums, slots, old_nodes, has_cached_reads }
+        Self {
+            file,
+            page_bytes,
+            sums,
+            lengths: Lengths::default(),
+            slots,
+            old_nodes,
+            has_cached_reads,
+        }
     }
 
     /// Returns the page `id` of a tree. `end` is the first page after those that the tree may use.
@@ -67,6 +78,34 @@ impl Store {
             }
         }
         Ok(page)
+    }
+
+    /// Returns the same as [`page_or`](Self::page_or), for a page that will not be needed again soon.
+    pub(crate) fn page_once(&self, id: u64, end: u64, on_miss: OnMiss) -> Result<Page, Error> {
+        self.cached(id).map_or_else(|| self.load(id, end, on_miss), Ok)
+    }
+
+    /// Returns the key and the pages of a large leaf with one value. Reads only its first page.
+    ///
+    /// Returns `None` for any other node, and if a checksum is unknown. A commit needs those to free the pages.
+    pub(crate) fn large_leaf(&self, id: u64, end: u64) -> Result<Option<(Bytes, Run)>, Error> {
+        let pages = self.lengths.get(id);
+        let is_known = |sums: Vec<u32>| sums.len() == pages as usize && !sums.contains(&UNKNOWN);
+        if pages as usize * self.page_bytes <= SHARED_LEAF_BYTES_MAX
+            || !is_known(self.sums.get(id, pages as usize))
+        {
+            return Ok(None);
+        }
+        let first = self.read(id, self.page_bytes, OnMiss::Wait)?;
+        self.check_used(id, &first)?;
+        let is_whole = self.checked_header(id, end, &first)?.overflow == pages - 1;
+        Ok(only_key(&first).filter(|_| is_whole).map(|key| (key, (id, pages))))
+    }
+
+    /// Forgets what is known of a node whose pages have become free.
+    pub(crate) fn release(&self, node: Run) {
+        self.sums.forget(node);
+        self.lengths.remove(node);
     }
 
     fn cached(&self, id: u64) -> Option<Page> {
@@ -132,9 +171,20 @@ impl Store {
     }
 
     fn load(&self, id: u64, end: u64, on_miss: OnMiss) -> Result<Page, Error> {
-        let mut bytes = self.read(id, self.page_bytes, on_miss)?;
+        let bytes = self.page_bytes.saturating_mul(self.lengths.get(id) as usize);
+        self.node_in(self.read(id, bytes, on_miss)?, id, end, on_miss)
+    }
+
+    /// Checks and returns the node `id`, with which `bytes` begin. Reads it again if they lack a part.
+    pub(crate) fn node_in(
+        &self,
+        mut bytes: Bytes,
+        id: u64,
+        end: u64,
+        on_miss: OnMiss,
+    ) -> Result<Page, Error> {
         if (2..end).contains(&id) {
-            self.check_used(id, &bytes)?;
+            self.check_used(id, &bytes[..bytes.len().min(self.page_bytes)])?;
         }
         let header = self.checked_header(id, end, &bytes)?;
         let pages = header.overflow.saturating_add(1);
@@ -143,22 +193,27 @@ impl Store {
             if (id + 1..id + u64::from(pages)).any(|page| self.is_old_node(page)) {
                 return Err(Error::InvalidPage { page: id, problem: "overlaps with another page" });
             }
-            bytes = self.read(id, node_bytes, on_miss)?;
-            self.check_used(id, &bytes)?;
+            if let Some(further) = bytes.get(self.page_bytes..node_bytes) {
+                self.check_used(id + 1, further)?;
+            } else {
+                bytes = self.read(id, node_bytes, on_miss)?;
+                self.check_used(id, &bytes)?;
+            }
         }
         if bytes.len() < node_bytes {
             return Err(Error::InvalidPage { page: id, problem: "the file ends inside the page" });
         }
-        Page::new(Bytes::from(bytes), pages)
+        bytes.truncate(node_bytes);
+        Page::new(bytes, pages)
     }
 
     /// Reads `count` bytes from the start of a page, or fewer at the end of the file.
-    fn read(&self, id: u64, count: usize, on_miss: OnMiss) -> Result<Vec<u8>, Error> {
+    pub(crate) fn read(&self, id: u64, count: usize, on_miss: OnMiss) -> Result<Bytes, Error> {
         let mut bytes = vec![0; count];
         let offset = id.saturating_mul(self.page_bytes as u64);
         if on_miss == OnMiss::Fail && self.has_cached_reads.load(Relaxed) {
             match self.file.read_cached_at(&mut bytes, offset) {
-                Ok(read) if read == count => return Ok(bytes),
+                Ok(read) if read == count => return Ok(bytes.into()),
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                     self.has_cached_reads.store(false, Relaxed);
                 }
@@ -168,7 +223,17 @@ impl Store {
         }
         let read = self.file.read_at(&mut bytes, offset)?;
         bytes.truncate(read);
-        Ok(bytes)
+        Ok(bytes.into())
+    }
+
+    /// Reads `buffer` full from the page `first` on, unless the system has the page `last` in memory.
+    pub(crate) fn warm(&self, first: u64, last: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let [offset, last] = [first, last].map(|id| id.saturating_mul(self.page_bytes as u64));
+        match self.file.read_cached_at(&mut buffer[..1], last) {
+            Ok(1) => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
+            Ok(_) | Err(_) => self.file.read_at(buffer, offset).map(drop),
+        }
     }
 
     fn slot(&self, id: u64) -> MutexGuard<'_, Option<Page>> {

@@ -89,8 +89,29 @@ impl Cursor {
 
     /// Reads the node.
     pub(crate) fn node(&self, store: &Store, tree: &Tree) -> Result<Page, Error> {
-        let Some((parent, index)) = self.path.last() else { return Ok(tree.root.clone()) };
-        let page = store.page_or(parent.child(*index), tree.end, tree.on_miss)?;
+        let Some(id) = self.page() else { return Ok(tree.root.clone()) };
+        self.check_level(tree, store.page_or(id, tree.end, tree.on_miss)?)
+    }
+
+    /// Reads the node, and does not put it into the cache.
+    pub(crate) fn node_once(&self, store: &Store, tree: &Tree) -> Result<Page, Error> {
+        let Some(id) = self.page() else { return Ok(tree.root.clone()) };
+        self.check_level(tree, store.page_once(id, tree.end, tree.on_miss)?)
+    }
+
+    /// Returns the page of the node, unless it is the root.
+    pub(crate) fn page(&self) -> Option<u64> {
+        self.next_pages().next()
+    }
+
+    /// Returns the page of the node, and those of the next nodes with the same parent. The root has none.
+    pub(crate) fn next_pages(&self) -> impl Iterator<Item = u64> {
+        let parent = self.path.last().into_iter();
+        parent.flat_map(|(parent, index)| (*index..parent.count).map(|index| parent.child(index)))
+    }
+
+    /// Returns the node, unless it belongs to another level than the cursor.
+    pub(crate) fn check_level(&self, tree: &Tree, page: Page) -> Result<Page, Error> {
         let is_leaf = self.path.len() == tree.levels;
         if page.is_leaf != is_leaf || (page.count == 0 && !is_leaf) {
             return Err(Error::InvalidPage { page: page.id, problem: "at the wrong level" });
@@ -133,6 +154,17 @@ impl Cursor {
     /// Returns whether the node has `key` or would have it. The key must not be before the node.
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
         self.end().is_none_or(|end| key < end)
+    }
+
+    /// Returns the leaf of the cursor, unless it has keys that a search would not find there.
+    pub(crate) fn check_keys(&self, leaf: Page) -> Result<Page, Error> {
+        let Some(last) = leaf.count.checked_sub(1) else { return Ok(leaf) };
+        let start = self.path.last().map_or(&[][..], |(parent, index)| parent.key(*index));
+        if leaf.key(0) < start || !self.covers(leaf.key(last)) {
+            let problem = "keys that belong to another page";
+            return Err(Error::InvalidPage { page: leaf.id, problem });
+        }
+        Ok(leaf)
     }
 
     /// Returns the first key that belongs to the next node, if there is one.

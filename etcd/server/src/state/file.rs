@@ -34,6 +34,8 @@ pub(crate) fn database_options() -> raftwire_bolt::Options {
     let mut options = raftwire_bolt::Options::default();
     // etcd has no such buckets.
     options.is_nested = false;
+    // The store reads all records to build its index.
+    options.reads_ahead = true;
     options
 }
 
