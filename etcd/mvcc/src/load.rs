@@ -3,22 +3,16 @@
 use crate::compaction::Compaction;
 use crate::error::Error;
 use crate::hash::RunningHash;
-use crate::index::{Index, Latest, Version};
+use crate::index::Index;
 use crate::lease::{LeaseRecord, Leases};
-use crate::messages::KeyValue;
-use crate::read::decode;
-use crate::record::invalid_key;
 use crate::revision::Revision;
-use crate::schema;
 use crate::state::{Saved, State, WrittenKeys};
 use crate::unsaved::Unsaved;
+use crate::{saved_versions, schema};
 use bytes::BytesMut;
 use prost::Message;
-use raftwire_bolt::{Batch, Bucket, Database, Snapshot};
-use std::mem;
+use raftwire_bolt::{Batch, Database, Snapshot};
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread;
 
 impl State {
     /// Reads the state of a database.
@@ -79,78 +73,18 @@ impl State {
         Ok(())
     }
 
-    /// Builds the index. Another thread reads and decodes the records meanwhile, so that a start takes
-    /// no longer than the slower of the two.
+    /// Builds the index.
     fn load_records(&mut self) -> Result<(), Error> {
-        let records = self.saved.records.clone();
-        let (sender, batches) = sync_channel(BATCHES_MAX);
-        thread::scope(|scope| {
-            let reader = scope.spawn(move || read_versions(&records, &sender));
-            for (key, mut version) in batches.into_iter().flatten() {
-                if self.leases.get(version.latest.lease).is_none() {
-                    version.latest.lease = 0;
-                }
-                self.revision = self.revision.max(version.revision.main);
-                let new = version.summary();
-                let old = self.index.update(&key, |_| version);
-                self.replace(&key, old, new);
+        saved_versions::for_each(&self.saved.records.clone(), |key, mut version| {
+            if self.leases.get(version.latest.lease).is_none() {
+                version.latest.lease = 0;
             }
-            reader.join().unwrap_or_else(|_| Err(Error::Failed("a thread panicked".into())))
+            self.revision = self.revision.max(version.revision.main);
+            let new = version.summary();
+            let old = self.index.update(key, |_| version);
+            self.replace(key, old, new);
         })
     }
-}
-
-/// How many batches of versions may wait for the index, and their size.
-const BATCHES_MAX: usize = 2;
-const BATCH_VERSIONS: usize = 100_000;
-const BATCH_BYTES: usize = 16 << 20;
-
-/// Keys with their versions, in the order of the revisions.
-type Versions = Vec<(Box<[u8]>, Version)>;
-
-fn read_versions(records: &Bucket, batches: &SyncSender<Versions>) -> Result<(), Error> {
-    let send = |mut batch: Versions| {
-        // The index adds neighbouring keys faster. The versions of a key stay in order.
-        batch.sort_by(|(a, _), (b, _)| a.cmp(b));
-        batches.send(batch).map_err(|_| Error::Failed("a thread panicked".into()))
-    };
-    let (mut last, mut batch, mut bytes) = (None, Vec::new(), 0);
-    for record in records.range(..) {
-        let (key, value) = record?;
-        let (revision, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
-        let mut pair = decode(&value)?;
-        // `etcdutl snapshot restore --bump-revision` writes an empty record. As in etcd, it counts as a
-        // put of the empty key, which no request can read.
-        if value.is_empty() {
-            (pair.create_revision, pair.mod_revision, pair.version) =
-                (revision.main, revision.main, 1);
-        }
-        // A put and a deletion could have the same revision, because their keys differ.
-        let is_valid = last.replace(revision) < Some(revision)
-            && (deleted
-                || pair.mod_revision == revision.main
-                    && (1..=revision.main).contains(&pair.create_revision)
-                    && pair.version > 0);
-        if !is_valid {
-            let reason = "the revisions contradict each other";
-            return Err(Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason });
-        }
-        let version = if deleted {
-            Version::deleted(revision)
-        } else {
-            let KeyValue { create_revision, mod_revision, version, lease, .. } = pair;
-            let latest = Latest { create_revision, mod_revision, version, lease };
-            Version { revision, latest, crc: crc32c::crc32c(&value) }
-        };
-        bytes += pair.key.len();
-        // The key must not keep the memory of the value.
-        batch.push((pair.key[..].into(), version));
-        if batch.len() == BATCH_VERSIONS || bytes > BATCH_BYTES {
-            bytes = 0;
-            send(mem::take(&mut batch))?;
-        }
-    }
-    send(batch)
 }
 
 /// Creates the buckets that etcd expects.

@@ -62,7 +62,7 @@ impl Store {
         request: &RangeRequest,
         bytes_max: usize,
     ) -> Result<(RangeReader, Option<Arc<Hold>>), Error> {
-        let is_divisible = !request.keys_only && !request.count_only && !read::selects(request);
+        let is_divisible = read::is_divisible(request);
         let bytes = if is_divisible || bytes_max == 0 { bytes_max } else { usize::MAX };
         let view = self.view().limited(Limits { keys: usize::MAX, bytes });
         let (mut response, hold) = match read::range(&view, request) {

@@ -1,11 +1,11 @@
 //! Reading keys at one revision.
 
 use crate::error::Error;
-use crate::index::Key;
 use crate::key_range::{End, KeyRange};
 use crate::messages::{
     KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget,
 };
+use crate::revision::Revision;
 use crate::schema;
 use crate::state::{OnMiss, Saved, State};
 use bytes::Bytes;
@@ -57,6 +57,24 @@ pub(crate) struct Found {
     pub(crate) pairs: Vec<Bytes>,
     /// The number of keys in the range, including those beyond the limit.
     pub(crate) count: i64,
+    /// The pairs that are still empty because the file has them: their revisions and positions.
+    pub(crate) in_file: Vec<(Revision, usize)>,
+    /// The file, if it has some of the pairs.
+    pub(crate) saved: Option<Saved>,
+}
+
+impl Found {
+    /// Reads the pairs that the file has. In the order of the file, each page is read once.
+    pub(crate) fn read_file(&mut self, source: &impl Source) -> Result<(), Error> {
+        let Some(mut saved) = self.saved.take().map(Saved::into_pairs) else { return Ok(()) };
+        self.in_file.sort_unstable();
+        for (revision, position) in mem::take(&mut self.in_file) {
+            let pair = saved.get(revision, false)?;
+            source.spend(0, pair.len())?;
+            self.pairs[position] = pair;
+        }
+        Ok(())
+    }
 }
 
 /// Returns the keys of a range at a revision, but not more than `pairs_max` pairs.
@@ -67,51 +85,58 @@ pub(crate) fn find(
     pairs_max: usize,
     content: Content,
 ) -> Result<Found, Error> {
+    let mut found = locate(source, range, revision, pairs_max, content)?;
+    found.read_file(source)?;
+    Ok(found)
+}
+
+/// Does what [`find`] does, but does not read the file.
+pub(crate) fn locate(
+    source: &impl Source,
+    range: &KeyRange<&[u8]>,
+    revision: i64,
+    pairs_max: usize,
+    content: Content,
+) -> Result<Found, Error> {
     let mut found = Found::default();
     let mut after: Option<Vec<u8>> = None;
-    let (mut in_file, mut saved) = (Vec::new(), None);
     let (mut keys_seen, mut bytes) = (0, 0);
     loop {
         after = source.with(|state| {
-            let mut keys = state.index.range(range, after.as_deref());
             let mut last = None;
-            for (key, history) in keys.by_ref().take(KEYS_PER_LOCK) {
-                last = Some(key);
-                keys_seen += 1;
-                let Some(version) = state.version_at(history, revision) else { continue };
-                found.count += 1;
-                if found.pairs.len() == pairs_max {
-                    continue;
-                }
-                found.pairs.push(match (content, version.latest) {
-                    (Content::Head, Some(latest)) => {
-                        latest.head(key.to_vec().into()).encode_to_vec().into()
+            for span in state.index.spans(range, after.as_deref()) {
+                for (at, history) in span.histories.iter().enumerate() {
+                    let Some(version) = state.version_at(history, revision) else { continue };
+                    found.count += 1;
+                    if found.pairs.len() == pairs_max {
+                        continue;
                     }
-                    _ => state.unsaved_pair(version.revision).cloned().unwrap_or_else(|| {
-                        in_file.push((version.revision, found.pairs.len()));
-                        Bytes::new()
-                    }),
-                });
-                bytes += PAIR_BYTES + found.pairs.last().map_or(0, Bytes::len);
+                    found.pairs.push(match (content, version.latest) {
+                        (Content::Head, Some(latest)) => {
+                            latest.head(span.key(at).to_vec().into()).encode_to_vec().into()
+                        }
+                        _ => state.unsaved_pair(version.revision).cloned().unwrap_or_else(|| {
+                            found.in_file.push((version.revision, found.pairs.len()));
+                            Bytes::new()
+                        }),
+                    });
+                    bytes += PAIR_BYTES + found.pairs.last().map_or(0, Bytes::len);
+                }
+                keys_seen += span.histories.len();
+                if keys_seen >= KEYS_PER_LOCK {
+                    last = Some(span.key(span.histories.len() - 1).to_vec());
+                    break;
+                }
             }
-            saved = (!in_file.is_empty()).then(|| state.saved.reading(source.on_miss()));
-            keys.next().and(last).map(Key::to_vec)
+            found.saved =
+                (!found.in_file.is_empty()).then(|| state.saved.reading(source.on_miss()));
+            last
         })?;
         source.spend(mem::take(&mut keys_seen), mem::take(&mut bytes))?;
         if after.is_none() {
-            break;
+            return Ok(found);
         }
     }
-    // In the order of the file, each page is read once.
-    in_file.sort_unstable();
-    if let Some(mut saved) = saved.map(Saved::into_pairs) {
-        for (revision, position) in in_file {
-            let pair = saved.get(revision, false)?;
-            source.spend(0, pair.len())?;
-            found.pairs[position] = pair;
-        }
-    }
-    Ok(found)
 }
 
 /// Returns the pair of one key.
@@ -149,7 +174,7 @@ pub(crate) fn range(source: &impl Source, request: &RangeRequest) -> Result<Rang
     let needs_values = !request.keys_only || request.sort_target() == SortTarget::Value;
     let content = if needs_values { Content::Pair } else { Content::Head };
     let range = KeyRange::new(&request.key, &request.range_end);
-    let Found { mut pairs, count } = find(source, &range, revision, pairs_max, content)?;
+    let Found { mut pairs, count, .. } = find(source, &range, revision, pairs_max, content)?;
     if selects(request) {
         pairs = select(request, &pairs)?;
     }
@@ -164,6 +189,11 @@ pub(crate) fn range(source: &impl Source, request: &RangeRequest) -> Result<Rang
         }
     }
     Ok(RangeResponse { header: ResponseHeader::at(current), kvs: pairs, more, count })
+}
+
+/// Returns whether the response has the stored pairs in the order of their keys. It can then be read in parts.
+pub(crate) fn is_divisible(request: &RangeRequest) -> bool {
+    !request.keys_only && !request.count_only && !selects(request)
 }
 
 /// Returns whether a request filters or sorts the pairs, which the index returns in the order of their keys.

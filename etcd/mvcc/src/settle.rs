@@ -9,6 +9,7 @@ use std::sync::Arc;
 /// Reading the index. Nothing else may ask a [`History`] for its newest version.
 impl State {
     /// Returns the version of a key at a revision, unless the key does not exist then.
+    #[inline]
     pub(crate) fn version_at(&self, history: &History, revision: i64) -> Option<Visible> {
         let found = history.at(revision)?;
         let deletions = found.latest.and_then(|latest| self.pending_deletions(latest));

@@ -107,13 +107,21 @@ pub(crate) struct Pairs(Lookup);
 impl Pairs {
     /// Reads the record at a revision.
     pub(crate) fn get(&mut self, revision: Revision, deleted: bool) -> Result<Bytes, Error> {
+        self.get_in_page(revision, deleted).map(without_page)
+    }
+
+    /// Reads the same without a copy. The record keeps its whole page in memory.
+    pub(crate) fn get_in_page(
+        &mut self,
+        revision: Revision,
+        deleted: bool,
+    ) -> Result<Bytes, Error> {
         let key = revision.key(deleted);
-        let pair = self.0.get(&key)?.ok_or_else(|| Error::Invalid {
+        self.0.get(&key)?.ok_or_else(|| Error::Invalid {
             bucket: schema::KEY,
             key: key.to_vec(),
             reason: "the record disappeared",
-        })?;
-        Ok(without_page(pair))
+        })
     }
 }
 

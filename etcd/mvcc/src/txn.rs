@@ -202,6 +202,16 @@ pub(crate) fn delete_range(
 fn holds(source: &impl Source, condition: &Compare) -> Result<bool, Error> {
     let target = CompareTarget::try_from(condition.target).ok();
     let is_value = target == Some(CompareTarget::Value);
+    // Most conditions compare a number of one key, which the index has.
+    if !is_value && condition.range_end.is_empty() {
+        let latest = source.with(|state| {
+            state.version_at(state.index.get(&condition.key)?, source.revision())?.latest
+        })?;
+        if let Some(latest) = latest {
+            source.spend(1, 0)?;
+            return Ok(satisfies(condition, target, &latest.head(Bytes::new())));
+        }
+    }
     let content = if is_value { Content::Pair } else { Content::Head };
     let range = KeyRange::new(&condition.key, &condition.range_end);
     let pairs = find(source, &range, source.revision(), usize::MAX, content)?.pairs;

@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 /// ends     1 3 4
 /// ```
 ///
-/// A search needs few cache lines, because the keys are close together and without their prefix.
+/// A search mostly compares numbers, which are the first bytes after the prefix. So it needs few cache lines.
 #[derive(Debug)]
 pub(super) struct Block<T> {
     /// What all keys begin with.
@@ -21,6 +21,8 @@ pub(super) struct Block<T> {
     rests: Vec<u8>,
     /// Where each of them ends.
     ends: Vec<usize>,
+    /// The [`head`] of each of them.
+    heads: Vec<u64>,
     pub(super) items: Vec<T>,
 }
 
@@ -39,7 +41,13 @@ impl Key<'_> {
 
 impl<T> Default for Block<T> {
     fn default() -> Self {
-        Self { prefix: Vec::new(), rests: Vec::new(), ends: Vec::new(), items: Vec::new() }
+        Self {
+            prefix: Vec::new(),
+            rests: Vec::new(),
+            ends: Vec::new(),
+            heads: Vec::new(),
+            items: Vec::new(),
+        }
     }
 }
 
@@ -65,7 +73,13 @@ impl<T> Block<T> {
         let Some(rest) = key.strip_prefix(&self.prefix[..]) else {
             return Err(if key < &self.prefix[..] { 0 } else { self.len() });
         };
-        let (mut low, mut high) = (0, self.len());
+        let head = head(rest);
+        let mut low = self.heads.partition_point(|other| *other < head);
+        if self.heads.get(low) != Some(&head) {
+            return Err(low);
+        }
+        let is_alone = self.heads.get(low + 1) != Some(&head);
+        let mut high = if is_alone { low + 1 } else { self.len() };
         while low < high {
             let middle = low.midpoint(high);
             match self.rest(middle).cmp(rest) {
@@ -100,9 +114,13 @@ impl<T> Block<T> {
         }
         let (start, rest) = (self.start(position), &key[common..]);
         grow(&mut self.ends);
+        grow(&mut self.heads);
         grow(&mut self.items);
+        let old_len = self.rests.len();
         self.rests.extend_from_slice(rest);
-        self.rests[start..].rotate_right(rest.len());
+        self.rests.copy_within(start..old_len, start + rest.len());
+        self.rests[start..start + rest.len()].copy_from_slice(rest);
+        self.heads.insert(position, head(rest));
         self.ends.insert(position, start);
         self.ends[position..].iter_mut().for_each(|end| *end += rest.len());
         self.items.insert(position, item);
@@ -117,6 +135,7 @@ impl<T> Block<T> {
             prefix: self.prefix.clone(),
             rests: self.rests.split_off(start),
             ends: self.ends.split_off(first).into_iter().map(|end| end - start).collect(),
+            heads: self.heads.split_off(first),
             items: self.items.split_off(first),
         };
         self.fit();
@@ -129,6 +148,7 @@ impl<T> Block<T> {
         self.ends.remove(position);
         self.ends[position..].iter_mut().for_each(|end| *end -= range.len());
         self.rests.drain(range);
+        self.heads.remove(position);
         self.items.remove(position);
     }
 
@@ -142,16 +162,26 @@ impl<T> Block<T> {
 
     /// Sets the length of the prefix. All keys must have that much in common.
     fn set_prefix(&mut self, len: usize) {
-        let keys: Vec<_> = (0..self.len()).map(|position| self.key(position).to_vec()).collect();
-        self.prefix = keys[0][..len].to_vec();
-        self.rests = keys.iter().flat_map(|key| &key[len..]).copied().collect();
-        self.ends.clear();
-        self.ends.shrink_to(keys.len());
-        let mut end = 0;
-        self.ends.extend(keys.iter().map(|key| {
-            end += key.len() - len;
-            end
-        }));
+        let bytes = self.rests.len() + self.len() * self.prefix.len() - self.len() * len;
+        let (mut rests, mut ends) = (Vec::with_capacity(bytes), Vec::with_capacity(self.len()));
+        let mut heads = Vec::with_capacity(self.len());
+        for position in 0..self.len() {
+            let start = rests.len();
+            rests.extend_from_slice(self.prefix.get(len..).unwrap_or_default());
+            rests.extend_from_slice(&self.rest(position)[len.saturating_sub(self.prefix.len())..]);
+            ends.push(rests.len());
+            heads.push(head(&rests[start..]));
+        }
+        self.prefix = self.key(0).to_vec()[..len].to_vec();
+        (self.rests, self.ends, self.heads) = (rests, ends, heads);
+    }
+}
+
+/// Returns the first 8 bytes of a key as a number, with zeros for missing ones. A lower head has the lower key.
+fn head(key: &[u8]) -> u64 {
+    match key.first_chunk() {
+        Some(first) => u64::from_be_bytes(*first),
+        None => (0..).zip(key).fold(0, |head, (at, byte)| head | u64::from(*byte) << (56 - 8 * at)),
     }
 }
 

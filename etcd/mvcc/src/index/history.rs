@@ -34,8 +34,16 @@ struct Older(VecDeque<OlderVersion>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct OlderVersion {
-    revision: Revision,
+    /// The two parts of the revision. With a `Revision`, this would take 24 bytes.
+    main: i64,
+    sub: u32,
     deleted: bool,
+}
+
+impl OlderVersion {
+    const fn revision(&self) -> Revision {
+        Revision { main: self.main, sub: self.sub }
+    }
 }
 
 /// The version of a key at some revision.
@@ -63,7 +71,11 @@ impl History {
     /// Adds a version, which becomes the newest one.
     pub(crate) fn push(&mut self, revision: Revision, latest: Latest, crc: u32) {
         debug_assert!(revision > self.revision());
-        let version = OlderVersion { revision: self.revision(), deleted: self.latest.version == 0 };
+        let version = OlderVersion {
+            main: self.latest.mod_revision,
+            sub: self.sub,
+            deleted: self.latest.version == 0,
+        };
         let older = self.older.get_or_insert_with(|| Box::new(Older(VecDeque::new())));
         older.0.push_back(version);
         (self.latest, self.sub, self.crc) = (latest, revision.sub, crc);
@@ -79,21 +91,22 @@ impl History {
     }
 
     /// Returns the version at revision `main`, unless the key does not exist then.
+    #[inline]
     pub(crate) fn at(&self, main: i64) -> Option<Visible> {
         if self.latest.mod_revision <= main {
             let latest = Some(self.latest()?);
             return Some(Visible { revision: self.revision(), latest });
         }
         let older = &self.older.as_ref()?.0;
-        let count = older.partition_point(|version| version.revision.main <= main);
+        let count = older.partition_point(|version| version.main <= main);
         let version = older.get(count.checked_sub(1)?).filter(|version| !version.deleted)?;
-        Some(Visible { revision: version.revision, latest: None })
+        Some(Visible { revision: version.revision(), latest: None })
     }
 
     /// Returns the revisions from `main` on, and whether each is a deletion.
     pub(crate) fn since(&self, main: i64) -> impl Iterator<Item = (Revision, bool)> {
         let older = self.older.iter().flat_map(|older| &older.0);
-        let older = older.map(|version| (version.revision, version.deleted));
+        let older = older.map(|version| (version.revision(), version.deleted));
         let latest = (self.revision(), self.latest.version == 0);
         older.chain([latest]).skip_while(move |(revision, _)| revision.main < main)
     }
@@ -110,15 +123,14 @@ impl History {
         let is_replaced = self.latest.mod_revision <= main;
         if let Some(older) = &mut self.older {
             let older = &mut older.0;
-            let mut count = older.partition_point(|version| version.revision.main <= main);
+            let mut count = older.partition_point(|version| version.main <= main);
             // The last of them is still visible, unless it is an earlier deletion.
             let last = count.checked_sub(1).map(|last| older[last]);
-            if !is_replaced && last.is_some_and(|last| !last.deleted || last.revision.main == main)
-            {
+            if !is_replaced && last.is_some_and(|last| !last.deleted || last.main == main) {
                 count -= 1;
             }
             for version in older.drain(..count.min(count_max)) {
-                remove(version.revision, version.deleted);
+                remove(version.revision(), version.deleted);
             }
             if count > count_max {
                 return Left::More;
@@ -148,7 +160,7 @@ pub(crate) enum Left {
     Nothing,
 }
 
-const _: () = assert!(size_of::<History>() == 48);
+const _: () = assert!(size_of::<History>() == 48 && size_of::<OlderVersion>() == 16);
 
 #[cfg(test)]
 mod tests {

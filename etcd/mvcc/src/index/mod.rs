@@ -43,6 +43,21 @@ impl Default for Index {
     }
 }
 
+/// Neighbouring keys of a range. It may have none.
+#[derive(Clone, Copy)]
+pub(crate) struct Span<'a> {
+    leaf: &'a Leaf,
+    from: usize,
+    pub(crate) histories: &'a [History],
+}
+
+impl<'a> Span<'a> {
+    /// Returns the key of the history at a position.
+    pub(crate) fn key(self, position: usize) -> Key<'a> {
+        self.leaf.key(self.from + position)
+    }
+}
+
 /// A new version of a key.
 pub(crate) struct Version {
     pub(crate) revision: Revision,
@@ -129,30 +144,36 @@ impl Index {
         range: &'a KeyRange<K>,
         after: Option<&'a [u8]>,
     ) -> impl Iterator<Item = (Key<'a>, &'a History)> {
+        self.spans(range, after).flat_map(|span| {
+            span.histories.iter().enumerate().map(move |(at, history)| (span.key(at), history))
+        })
+    }
+
+    /// Returns the same keys as [`range`](Self::range), a leaf at a time.
+    pub(crate) fn spans<'a, K: AsRef<[u8]>>(
+        &'a self,
+        range: &'a KeyRange<K>,
+        after: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = Span<'a>> {
         let start = after.unwrap_or_else(|| range.start.as_ref());
-        let (first, last) = match &range.end {
-            End::Single => (self.position(start), self.position(start)),
-            End::Before(end) => (self.position(start), self.position(end.as_ref())),
-            End::Open => (self.position(start), (usize::MAX, usize::MAX)),
+        let first = self.position(start);
+        let last = match &range.end {
+            End::Single => first,
+            End::Before(end) => self.position(end.as_ref()),
+            End::Open => (usize::MAX, usize::MAX),
         };
         let leaves = self.leaves(first).take_while(move |(position, _)| *position <= last);
-        leaves.flat_map(move |(position, leaf)| {
-            let mut from = 0;
-            if position == first {
-                from = match leaf.search(start) {
-                    Ok(found) => found + usize::from(after.is_some()),
-                    Err(next) => next,
-                };
-            }
-            let mut end = leaf.len();
-            if position == last {
-                end = match &range.end {
-                    End::Single => leaf.search(start).map_or(0, |found| found + 1),
-                    End::Before(end) => leaf.search(end.as_ref()).unwrap_or_else(|next| next),
-                    End::Open => end,
-                };
-            }
-            (from..end).map(|position| (leaf.key(position), &leaf.items[position]))
+        leaves.map(move |(position, leaf)| {
+            let found = if position == first { leaf.search(start) } else { Err(0) };
+            let from = found.map_or_else(|next| next, |found| found + usize::from(after.is_some()));
+            let end = match &range.end {
+                End::Single => found.map_or(0, |found| found + 1),
+                End::Before(end) if position == last => {
+                    leaf.search(end.as_ref()).unwrap_or_else(|next| next)
+                }
+                End::Before(_) | End::Open => leaf.len(),
+            };
+            Span { leaf, from, histories: leaf.items.get(from..end).unwrap_or_default() }
         })
     }
 
@@ -223,7 +244,10 @@ mod tests {
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
         // Few different bytes, so that keys have prefixes in common.
-        prop::collection::vec(prop::sample::select(b"\0ab\xff".to_vec()), 0..8)
+        let letters = prop::collection::vec(prop::sample::select(b"\0ab\xff".to_vec()), 0..8);
+        // Each `b` stands for many, so that some keys differ only after their heads.
+        let widen = |letter| vec![letter; if letter == b'b' { 7 } else { 1 }];
+        letters.prop_map(move |letters| letters.into_iter().flat_map(widen).collect())
     }
 
     proptest! {

@@ -64,7 +64,7 @@ impl Kv {
         let allowed = self.begin_read(caller, &request).await?;
         let response = match range::short(&self.member, &request, &caller.share).await? {
             Some(response) => Prepared::whole(&response),
-            None => LongRange::open(&self.member, request, &caller.share).await?.encode().await,
+            None => range::long(&self.member, request, &caller.share).await,
         };
         allowed.confirm(&self.member).and(response)
     }

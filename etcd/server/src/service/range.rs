@@ -7,11 +7,11 @@ use super::encode::Prepared;
 use crate::error::Error;
 use crate::member::{Member, Permit, Share};
 use bytes::Bytes;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, stream};
 use prost::Message;
 use prost::encoding::bytes::encoded_len_repeated;
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
-use raftwire_mvcc::{Error as StoreError, Hold, RangeReader, Store};
+use raftwire_mvcc::{EncodedRange, Error as StoreError, Hold, RangeReader, Store};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,73 @@ pub(super) async fn short(
         read_short(member, share, request, Store::range_if_cached, Store::range_if_short).await?;
     response.iter_mut().for_each(|response| member.complete(&mut response.header));
     Ok(response)
+}
+
+/// Answers a range that is not short, with one response.
+pub(super) async fn long(
+    member: &Arc<Member>,
+    request: RangeRequest,
+    share: &Share,
+) -> Result<Prepared<RangeResponse>, Error> {
+    let (place, this) = (share.responses.take(1).await, member.clone());
+    let read = move || {
+        let mut memory = Memory::take(&this);
+        let opened = match this.store().encoded_range(&request, memory.bytes()) {
+            Ok(Some(range)) => {
+                let len = range.parts.iter().map(Bytes::len).sum();
+                return Ok(Long::Encoded { range, len, permit: memory.keep(len) });
+            }
+            Ok(None) => LongRange::read(&this, &request, memory),
+            Err(StoreError::TooLong) => LongRange::read(&this, &request, Memory(None)),
+            Err(error) => Err(error),
+        };
+        opened.map(Long::Read)
+    };
+    match read_long(member, read).await? {
+        Long::Read(range) => LongRange { _place: place, ..range }.encode().await,
+        Long::Encoded { range: EncodedRange { mut response, parts, .. }, len, permit } => {
+            member.complete(&mut response.header);
+            let held = (place, permit);
+            let parts = stream::iter(parts).map(move |part| {
+                // The stream holds the permits until it is dropped.
+                let _ = &held;
+                Ok(part)
+            });
+            Prepared::long(response.encoded_len() + len, &response, parts)
+        }
+    }
+}
+
+/// A long range that the store has opened.
+enum Long {
+    /// Its pairs are encoded, and have `len` bytes.
+    Encoded {
+        range: EncodedRange,
+        len: usize,
+        permit: Option<Permit>,
+    },
+    Read(LongRange),
+}
+
+/// The MiB that a long range may take while it is read.
+struct Memory(Option<Permit>);
+
+impl Memory {
+    /// Takes a quarter of the budget, or nothing. Reading in parts takes two to four times as long.
+    fn take(member: &Member) -> Self {
+        let budget = &member.budgets.range_mib;
+        Self(budget.try_take(budget.size as usize / 4))
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, Permit::num_permits) << 20
+    }
+
+    /// Returns the part that a response of `bytes` needs.
+    fn keep(&mut self, bytes: usize) -> Option<Permit> {
+        let all = self.0.as_mut()?;
+        all.split(((bytes >> 20) + 1).min(all.num_permits()))
+    }
 }
 
 /// Returns a response that has few keys, although the range may have many.
@@ -137,40 +204,34 @@ pub(super) struct LongRange {
 }
 
 impl LongRange {
-    /// Reads up to a quarter of the budget at once. Reading in parts takes two to four times as long.
     pub(super) async fn open(
         member: &Arc<Member>,
         request: RangeRequest,
         share: &Share,
     ) -> Result<Self, Error> {
         let (place, this) = (share.responses.take(1).await, member.clone());
-        let open = move || {
-            let budgets = &this.budgets;
-            let mut memory = budgets.range_mib.try_take(budgets.range_mib.size as usize / 4);
-            let mib_max = memory.as_ref().map_or(0, Permit::num_permits);
-            let (reader, hold) = this.store().range_reader(&request, mib_max << 20)?;
-            let len = hold.is_none().then(|| encoded_len_repeated(PAIRS, reader.in_memory()));
-            let _permit = match &hold {
-                Some(_) => Some(budgets.ranges_in_parts.try_take(1).ok_or(StoreError::TooLong)?),
-                None => {
-                    let mib = (reader.memory_bytes() >> 20) + 1;
-                    memory.as_mut().and_then(|all| all.split(mib.min(mib_max)))
-                }
-            };
-            Ok(Self {
-                member: this.clone(),
-                reader,
-                len,
-                _permit,
-                _place: None,
-                _end: hold.map(limit),
-            })
+        let read = move || Self::read(&this, &request, Memory::take(&this));
+        Ok(Self { _place: place, ..read_long(member, read).await? })
+    }
+
+    /// Reads all pairs if they fit into `memory`. Blocks the thread.
+    fn read(
+        member: &Arc<Member>,
+        request: &RangeRequest,
+        mut memory: Memory,
+    ) -> Result<Self, StoreError> {
+        let (reader, hold) = member.store().range_reader(request, memory.bytes())?;
+        let len = hold.is_none().then(|| encoded_len_repeated(PAIRS, reader.in_memory()));
+        let _permit = match &hold {
+            Some(_) => Some(member.budgets.ranges_in_parts.try_take(1).ok_or(StoreError::TooLong)?),
+            None => memory.keep(reader.memory_bytes()),
         };
-        Ok(Self { _place: place, ..read_long(member, open).await? })
+        let (member, _end) = (member.clone(), hold.map(limit));
+        Ok(Self { member, reader, len, _permit, _place: None, _end })
     }
 
     /// Returns one response.
-    pub(super) async fn encode(self) -> Result<Prepared<RangeResponse>, Error> {
+    async fn encode(self) -> Result<Prepared<RangeResponse>, Error> {
         let head = self.head();
         let len = match self.len {
             Some(len) => len,

@@ -1,0 +1,155 @@
+//! Reads a range straight into the bytes of its response.
+
+use crate::error::Error;
+use crate::key_range::KeyRange;
+use crate::messages::{RangeRequest, RangeResponse, ResponseHeader};
+use crate::read::{self, Content, Found, Source, check_revision, locate};
+use crate::state::Saved;
+use crate::store::{Limits, Store};
+use bytes::Bytes;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use std::mem;
+
+/// The field `kvs` of a response, and the most bytes that its tag and its length take.
+const PAIRS: u32 = 2;
+const PREFIX_BYTES_MAX: usize = 6;
+
+/// The size of a part, unless one pair is larger.
+const PART_BYTES: usize = 256 << 10;
+
+/// Up to this many pairs of at least this size are read in the order of their keys. They seldom share a page,
+/// and each is then copied only once.
+const DIRECT_PAIRS_MAX: usize = 2000;
+const DIRECT_BYTES_MIN: usize = 1 << 10;
+
+/// The response to a range, whose pairs are encoded already.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct EncodedRange {
+    /// The response without its pairs.
+    pub response: RangeResponse,
+    /// The field `kvs`, in parts of about 256 KiB. They may follow the encoded `response`.
+    pub parts: Vec<Bytes>,
+}
+
+impl Store {
+    /// Reads a range for a client. Returns `None` if the request sorts, filters or leaves out values.
+    ///
+    /// # Errors
+    ///
+    /// As for [`range`](Self::range). [`Error::TooLong`] if the pairs have more than `bytes_max`.
+    pub fn encoded_range(
+        &self,
+        request: &RangeRequest,
+        bytes_max: usize,
+    ) -> Result<Option<EncodedRange>, Error> {
+        if !read::is_divisible(request) {
+            return Ok(None);
+        }
+        let view = self.view().limited(Limits { keys: usize::MAX, bytes: bytes_max });
+        let revision = if request.revision <= 0 { view.revision } else { request.revision };
+        check_revision(&view, revision)?;
+        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let mut found =
+            locate(&view, &range, revision, limit.unwrap_or(usize::MAX), Content::Pair)?;
+        if !is_read_directly(&found)? {
+            found.read_file(&view)?;
+        }
+        let Found { pairs, count, in_file, saved } = found;
+        let (header, more) = (ResponseHeader::at(view.revision), count > pairs.len() as i64);
+        let (mut in_file, mut saved) =
+            (in_file.into_iter().peekable(), saved.map(Saved::into_pairs));
+        let mut parts = Parts::default();
+        for (position, mut pair) in pairs.into_iter().enumerate() {
+            if let Some((saved, (revision, _))) =
+                saved.as_mut().zip(in_file.next_if(|(_, at)| *at == position))
+            {
+                pair = saved.get_in_page(revision, false)?;
+                view.spend(0, pair.len())?;
+            }
+            parts.push(&pair);
+        }
+        parts.end_part();
+        let response = RangeResponse { header, kvs: Vec::new(), more, count };
+        Ok(Some(EncodedRange { response, parts: parts.full }))
+    }
+}
+
+/// Returns whether the pairs are better read in the order of their keys. The first one stands for all.
+fn is_read_directly(found: &Found) -> Result<bool, Error> {
+    match (&found.saved, found.in_file.first()) {
+        (Some(saved), Some((first, _))) if found.in_file.len() <= DIRECT_PAIRS_MAX => {
+            Ok(saved.clone().into_pairs().get_in_page(*first, false)?.len() >= DIRECT_BYTES_MIN)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Collects encoded pairs.
+#[derive(Default)]
+struct Parts {
+    full: Vec<Bytes>,
+    last: Vec<u8>,
+}
+
+impl Parts {
+    fn push(&mut self, pair: &[u8]) {
+        let bytes = PREFIX_BYTES_MAX + pair.len();
+        if self.last.capacity() - self.last.len() < bytes {
+            self.end_part();
+            self.last.reserve_exact(bytes.max(PART_BYTES));
+        }
+        encode_key(PAIRS, WireType::LengthDelimited, &mut self.last);
+        encode_varint(pair.len() as u64, &mut self.last);
+        self.last.extend_from_slice(pair);
+    }
+
+    fn end_part(&mut self) {
+        let mut part = mem::take(&mut self.last);
+        // Callers count the lengths of the parts, so these must not hold much more memory.
+        if part.len() < part.capacity() / 8 * 7 {
+            part.shrink_to_fit();
+        }
+        self.full.extend((!part.is_empty()).then(|| part.into()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::PutRequest;
+    use crate::store::tests::empty_store;
+    use prost::Message;
+
+    #[test]
+    fn the_parts_complete_the_response() {
+        for (keys, sizes) in [(300, &[4096][..]), (2500, &[10]), (40, &[2000, 10, 300_000])] {
+            let store = empty_store();
+            // The order of the file is not that of the keys, and a third of the pairs is not in the file.
+            for (number, bytes) in (0..keys).zip(sizes.iter().cycle()) {
+                let key = format!("{:05}", number * 7 % keys).into();
+                store
+                    .put(&PutRequest { key, value: vec![7; *bytes].into(), ..Default::default() })
+                    .unwrap();
+                if number == keys * 2 / 3 {
+                    store.commit().unwrap();
+                }
+            }
+            let all = RangeRequest { key: "0".into(), range_end: "1".into(), ..Default::default() };
+            for (limit, revision) in
+                [(0, 0), (1, 0), (keys - 1, 0), (keys, 0), (-1, keys / 2), (9, 1)]
+            {
+                let request = RangeRequest { limit, revision, ..all.clone() };
+                let found = store.encoded_range(&request, usize::MAX).unwrap().unwrap();
+                let bytes = [found.response.encode_to_vec(), found.parts.concat()].concat();
+                assert_eq!(RangeResponse::decode(&*bytes).unwrap(), store.range(&request).unwrap());
+            }
+            assert!(matches!(store.encoded_range(&all, 100_000), Err(Error::TooLong)));
+            let future = RangeRequest { revision: keys + 2, ..all.clone() };
+            assert!(matches!(store.encoded_range(&future, 0), Err(Error::FutureRevision)));
+            let keys_only = RangeRequest { keys_only: true, ..all };
+            assert!(store.encoded_range(&keys_only, usize::MAX).unwrap().is_none());
+        }
+    }
+}

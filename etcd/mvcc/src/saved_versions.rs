@@ -1,0 +1,168 @@
+//! Reads the versions of all keys from the file, on several threads.
+//!
+//! The threads take the parts of the file in turns. The caller gets their results in the order of the parts.
+
+use crate::error::Error;
+use crate::index::{Latest, Version};
+use crate::messages::KeyValue;
+use crate::read::decode;
+use crate::record::invalid_key;
+use crate::revision::Revision;
+use crate::schema;
+use bytes::Bytes;
+use raftwire_bolt::Bucket;
+use std::mem;
+use std::num::NonZero;
+use std::ops::Bound;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+
+/// How many threads read. With more, they would only wait for the index.
+const READERS_MAX: usize = 4;
+
+/// The size of a part of the file.
+const PART_BYTES: usize = if cfg!(test) { 8 << 10 } else { 16 << 20 };
+
+/// The most versions in a batch.
+const BATCH_VERSIONS: usize = if cfg!(test) { 50 } else { 100_000 };
+
+/// A smaller batch has too few neighbouring keys to pay for sorting it.
+const SORTED_VERSIONS_MIN: usize = BATCH_VERSIONS / 10;
+
+/// Keys with their versions. The versions of a key are in the order of their revisions.
+struct Batch {
+    versions: Vec<(Box<[u8]>, Version)>,
+    ends_part: bool,
+}
+
+/// The first key of a part, and the first one after it.
+type Part<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// Calls `add` with each version and its key. The versions of a key come in the order of their revisions.
+pub(crate) fn for_each(records: &Bucket, mut add: impl FnMut(&[u8], Version)) -> Result<(), Error> {
+    // A put and a deletion with the same revision must be in the same part, which then refuses them.
+    let without_mark = |key: &Bytes| match Revision::decode(key) {
+        Some((revision, _)) => Ok(revision.key(false)),
+        None => Err(invalid_key(key)),
+    };
+    let dividers = records.dividers(PART_BYTES)?;
+    let dividers = dividers.iter().map(without_mark).collect::<Result<Vec<_>, _>>()?;
+    let starts =
+        [Bound::Unbounded].into_iter().chain(dividers.iter().map(|it| Bound::Included(&it[..])));
+    let ends = dividers.iter().map(|it| Bound::Excluded(&it[..])).chain([Bound::Unbounded]);
+    let parts: Vec<Part<'_>> = starts.zip(ends).collect();
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    let count = processors.min(READERS_MAX).min(parts.len());
+    thread::scope(|scope| {
+        let start = |first| {
+            let (sender, batches) = sync_channel(1);
+            let mut own = parts.iter().skip(first).step_by(count);
+            scope.spawn(move || {
+                if let Err(error) = own.try_for_each(|part| read_part(records, *part, &sender)) {
+                    // Sending fails if another part had an error before.
+                    let _ = sender.send(Err(error));
+                }
+            });
+            batches
+        };
+        let readers: Vec<_> = (0..count).map(start).collect();
+        for batches in readers.iter().cycle().take(parts.len()) {
+            loop {
+                let Batch { versions, ends_part } = batches.recv().map_err(|_| has_ended())??;
+                versions.into_iter().for_each(|(key, version)| add(&key, version));
+                if ends_part {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    })
+}
+
+fn has_ended() -> Error {
+    Error::Failed("a thread that loads the database has ended".into())
+}
+
+fn read_part(
+    records: &Bucket,
+    part: Part<'_>,
+    batches: &SyncSender<Result<Batch, Error>>,
+) -> Result<(), Error> {
+    let send = |mut versions: Vec<(Box<[u8]>, Version)>, ends_part| {
+        // The index adds neighbouring keys faster. The versions of a key stay in order.
+        if versions.len() >= SORTED_VERSIONS_MIN {
+            versions.sort_by(|(a, _), (b, _)| a.cmp(b));
+        }
+        batches.send(Ok(Batch { versions, ends_part })).map_err(|_| has_ended())
+    };
+    let (mut last, mut versions) = (None, Vec::new());
+    for record in records.range(part) {
+        let (key, value) = record?;
+        let (revision, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
+        let mut pair = decode(&value)?;
+        // `etcdutl snapshot restore --bump-revision` writes an empty record. As in etcd, it counts as a
+        // put of the empty key, which no request can read.
+        if value.is_empty() {
+            (pair.create_revision, pair.mod_revision, pair.version) =
+                (revision.main, revision.main, 1);
+        }
+        // A put and a deletion could have the same revision, because their keys differ.
+        let is_valid = last.replace(revision) < Some(revision)
+            && (deleted
+                || pair.mod_revision == revision.main
+                    && (1..=revision.main).contains(&pair.create_revision)
+                    && pair.version > 0);
+        if !is_valid {
+            let reason = "the revisions contradict each other";
+            return Err(Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason });
+        }
+        let version = if deleted {
+            Version::deleted(revision)
+        } else {
+            let KeyValue { create_revision, mod_revision, version, lease, .. } = pair;
+            let latest = Latest { create_revision, mod_revision, version, lease };
+            Version { revision, latest, crc: crc32c::crc32c(&value) }
+        };
+        // The key must not keep the memory of the value.
+        versions.push((pair.key[..].into(), version));
+        if versions.len() == BATCH_VERSIONS {
+            send(mem::take(&mut versions), false)?;
+        }
+    }
+    send(versions, true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::{DeleteRangeRequest, PutRequest};
+    use crate::store::tests::empty_store;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn the_versions_of_each_key_come_once_and_in_order() {
+        let (store, mut expected) = (empty_store(), BTreeMap::<_, Vec<_>>::new());
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..3000 {
+            let (key, before) = (Bytes::from(vec![random.u8(..40)]), store.revision());
+            if random.u8(..5) == 0 {
+                store
+                    .delete_range(&DeleteRangeRequest { key: key.clone(), ..Default::default() })
+                    .unwrap();
+            } else {
+                let value = vec![0; if random.u8(..50) == 0 { 5000 } else { 10 }].into();
+                store.put(&PutRequest { key: key.clone(), value, ..Default::default() }).unwrap();
+            }
+            if store.revision() > before {
+                expected.entry(key.to_vec()).or_default().push(store.revision());
+            }
+        }
+        let records = store.freeze().snapshot().unwrap().bucket(b"key").unwrap().unwrap();
+        assert!(records.dividers(PART_BYTES).unwrap().len() > 2 * READERS_MAX);
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        let add =
+            |key: &[u8], it: Version| found.entry(key.to_vec()).or_default().push(it.revision.main);
+        for_each(&records, add).unwrap();
+        assert_eq!(found, expected);
+    }
+}
