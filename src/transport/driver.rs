@@ -38,11 +38,21 @@ impl Driver {
     ///
     /// Fails if the system cannot create the thread or the event queue.
     pub fn start() -> io::Result<Self> {
-        let runtime =
-            Builder::new_current_thread().enable_all().event_interval(EVENT_INTERVAL).build()?;
+        Self::start_named("raftwire", "raftwire-blocking")
+    }
+
+    /// Starts the thread with a `name`. The threads for work that may block get `blocking_name`.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_named(name: &'static str, blocking_name: &'static str) -> io::Result<Self> {
+        let mut runtime = Builder::new_current_thread();
+        runtime.enable_all().event_interval(EVENT_INTERVAL).thread_name(blocking_name);
+        let runtime = runtime.build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
-        let thread = thread::Builder::new().name("raftwire".to_owned()).spawn(move || {
+        let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
             // The sender is only ever dropped, so the result does not matter.
             let _ = runtime.block_on(stopped);
             // Do not wait for host names that are being resolved. That may take half a minute.

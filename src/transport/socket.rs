@@ -10,7 +10,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, lookup_host};
 
 /// A connection that carries a stream. Every asynchronous byte stream implements this trait.
@@ -39,8 +39,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
         {
             return (**stream.get_ref().0).carrier();
         }
+        if let Some(reader) = (self as &dyn Any).downcast_ref::<BufReader<BoxSocket>>() {
+            return (**reader.get_ref()).carrier();
+        }
         self.as_tcp()
     }
+}
+
+/// Prepares a socket to carry TLS. Without a buffer, rustls reads only 4 KiB with each system call.
+#[cfg(feature = "tls")]
+pub(crate) fn below_tls(socket: BoxSocket) -> BoxSocket {
+    Box::new(BufReader::with_capacity(64 << 10, socket))
 }
 
 /// Sets [`SocketOptions::unsent_bytes`].
@@ -231,7 +240,7 @@ impl Dial for TcpDial {
             }
             #[cfg(feature = "tls")]
             if let Some(tls) = dialer.tls.clone() {
-                let socket = dialer.connect(&url).await?;
+                let socket = below_tls(dialer.connect(&url).await?);
                 return Ok(Box::new(tls.connect(socket, url.host()).await?) as BoxSocket);
             }
             let text = "a URL with https needs TransportConfig::tls";

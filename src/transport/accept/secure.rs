@@ -4,6 +4,7 @@ use super::connection::while_held;
 use crate::tls::TlsError;
 use crate::transport::connection_slots::Slot;
 use crate::transport::context::TaskContext;
+use crate::transport::socket::below_tls;
 use crate::transport::{BoxSocket, Event};
 
 impl<M: 'static> TaskContext<M> {
@@ -18,7 +19,7 @@ impl<M: 'static> TaskContext<M> {
             return Some(socket);
         };
         let (from, is_peer) = (slot.from, slot.is_peer);
-        let handshake = tls.accept(socket, from.map(|from| from.ip()));
+        let handshake = tls.accept(below_tls(socket), from.map(|from| from.ip()));
         let handshake = async {
             match is_peer {
                 true => handshake.await,

@@ -121,7 +121,7 @@ impl<S: StateMachine> Node<S> {
         let recorder = Recorder::default();
         member.set_recorder(recorder.clone());
         let mailbox = Arc::new(Mailbox::new(&member, recorder));
-        let driver = Driver::start().map_err(NodeError::Thread)?;
+        let driver = Driver::start_named("member", "database").map_err(NodeError::Thread)?;
         let (removed, metrics) = (member.members().removed(), member.metrics.clone());
         let transport = start_transport(&config, &mailbox, removed, driver.handle(), adjust)
             .map_err(NodeError::Transport)?;

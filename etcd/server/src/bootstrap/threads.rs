@@ -20,7 +20,7 @@ pub(super) struct ClientThreads {
 impl ClientThreads {
     pub(super) fn start(count: usize) -> io::Result<Self> {
         if count <= 1 {
-            let driver = Driver::start()?;
+            let driver = Driver::start_named("clients", "clients")?;
             return Ok(Self { handle: driver.handle().clone(), _one: Some(driver), several: None });
         }
         let runtime = Builder::new_multi_thread()

@@ -12,7 +12,7 @@ use std::io::{self, Cursor};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, join, split};
+use tokio::io::{AsyncReadExt, BufReader, join, split};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -56,6 +56,9 @@ pub(crate) struct Remote {
     /// The common name of a certificate that was verified.
     pub(crate) common_name: Option<String>,
 }
+
+/// Room for the largest record of TLS.
+const TLS_RECORD_BYTES: usize = 17 << 10;
 
 /// Limits the connections to several listeners. Clones share the limit.
 #[derive(Clone, Debug)]
@@ -163,6 +166,8 @@ async fn secure(
     let Some(tls) = tls else {
         return Ok((socket, Remote { address, is_tls: false, common_name: None }));
     };
+    // Without a buffer, rustls reads only 4 KiB with each system call.
+    let socket = BufReader::with_capacity(TLS_RECORD_BYTES, socket);
     let socket = tls.accept(socket, address.map(|address| address.ip())).await?;
     let remote = Remote { address, is_tls: true, common_name: common_name(&socket) };
     Ok((Box::new(socket), remote))
