@@ -138,7 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     pub(super) fn poll_clock(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
         let is_busy = !self.account.is_empty() || !self.output.is_empty() || self.awaits_head();
         let Some(clock) = &mut self.clock else { return Ok(false) };
-        if is_busy && clock.tick.is_none() {
+        if (is_busy || self.pings.is_holding()) && clock.tick.is_none() {
             clock.tick = Some(Instant::now() + clock.tick_period);
         }
         if let Some(next) = clock.next().filter(|next| *next < clock.timer.deadline()) {
@@ -162,6 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.end_late_requests(now);
         }
         if has_tick {
+            self.pings.release(&mut self.output);
             self.check_head()?;
             self.end_stalled_requests();
         }

@@ -7,6 +7,7 @@
 //! collect   takes answers from the handler, in turns
 //! quota     limits the calls of a turn
 //! send      writes them
+//! pings     answers pings
 //! clock     ends what takes too long
 //! ```
 
@@ -14,6 +15,7 @@ mod clock;
 mod collect;
 mod flow;
 mod messages;
+mod pings;
 mod quota;
 mod receive;
 mod send;
@@ -29,6 +31,7 @@ use clock::Clock;
 use flow::{STREAM_WINDOW, Turn};
 use futures_util::future::Abortable;
 use futures_util::stream::FuturesUnordered;
+use pings::Pings;
 use quota::Quota;
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
@@ -203,6 +206,7 @@ struct Connection<S, H: Handler> {
 
     /// Frames that were not written.
     output: BytesMut,
+    pings: Pings,
     needs_flush: bool,
     /// Whether the socket has refused the last write.
     is_socket_full: bool,
@@ -271,6 +275,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             parts: FuturesUnordered::new(),
             canceled_bytes: 0,
             output,
+            pings: Pings::default(),
             needs_flush: false,
             is_socket_full: false,
             owes_table_size: false,

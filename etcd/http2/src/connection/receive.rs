@@ -126,8 +126,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     return Err(wrong_length());
                 }
                 if !head.has(frame::ACK) {
-                    Head { flags: frame::ACK, ..head }.write(&mut self.output);
-                    self.output.extend_from_slice(&payload);
+                    self.pings.receive(&payload, self.clock.is_some(), &mut self.output);
                 } else if self.is_stopping
                     && self.last_accepted.is_none()
                     && payload[..] == *STOP_PING

@@ -1,7 +1,7 @@
 //! Writes the answers.
 
 use super::receive::CALL_BYTES;
-use super::{Connection, ENDED_EARLY_MAX, Pace, STOP_PING};
+use super::{Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, Pace, STOP_PING};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{NO_TABLE, write_field};
 use crate::stream::{Answer, Incoming, Next, NextPart, Part, Stream};
@@ -126,8 +126,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 stream.pace.add(data_bytes - stream.data.len());
                 return;
             }
+            // Growing step by step would copy the output again and again.
+            if self.output.len() + len > OUTPUT_BYTES_KEPT.max(self.output.capacity()) {
+                self.output
+                    .reserve((OUTPUT_BYTES_MAX + TURN_BYTES).saturating_sub(self.output.len()));
+            }
             Head { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output);
             self.output.put_slice(&stream.data.split_to(len));
+            self.pings.count(len, &mut self.output);
             turn_bytes -= len;
             // This never fails, because a frame is short.
             let sent = i64::try_from(len).unwrap_or_default();

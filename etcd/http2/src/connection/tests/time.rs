@@ -2,6 +2,7 @@
 
 use super::client::{Client, MIB, Server, message};
 use crate::Reason;
+use crate::connection::pings::{PROBE, PROBED_BYTES};
 use crate::frame::{self, Head};
 use crate::request::parse_timeout;
 use std::time::Duration;
@@ -152,4 +153,24 @@ async fn missing_settings_or_fields_end_the_connection() {
     Head { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut unfinished.output);
     unfinished.wait(31).await;
     assert!(silent.server.is_finished() && unfinished.server.is_finished());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_probe_of_the_bandwidth_waits_for_data_another_ping_or_a_tick() {
+    let mut client = Client::new(&Server::default());
+    client.answers_pings = false;
+    let ping = async |client: &mut Client, payload: [u8; 8]| {
+        Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut client.output);
+        client.output.extend_from_slice(&payload);
+        client.settle().await;
+        client.pings
+    };
+    assert_eq!(ping(&mut client, PROBE).await, 0);
+    assert_eq!(ping(&mut client, [0; 8]).await, 2);
+    assert_eq!(ping(&mut client, PROBE).await, 2);
+    client.wait(4).await;
+    assert_eq!(ping(&mut client, PROBE).await, 3);
+    client.call("/echo", message(PROBED_BYTES));
+    client.settle().await;
+    assert_eq!(client.pings, 4);
 }
