@@ -60,6 +60,7 @@ pub struct NodeConfig {
     pub catch_up_entries: u64,
     /// How many bytes the applied entries in memory may take. The default is 64 MiB.
     ///
+    /// Beyond 2 MiB, a member also drops the entries that all members have.
     /// A leader refuses requests while the entries in memory take more than twice as much.
     pub catch_up_bytes: u64,
     /// The settings of the log on disk.

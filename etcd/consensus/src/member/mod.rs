@@ -1,11 +1,13 @@
 //! A member without threads and sockets: see [`Member`].
 
+mod acks;
 mod apply;
 mod commit_notices;
 mod error;
 mod force;
 mod found;
 mod job;
+mod kept_entries;
 mod open;
 mod propose;
 mod reads;
@@ -31,9 +33,10 @@ use crate::payload_copier::PayloadCopier;
 use crate::request_ids::RequestIds;
 use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
+use acks::Acks;
 use commit_notices::CommitNotices;
 use raftwire::MemberId;
-use raftwire::raftpb::{Message, MessageType};
+use raftwire::raftpb::{ConfState, Message, MessageType};
 use raftwire::transport::PeerUrl;
 use raftwire_raft::{Position, Raft, Role};
 use raftwire_storage::snap::ReceivedState;
@@ -92,11 +95,16 @@ pub struct Member<S: StateMachine> {
     replayed: u64,
     /// The last applied entry that a follower could not apply. See [`StateMachine::can_replay`].
     unreplayable: u64,
+    /// All members have the entries up to this index, as far as this one knows.
+    everywhere: u64,
+    /// The entries up to this index need not stay in memory for any member.
+    unneeded: u64,
 
     /// Messages that leave in this step. Its memory is used again.
     outgoing: Vec<Message>,
     payloads: PayloadCopier,
     notices: CommitNotices,
+    acks: Acks,
     reads: Reads,
 
     snapshot_dir: SnapshotDir,
@@ -198,12 +206,21 @@ impl<S: StateMachine> Member<S> {
         self.raft.tick();
         self.reads.tick();
         self.tick_snapshots();
+        self.find_unneeded();
         self.commit_is_due = true;
     }
 
     /// Starts an election, unless this member leads or has no vote.
     pub fn campaign(&mut self) {
         self.raft.campaign();
+    }
+
+    /// Starts an election if this member is the only voter. It need not wait for a leader then.
+    pub(crate) fn campaign_if_alone(&mut self) {
+        let ConfState { voters, voters_outgoing, .. } = self.raft.conf_state();
+        if voters[..] == [self.config.id] && voters_outgoing.is_empty() {
+            self.campaign();
+        }
     }
 
     /// Asks the leader, which may be this member, to hand over to `to`.

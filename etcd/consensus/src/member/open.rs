@@ -8,6 +8,7 @@
 //!
 //! Source: etcd `server/etcdserver/bootstrap.go`.
 
+use super::acks::Acks;
 use super::commit_notices::CommitNotices;
 use super::force::force_new_cluster;
 use super::found::{found, found_again};
@@ -148,9 +149,12 @@ impl<S: StateMachine> Member<S> {
             commit_is_due: false,
             replayed,
             unreplayable,
+            everywhere: 0,
+            unneeded: 0,
             outgoing: Vec::new(),
             payloads: PayloadCopier::default(),
             notices: CommitNotices::default(),
+            acks: Acks::default(),
             reads: Reads::default(),
             snapshot_dir,
             snapshot,

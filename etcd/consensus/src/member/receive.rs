@@ -118,6 +118,10 @@ impl<S: StateMachine> Member<S> {
             self.recorder.acked(message.from, message.index);
         }
         let (message_type, from) = (message.message_type, message.from);
+        self.acks.receive(&message, self.raft.log().committed());
+        if message_type == MessageType::HEARTBEAT && message.term >= self.raft.term() {
+            self.everywhere = message.index;
+        }
         match self.raft.step(message) {
             Err(StepError::EntriesLost { commit, last }) => {
                 return Err(NodeError::EntriesLost { first: last + 1, last: commit });

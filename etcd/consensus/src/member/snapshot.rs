@@ -18,7 +18,7 @@ use crate::membership::Members;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, Snapshot, SnapshotMetadata};
-use raftwire_raft::{Position, Role};
+use raftwire_raft::Position;
 use raftwire_storage::snap::ReceivedState;
 use raftwire_storage::wal::{SEGMENT_BYTES, SnapshotRecord};
 use std::io;
@@ -71,6 +71,13 @@ struct CurrentSnapshot<T> {
 impl<T> Default for SentSnapshots<T> {
     fn default() -> Self {
         Self { current: None, receivers: Vec::new() }
+    }
+}
+
+impl<T> SentSnapshots<T> {
+    /// Returns the index of the current snapshot, and the followers that it was sent to.
+    pub(super) fn current(&self) -> Option<(u64, &[MemberId])> {
+        self.current.as_ref().map(|current| (current.index, &current.sent_to[..]))
     }
 }
 
@@ -177,32 +184,6 @@ impl<S: StateMachine> Member<S> {
         self.snapshot_dir.purge(metadata)?;
         self.snapshot = Position { index, term };
         Ok(())
-    }
-
-    /// Drops applied entries from memory. A follower that still needs them gets a snapshot.
-    pub(super) fn compact(&mut self) {
-        let mut index = self.applied.index.saturating_sub(self.config.catch_up_entries);
-        let members = self.raft.members();
-        // A follower that gets a snapshot needs the entries after it.
-        let matched = |id: &MemberId| {
-            let member = members.iter().find(|member| member.id == *id);
-            member.map_or(u64::MAX, |member| member.matched)
-        };
-        if let Some(current) = &self.sent_snapshots.current
-            && (current.sent_to.is_empty()
-                || current.sent_to.iter().map(matched).any(|matched| matched < current.index))
-        {
-            index = index.min(current.index);
-        }
-        // Waiting for a slow follower is cheaper than sending it a snapshot.
-        if self.raft.role() == Role::Leader {
-            let active = members.iter().filter(|member| member.is_active && member.matched > 0);
-            index = active.map(|member| member.matched).fold(index, u64::min);
-        }
-        // The limit in bytes holds even if a follower needs the entries.
-        let index_min =
-            self.raft.log().index_within(self.config.catch_up_bytes).max(self.unreplayable);
-        self.raft.compact(index.max(index_min).min(self.applied.index));
     }
 
     pub(super) fn record_sent_snapshot(&mut self, message: &Message) {

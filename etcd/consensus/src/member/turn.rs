@@ -88,18 +88,24 @@ impl<S: StateMachine> Member<S> {
                     continue;
                 }
                 is_sent = true;
+                if !self.acks.is_needed(&message) {
+                    continue;
+                }
             }
             self.send(message, send);
         }
         self.outgoing = messages;
     }
 
-    fn send(&mut self, message: Message, send: &mut SendTo<'_>) {
+    fn send(&mut self, mut message: Message, send: &mut SendTo<'_>) {
         if self.members.is_removed(message.to) {
             return;
         }
         if message.message_type == MessageType::SNAP {
             self.record_sent_snapshot(&message);
+        }
+        if message.message_type == MessageType::HEARTBEAT {
+            message.index = self.everywhere;
         }
         if self.raft.role() == Role::Leader {
             self.notices.send_or_hold(message, send);

@@ -99,6 +99,9 @@ impl<S: StateMachine> NodeLoop<S> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
         self.handle_updates();
+        // The first turns apply the log, and with it the changes of members.
+        self.make_turns(&mut ticks).await?;
+        self.member.campaign_if_alone();
         loop {
             self.make_turns(&mut ticks).await?;
             if self.is_stopping {

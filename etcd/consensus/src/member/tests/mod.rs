@@ -6,6 +6,7 @@ mod ahead;
 mod changes;
 mod force;
 mod invalid_messages;
+mod kept_entries;
 mod learners;
 mod requests;
 mod snapshots;

@@ -1,0 +1,51 @@
+//! Decides which applied entries stay in memory for followers that are behind.
+//!
+//! No member needs entries that all of them have. A leader tells their index in the field `index` of its
+//! heartbeats, which etcd neither sets nor reads. So under a leader of etcd, a member keeps all that its
+//! settings allow.
+
+use super::Member;
+use crate::state_machine::StateMachine;
+use raftwire::MemberId;
+use raftwire_raft::Role;
+
+/// So many bytes of entries stay even if all members have them. A member that joins a young cluster then
+/// needs no snapshot.
+const KEPT_BYTES_MIN: u64 = 2 << 20;
+
+impl<S: StateMachine> Member<S> {
+    /// Finds the entries that no member needs. This looks at many entries, so it runs once in a tick.
+    pub(super) fn find_unneeded(&mut self) {
+        if self.raft.role() == Role::Leader {
+            self.everywhere = self.raft.members().iter().map(|it| it.matched).min().unwrap_or(0);
+        }
+        self.unneeded = self.raft.log().index_within(KEPT_BYTES_MIN).min(self.everywhere);
+        self.compact();
+    }
+
+    /// Drops applied entries from memory. A follower that still needs them gets a snapshot.
+    pub(super) fn compact(&mut self) {
+        let mut index =
+            self.applied.index.saturating_sub(self.config.catch_up_entries).max(self.unneeded);
+        let members = self.raft.members();
+        // A follower that gets a snapshot needs the entries after it.
+        let matched = |id: &MemberId| {
+            let member = members.iter().find(|member| member.id == *id);
+            member.map_or(u64::MAX, |member| member.matched)
+        };
+        if let Some((sent, sent_to)) = self.sent_snapshots.current()
+            && (sent_to.is_empty() || sent_to.iter().map(matched).any(|matched| matched < sent))
+        {
+            index = index.min(sent);
+        }
+        // Waiting for a slow follower is cheaper than sending it a snapshot.
+        if self.raft.role() == Role::Leader {
+            let active = members.iter().filter(|member| member.is_active && member.matched > 0);
+            index = active.map(|member| member.matched).fold(index, u64::min);
+        }
+        // The limit in bytes holds even if a follower needs the entries.
+        let index_min =
+            self.raft.log().index_within(self.config.catch_up_bytes).max(self.unreplayable);
+        self.raft.compact(index.max(index_min).min(self.applied.index));
+    }
+}
