@@ -12,15 +12,19 @@ use crate::messages::{
 };
 use crate::state::{ALARM, ETCD_VERSION, Proposal, alarm_name};
 use bytes::Bytes;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire::MemberId;
 use raftwire_consensus::{Role, StateMachine};
 use sha2::{Digest, Sha256};
 use std::io::Read;
+use std::iter;
 use std::sync::Arc;
 
 /// The size of the parts of a snapshot, as in etcd.
 const SNAPSHOT_PART_BYTES: usize = 32 << 10;
+
+/// How many parts another thread reads before it hands them over. Each hand-over wakes two threads.
+const SNAPSHOT_PARTS_AT_ONCE: usize = 8;
 
 /// A commit moves at least so much of the file, if it can move anything.
 const MOVED_BYTES_MIN: u64 = 32 << 10;
@@ -196,9 +200,15 @@ impl Maintenance {
             // As in etcd, no part has a header.
             Ok(Some(SnapshotResponse { header: None, remaining_bytes: left, blob, version }))
         };
-        Ok(stream::try_unfold(next, |mut next| async {
-            let (part, next) = run_blocking(move || (next(), next)).await?;
-            Ok(part?.map(|part| (part, next)))
-        }))
+        let parts = stream::try_unfold(next, |mut next| async {
+            let read = move || {
+                let parts = iter::from_fn(|| next().transpose()).take(SNAPSHOT_PARTS_AT_ONCE);
+                (parts.collect::<Result<Vec<_>, _>>(), next)
+            };
+            let (parts, next) = run_blocking(read).await?;
+            let parts = parts?;
+            Ok::<_, Error>((!parts.is_empty()).then(|| (stream::iter(parts).map(Ok), next)))
+        });
+        Ok(parts.try_flatten())
     }
 }
