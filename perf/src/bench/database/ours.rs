@@ -16,7 +16,7 @@ use crate::bench::report::row::{
     BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH,
 };
 
-/// A compaction reads so many records at a time, and keeps one of each [`KEPT`].
+/// A compaction looks at so many records at a time, and keeps one of each [`KEPT`].
 const STEP: usize = 1000;
 const KEPT: usize = 100;
 
@@ -64,6 +64,8 @@ impl Ours {
             (BOLT_COMPACTION, _) => {
                 operations -= count / KEPT;
                 let database = self.database.as_ref().ok_or("no database is open")?;
+                // A member does this at its start.
+                database.verify()?;
                 timed(|| compact(database, count))?
             }
             (MVCC_PUT, store) => {
@@ -84,7 +86,10 @@ impl Ours {
             (MVCC_SCAN, Some(Writer { store, .. })) => timed(|| {
                 let [key, range_end] = ["/", "0"].map(Bytes::from);
                 let request = RangeRequest { key, range_end, ..RangeRequest::default() };
-                bytes += store.range(&request)?.encode_to_vec().len();
+                let range =
+                    store.encoded_range(&request, usize::MAX)?.ok_or("not a plain range")?;
+                bytes += range.response.encode_to_vec().len();
+                bytes += range.parts.iter().map(Bytes::len).sum::<usize>();
                 Ok(())
             })?,
             (MVCC_WATCH, Some(writer)) => {
@@ -147,15 +152,9 @@ fn fill(database: &Database, load: &Load<'_>, value: &Bytes) -> Result {
 
 fn compact(database: &Database, count: usize) -> Result {
     for first in (0..count).step_by(STEP) {
-        let records = database.snapshot().bucket(b"key")?.ok_or("no records")?;
         let mut changes = Batch::new();
-        for item in records.range(&revision(first)[..]..).take(STEP) {
-            let (key, _) = item?;
-            let main = key.first_chunk().map_or(0, |main| u64::from_be_bytes(*main));
-            if main % KEPT as u64 != 0 {
-                // The key itself keeps its page in memory.
-                changes.delete("key", key.to_vec());
-            }
+        for main in (first..count.min(first + STEP)).filter(|main| main % KEPT != 0) {
+            changes.delete("key", revision(main));
         }
         commit(database, changes, first)?;
     }

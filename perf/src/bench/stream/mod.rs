@@ -33,7 +33,9 @@ use super::turn::{Plan, Settings, Turn, summarize, take_turns};
 use pair::{Ends, Pair};
 use protocol::{Answers, Run};
 
-const QUICK: (u32, Duration) = (3, Duration::from_millis(100));
+const QUICK: (u32, Duration) = (3, Duration::from_millis(60));
+/// The same with `--against`, from which the published figures come.
+const AGAINST: (u32, Duration) = (3, Duration::from_millis(100));
 const FULL: (u32, Duration) = (5, Duration::from_secs(1));
 
 /// Round trips are slow, and percentiles need many of them.
@@ -69,7 +71,7 @@ pub(super) fn measure(
     options: &Options,
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
-    let plan = settings.plan(QUICK, FULL);
+    let plan = settings.plan(if settings.against_etcd() { AGAINST } else { QUICK }, FULL);
     let [mut all, mut variants] = rust()?;
     let mut scratch = None;
     if options.tls {
