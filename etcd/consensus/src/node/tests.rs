@@ -20,12 +20,12 @@ async fn start() -> (Node<Tally>, tempfile::TempDir) {
     let urls = vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()];
     config.members = vec![Founder { id: config.id, urls, is_learner: false }];
     config.wal.segment_bytes = 64 << 10;
+    config.election_ticks = 100_000;
     config.request_timeout = Duration::from_secs(60);
     let node = Node::start(config, Tally::open, listener, Arc::new(OsDisk::new())).unwrap();
-    while node.status().role != Role::Leader {
-        node.campaign();
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let elected = node.wait_for(|status| status.role == Role::Leader);
+    let elected = tokio::time::timeout(Duration::from_secs(60), elected).await;
+    assert!(elected.is_ok(), "the only voter waits for an election timeout");
     (node, dir)
 }
 

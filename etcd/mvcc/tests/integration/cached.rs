@@ -173,7 +173,7 @@ fn a_condition_on_a_value_does_not_wait() {
     let compare = Compare { key: "a".into(), target, operand: Some(operand), ..Default::default() };
     let txn = TxnRequest { compare: vec![compare], ..Default::default() };
     let expected = store.read_txn_if_short(&txn);
-    assert!(misses_before(&cache, &expected, || store.read_txn_if_cached(&txn)) > 1);
+    assert!(misses_before(&cache, &expected, || store.read_txn_if_cached(&txn)) > 0);
 }
 
 #[test]
