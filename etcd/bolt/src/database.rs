@@ -199,7 +199,8 @@ impl Database {
         let mut editor = Editor::new(&self.store, space, buffer);
         let root = change_buckets(&mut editor, &self.store, &buckets, batch);
         let root = root.and_then(|root| editor.flush().map(|()| root));
-        let Editor { written, freed, .. } = editor;
+        let Editor { written, freed, has_failed, .. } = editor;
+        writer.has_failed = has_failed;
         let root = match root {
             Ok(root) => root,
             Err(error) => {

@@ -14,8 +14,11 @@ use crate::tree::{Cursor, Tree};
 use bytes::Bytes;
 use std::vec::IntoIter;
 
-/// How much memory the items of a group take, and the buffer keeps between two commits.
+/// How much memory the buffer keeps between two commits.
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
+
+/// A group of leaves ends at this size, because it keeps its old pages in memory.
+const GROUP_BYTES_MAX: usize = 256 << 10;
 
 /// Writes the buffer when it has this size. Linux caches the pages of one write as a unit, and counts all of it
 /// as dirty when a later commit uses one of them again.
@@ -38,6 +41,8 @@ pub(crate) struct Editor<'a> {
     /// The first page of the buffer.
     buffer_page: u64,
     unsynced_bytes: usize,
+    /// Whether a sync has failed. The system may then have lost any write to the file.
+    pub(crate) has_failed: bool,
 }
 
 /// The items of neighbouring nodes that are written again.
@@ -56,7 +61,16 @@ impl<'a> Editor<'a> {
     pub(crate) fn new(store: &'a Store, space: &'a mut Space, buffer: &'a mut Vec<u8>) -> Self {
         buffer.clear();
         let (written, freed) = (Vec::new(), Vec::new());
-        Self { store, space, written, freed, buffer, buffer_page: 0, unsynced_bytes: 0 }
+        Self {
+            store,
+            space,
+            written,
+            freed,
+            buffer,
+            buffer_page: 0,
+            unsynced_bytes: 0,
+            has_failed: false,
+        }
     }
 
     /// Changes a tree. Returns the new root page.
@@ -93,6 +107,8 @@ impl<'a> Editor<'a> {
         let mut changes = changes.into_iter();
         // The page of the last node that was changed.
         let mut done = None;
+        // A large leaf joins no group, because its value would be read and written for nothing.
+        let is_large = |at: &Cursor| level == 0 && at.page().is_some_and(|id| store.is_large(id));
         while let Some(Change { key, .. }) = changes.as_slice().first() {
             let mut group = Group::default();
             let first = Cursor::seek(store, tree, level, Some(key))?;
@@ -110,16 +126,20 @@ impl<'a> Editor<'a> {
                 }
                 if !cursor.step(store, tree, true)? {
                     let mut before = first;
-                    if is_small && before.step(store, tree, false)? && before.page() != done {
+                    if is_small
+                        && before.step(store, tree, false)?
+                        && before.page() != done
+                        && !is_large(&before)
+                    {
                         let node = self.remove(tree, &before, &mut above)?;
                         group.items.splice(..0, (0..node.count).map(|index| node.item(index)));
                     }
                     break;
                 }
                 let is_next = changes.as_slice().first().is_some_and(|it| cursor.covers(&it.key));
-                // A group keeps its old pages in memory. A small branch must be able to join the one before it.
-                let is_full = level == 0 && group.bytes >= BUFFER_BYTES;
-                if !is_small && (!is_next || is_full) {
+                // Only groups of leaves end early. A branch with one child must be able to join its neighbour.
+                let is_full = level == 0 && group.bytes >= GROUP_BYTES_MAX;
+                if is_large(&cursor) || !is_small && (!is_next || is_full) {
                     done = page;
                     break;
                 }
@@ -228,8 +248,7 @@ impl<'a> Editor<'a> {
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
         if !self.buffer.is_empty() {
             if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
-                // After an error the commit frees its pages, so no lost write matters.
-                self.store.file.sync()?;
+                self.store.file.sync().inspect_err(|_| self.has_failed = true)?;
                 self.unsynced_bytes = 0;
             }
             self.store.write(self.buffer_page, self.buffer)?;
@@ -255,7 +274,7 @@ fn sort(changes: &mut Vec<Change>) {
 /// Splits items into nodes. Returns the end of each node. Without items there is one empty node.
 ///
 /// A node takes the fewest pages that it can. But a leaf whose pages would be more than a third empty takes
-/// further items, so that a value of 4 KiB does not need 8. If keys are only appended, full nodes save space.
+/// further items, so that a value of 4 KiB does not take 8 KiB. If keys are only appended, full nodes save space.
 /// Otherwise the last two nodes are made equally large.
 fn split(items: &[Item], page_bytes: usize, is_append: bool) -> Vec<usize> {
     let is_branch = matches!(items.first(), Some(Item { content: Content::Child(_), .. }));

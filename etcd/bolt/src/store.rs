@@ -85,15 +85,18 @@ impl Store {
         self.cached(id).map_or_else(|| self.load(id, end, on_miss), Ok)
     }
 
+    /// Returns whether a node has several pages, and more bytes than a leaf that values share.
+    pub(crate) fn is_large(&self, id: u64) -> bool {
+        self.lengths.get(id) as usize > (SHARED_LEAF_BYTES_MAX / self.page_bytes).max(1)
+    }
+
     /// Returns the key and the pages of a large leaf with one value. Reads only its first page.
     ///
     /// Returns `None` for any other node, and if a checksum is unknown. A commit needs those to free the pages.
     pub(crate) fn large_leaf(&self, id: u64, end: u64) -> Result<Option<(Bytes, Run)>, Error> {
         let pages = self.lengths.get(id);
         let is_known = |sums: Vec<u32>| sums.len() == pages as usize && !sums.contains(&UNKNOWN);
-        if pages as usize * self.page_bytes <= SHARED_LEAF_BYTES_MAX
-            || !is_known(self.sums.get(id, pages as usize))
-        {
+        if !self.is_large(id) || !is_known(self.sums.get(id, pages as usize)) {
             return Ok(None);
         }
         let first = self.read(id, self.page_bytes, OnMiss::Wait)?;

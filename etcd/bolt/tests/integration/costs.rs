@@ -1,7 +1,8 @@
 //! How much a database reads, writes and takes on the disk, for values of the sizes that etcd stores.
 
-use raftwire_bolt::{Batch, Database, File, Options};
+use raftwire_bolt::{Batch, Database, Error, File, Options};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::{fs, io, mem};
 
@@ -18,6 +19,7 @@ struct Counts {
 struct Counted {
     file: fs::File,
     counts: Mutex<Counts>,
+    fails_to_sync: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -34,6 +36,11 @@ impl File for Shared {
         self.0.file.read_at(buffer, offset)
     }
 
+    /// The cache of the system is always cold.
+    fn read_cached_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::WouldBlock.into())
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut counts = self.0.counts.lock().unwrap();
         counts.written_bytes += bytes.len();
@@ -48,18 +55,31 @@ impl File for Shared {
 
     fn sync(&self) -> io::Result<()> {
         self.0.counts.lock().unwrap().unsynced_bytes = 0;
-        Ok(())
+        if self.0.fails_to_sync.swap(false, Relaxed) {
+            Err(io::Error::other("the disk"))
+        } else {
+            Ok(())
+        }
     }
 }
 
 impl Counted {
     fn new() -> Arc<Self> {
-        Arc::new(Self { file: tempfile::tempfile().unwrap(), counts: Mutex::default() })
+        Arc::new(Self {
+            file: tempfile::tempfile().unwrap(),
+            counts: Mutex::default(),
+            fails_to_sync: false.into(),
+        })
     }
 
     fn open(self: &Arc<Self>) -> Database {
+        self.open_with(|_| {})
+    }
+
+    fn open_with(self: &Arc<Self>, adjust: impl FnOnce(&mut Options)) -> Database {
         let mut options = Options::default();
         options.is_nested = false;
+        adjust(&mut options);
         Database::with_file(Box::new(Shared(self.clone())), &options).unwrap()
     }
 
@@ -137,5 +157,57 @@ fn a_small_last_leaf_does_not_join_one_that_the_commit_has_replaced() {
             assert_eq!(count(&database), large.div_ceil(2) as usize + 2);
             database.snapshot().check().unwrap();
         }
+    }
+}
+
+#[test]
+fn small_values_share_a_page_of_any_size_if_each_has_its_own_commit() {
+    for page_bytes in [1024, 4096, 16384, 32768, 65536] {
+        let database = Counted::new().open_with(|options| options.page_bytes = page_bytes);
+        (0..100).for_each(|key| put(&database, key..key + 1, page_bytes as usize / 20));
+        let pages = database.size_in_use() / u64::from(page_bytes);
+        assert!(pages < 14, "{pages} pages of {page_bytes}");
+    }
+}
+
+#[test]
+fn large_values_between_small_ones_are_left_alone() {
+    let file = Counted::new();
+    let database = file.open();
+    for key in (0..30).step_by(3) {
+        put(&database, key..key + 2, 10);
+        put(&database, key + 2..key + 3, 1 << 20);
+    }
+    put(&database, 30..32, 10);
+    // The first commit leaves small leaves beside large ones, and the second one deletes the large values.
+    for rest in [0, 2] {
+        let counts = file.during(|| delete(&database, (0..32).filter(|key| key % 3 == rest)));
+        assert!(counts.read_bytes + counts.written_bytes < 300 << 10, "{counts:?}");
+    }
+    assert_eq!(count(&database), 11);
+    database.snapshot().check().unwrap();
+}
+
+#[test]
+fn a_sync_that_fails_within_a_commit_ends_all_commits() {
+    let file = Counted::new();
+    let (database, mut batch) = (file.open(), Batch::new());
+    (0..4).for_each(|key| batch.put("key", vec![key], vec![7; 1 << 20]));
+    file.fails_to_sync.store(true, Relaxed);
+    let counts =
+        file.during(|| assert!(matches!(database.commit(batch.clone()), Err(Error::Io(_)))));
+    assert!(counts.written_bytes < 3 << 20, "{counts:?}");
+    assert!(matches!(database.commit(batch), Err(Error::Failed)));
+}
+
+#[test]
+fn a_cold_file_is_read_ahead_only_on_request() {
+    let file = Counted::new();
+    put(&file.open(), 0..1000, 4200);
+    let size = usize::try_from(file.file.length().unwrap()).unwrap();
+    for reads_ahead in [false, true] {
+        let opened =
+            file.during(|| drop(file.open_with(|options| options.reads_ahead = reads_ahead)));
+        assert_eq!((opened.read_bytes + size / 10) / size, usize::from(reads_ahead), "{opened:?}");
     }
 }
