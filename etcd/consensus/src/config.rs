@@ -13,6 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
+/// The default of [`NodeConfig::catch_up_entries`].
+pub(crate) const CATCH_UP_ENTRIES: u64 = 5000;
+
 /// The settings of a member.
 ///
 /// All members of a cluster should have the same tick, election ticks, pre-vote and check-quorum.
@@ -56,11 +59,11 @@ pub struct NodeConfig {
     pub snapshot_entries: u64,
     /// How many applied entries stay in memory for slow followers. The default is 5000, as in etcd.
     ///
-    /// A follower that is further behind gets a snapshot.
+    /// A follower that is further behind gets a snapshot. Unless this is above the default, the entries
+    /// that all members have stay only up to 2 MiB.
     pub catch_up_entries: u64,
     /// How many bytes the applied entries in memory may take. The default is 64 MiB.
     ///
-    /// Beyond 2 MiB, a member also drops the entries that all members have.
     /// A leader refuses requests while the entries in memory take more than twice as much.
     pub catch_up_bytes: u64,
     /// The settings of the log on disk.
@@ -165,7 +168,7 @@ impl NodeConfig {
             pre_vote: true,
             check_quorum: true,
             snapshot_entries: 10_000,
-            catch_up_entries: 5000,
+            catch_up_entries: CATCH_UP_ENTRIES,
             catch_up_bytes: 64 << 20,
             wal: WalOptions::default(),
             http_handler: None,

@@ -5,6 +5,7 @@
 //! settings allow.
 
 use super::Member;
+use crate::config::CATCH_UP_ENTRIES;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire_raft::Role;
@@ -15,9 +16,14 @@ const KEPT_BYTES_MIN: u64 = 2 << 20;
 
 impl<S: StateMachine> Member<S> {
     /// Finds the entries that no member needs. This looks at many entries, so it runs once in a tick.
+    ///
+    /// It finds none if the operator has asked for more entries than the default.
     pub(super) fn find_unneeded(&mut self) {
         if self.raft.role() == Role::Leader {
             self.everywhere = self.raft.members().iter().map(|it| it.matched).min().unwrap_or(0);
+        }
+        if self.config.catch_up_entries > CATCH_UP_ENTRIES {
+            return;
         }
         self.unneeded = self.raft.log().index_within(KEPT_BYTES_MIN).min(self.everywhere);
         self.compact();

@@ -119,10 +119,13 @@ impl<S: StateMachine> Member<S> {
         }
         let (message_type, from) = (message.message_type, message.from);
         self.acks.receive(&message, self.raft.log().committed());
-        if message_type == MessageType::HEARTBEAT && message.term >= self.raft.term() {
-            self.everywhere = message.index;
+        let (term, index) = (message.term, message.index);
+        let stepped = self.raft.step(message);
+        let is_from_leader = (self.raft.leader(), self.raft.term()) == (Some(from), term);
+        if message_type == MessageType::HEARTBEAT && stepped.is_ok() && is_from_leader {
+            self.everywhere = index.min(self.raft.log().committed());
         }
-        match self.raft.step(message) {
+        match stepped {
             Err(StepError::EntriesLost { commit, last }) => {
                 return Err(NodeError::EntriesLost { first: last + 1, last: commit });
             }

@@ -94,7 +94,7 @@ pub(crate) struct Values {
     /// How many entries are applied between two snapshots
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) snapshot_count: u64,
-    /// How many applied entries stay in memory for slow members
+    /// How many applied entries stay in memory for slow members. Up to the default, only 2 MiB stay of those that all members have
     #[arg(
         long,
         alias = "experimental-snapshot-catchup-entries",

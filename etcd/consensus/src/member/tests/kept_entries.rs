@@ -67,3 +67,11 @@ fn a_leader_learns_of_a_lost_answer_although_notices_get_none() {
     let leader = &cluster.members[0];
     assert!(leader.raft.members().iter().all(|it| it.matched == leader.applied.index));
 }
+
+#[test]
+fn a_raised_setting_keeps_the_entries_that_all_members_have() {
+    let mut cluster = Cluster::new(3);
+    cluster.members[1].config.catch_up_entries += 1;
+    let kept = commit_large(&mut cluster, 0);
+    assert!(kept[1] > 40 && kept[2] == 20, "{kept:?}");
+}
