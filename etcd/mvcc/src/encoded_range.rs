@@ -33,7 +33,10 @@ pub struct EncodedRange {
 }
 
 impl Store {
-    /// Reads a range for a client. Returns `None` if the request sorts, filters or leaves out values.
+    /// Reads a range for a client. This is the fastest way for a page of a list.
+    ///
+    /// Returns `None` if the request sorts, filters or leaves out values, or if its pairs are many or small.
+    /// [`range_reader`](Self::range_reader) is better for those, because it reads in the order of the file.
     ///
     /// # Errors
     ///
@@ -51,10 +54,10 @@ impl Store {
         check_revision(&view, revision)?;
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         let range = KeyRange::new(&request.key, &request.range_end);
-        let mut found =
-            locate(&view, &range, revision, limit.unwrap_or(usize::MAX), Content::Pair)?;
+        let pairs_max = limit.unwrap_or(usize::MAX).min(DIRECT_PAIRS_MAX + 1);
+        let found = locate(&view, &range, revision, pairs_max, Content::Pair)?;
         if !is_read_directly(&found)? {
-            found.read_file(&view)?;
+            return Ok(None);
         }
         let Found { pairs, count, in_file, saved } = found;
         let (header, more) = (ResponseHeader::at(view.revision), count > pairs.len() as i64);
@@ -79,10 +82,11 @@ impl Store {
 /// Returns whether the pairs are better read in the order of their keys. The first one stands for all.
 fn is_read_directly(found: &Found) -> Result<bool, Error> {
     match (&found.saved, found.in_file.first()) {
-        (Some(saved), Some((first, _))) if found.in_file.len() <= DIRECT_PAIRS_MAX => {
+        _ if found.pairs.len() > DIRECT_PAIRS_MAX => Ok(false),
+        (Some(saved), Some((first, _))) => {
             Ok(saved.clone().into_pairs().get_in_page(*first, false)?.len() >= DIRECT_BYTES_MIN)
         }
-        _ => Ok(false),
+        _ => Ok(true),
     }
 }
 
@@ -123,8 +127,22 @@ mod tests {
     use prost::Message;
 
     #[test]
+    fn many_or_small_pairs_are_left_to_the_reader() {
+        for (keys, bytes) in [(DIRECT_PAIRS_MAX + 1, DIRECT_BYTES_MIN), (9, 10)] {
+            let store = empty_store();
+            for key in 0..keys {
+                let (key, value) = (format!("{key:05}").into(), vec![7; bytes].into());
+                store.put(&PutRequest { key, value, ..Default::default() }).unwrap();
+            }
+            store.commit().unwrap();
+            let all = RangeRequest { key: "0".into(), range_end: "1".into(), ..Default::default() };
+            assert!(store.encoded_range(&all, usize::MAX).unwrap().is_none());
+        }
+    }
+
+    #[test]
     fn the_parts_complete_the_response() {
-        for (keys, sizes) in [(300, &[4096][..]), (2500, &[10]), (40, &[2000, 10, 300_000])] {
+        for (keys, sizes) in [(300, &[4096][..]), (40, &[2000, 10, 300_000])] {
             let store = empty_store();
             // The order of the file is not that of the keys, and a third of the pairs is not in the file.
             for (number, bytes) in (0..keys).zip(sizes.iter().cycle()) {

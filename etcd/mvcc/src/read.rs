@@ -65,7 +65,7 @@ pub(crate) struct Found {
 
 impl Found {
     /// Reads the pairs that the file has. In the order of the file, each page is read once.
-    pub(crate) fn read_file(&mut self, source: &impl Source) -> Result<(), Error> {
+    fn read_file(&mut self, source: &impl Source) -> Result<(), Error> {
         let Some(mut saved) = self.saved.take().map(Saved::into_pairs) else { return Ok(()) };
         self.in_file.sort_unstable();
         for (revision, position) in mem::take(&mut self.in_file) {

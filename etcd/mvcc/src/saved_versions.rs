@@ -54,28 +54,33 @@ pub(crate) fn for_each(records: &Bucket, mut add: impl FnMut(&[u8], Version)) ->
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
     let count = processors.min(READERS_MAX).min(parts.len());
     thread::scope(|scope| {
-        let start = |first| {
+        let (mut readers, mut threads) = (Vec::new(), Vec::new());
+        for first in 0..count {
             let (sender, batches) = sync_channel(1);
             let mut own = parts.iter().skip(first).step_by(count);
-            scope.spawn(move || {
+            let read = move || {
                 if let Err(error) = own.try_for_each(|part| read_part(records, *part, &sender)) {
                     // Sending fails if another part had an error before.
                     let _ = sender.send(Err(error));
                 }
-            });
-            batches
-        };
-        let readers: Vec<_> = (0..count).map(start).collect();
-        for batches in readers.iter().cycle().take(parts.len()) {
+            };
+            let thread = thread::Builder::new().spawn_scoped(scope, read);
+            threads.push(thread.map_err(|error| Error::Failed(format!("no thread: {error}")))?);
+            readers.push(batches);
+        }
+        let added = readers.iter().cycle().take(parts.len()).try_for_each(|batches| {
             loop {
                 let Batch { versions, ends_part } = batches.recv().map_err(|_| has_ended())??;
                 versions.into_iter().for_each(|(key, version)| add(&key, version));
                 if ends_part {
-                    break;
+                    return Ok(());
                 }
             }
-        }
-        Ok(())
+        });
+        drop(readers);
+        // A thread that has panicked has closed its channel, so `added` has an error.
+        threads.into_iter().for_each(|thread| drop(thread.join()));
+        added
     })
 }
 

@@ -266,9 +266,10 @@ impl File for OsFile {
     }
 
     fn allocate(&mut self, length: u64) -> Result<(), DiskError> {
-        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length) {
+        let allocate = || rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length);
+        match rustix::io::retry_on_intr(allocate) {
             // As in etcd, a full disk then shows only at a write.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INTR) => self.truncate(length),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.truncate(length),
             allocated => allocated.map_err(|error| self.error(DiskOperation::Write, error)),
         }
     }

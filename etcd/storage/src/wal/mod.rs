@@ -8,8 +8,8 @@
 //!   0.tmp                                   a spare segment, full of zeros
 //! ```
 //!
-//! A segment has 64 000 000 bytes. All of them are zero on disk before the first record is written
-//! (`spare.rs`). Each record is in a frame (`record.rs`, `frame.rs`). A batch of frames is one
+//! A segment has 64 000 000 bytes. All of them read as zero before the first record is written
+//! (`spare.rs`, `zeros.rs`). Each record is in a frame (`record.rs`, `frame.rs`). A batch of frames is one
 //! write of whole blocks, which waits for the disk (`batch.rs`). When a batch fills a segment, the
 //! segment is truncated to its content. The next segment begins with the running CRC, the metadata
 //! and the hard state.
