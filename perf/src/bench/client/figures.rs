@@ -61,7 +61,7 @@ pub(super) fn rows(
     summarize(&mut row, &turns);
     set_percentiles(&mut row, &turns, FEW_SAMPLES_BEYOND_MIN);
     row.set(&SAME_WORK_MEMORY, [same_work_bytes as f64]);
-    // Not the median: a member prepares a whole segment in one turn, and fills it in the next ones.
+    // Not the median: a member may write in one turn what an earlier one has put into its database.
     let samples = row.samples as f64;
     let mean = |of: fn(&Used) -> u64| {
         measured.iter().flat_map(|it| &it.used).map(of).sum::<u64>() as f64 / samples

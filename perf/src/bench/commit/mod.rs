@@ -93,8 +93,7 @@ fn ours() -> Result<[Contender; 2], BenchError> {
 /// Measures all contenders under one load.
 ///
 /// All clusters exist until the end. A cluster that was founded for each turn would be measured in
-/// its first second, with empty pools and while it prepares segments. An idle one sends a heartbeat
-/// each 100 ms.
+/// its first second, with empty pools. An idle one sends a heartbeat each 100 ms.
 fn compete(
     load: &Load,
     medium: &str,

@@ -86,10 +86,13 @@ impl Ours {
             (MVCC_SCAN, Some(Writer { store, .. })) => timed(|| {
                 let [key, range_end] = ["/", "0"].map(Bytes::from);
                 let request = RangeRequest { key, range_end, ..RangeRequest::default() };
-                let range =
-                    store.encoded_range(&request, usize::MAX)?.ok_or("not a plain range")?;
-                bytes += range.response.encode_to_vec().len();
-                bytes += range.parts.iter().map(Bytes::len).sum::<usize>();
+                bytes += match store.encoded_range(&request, usize::MAX)? {
+                    Some(range) => {
+                        let parts = range.parts.iter().map(Bytes::len);
+                        range.response.encode_to_vec().len() + parts.sum::<usize>()
+                    }
+                    None => store.range(&request)?.encode_to_vec().len(),
+                };
                 Ok(())
             })?,
             (MVCC_WATCH, Some(writer)) => {

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// A compaction reads so many records at a time, and keeps one of each kept.
+	// A compaction looks at so many records at a time, and keeps one of each kept.
 	step = 1000
 	kept = 100
 )
@@ -180,14 +180,9 @@ func fill(db *bolt.DB, l load, value []byte) error {
 func compact(db *bolt.DB, count int) error {
 	for first := 0; first < count; first += step {
 		err := update(db, first, func(key *bolt.Bucket) (err error) {
-			var keys [][]byte
-			cursor := key.Cursor()
-			for found, _ := cursor.Seek(revision(first)); found != nil && len(keys) < step; found, _ = cursor.Next() {
-				keys = append(keys, found)
-			}
-			for _, found := range keys {
-				if binary.BigEndian.Uint64(found)%kept != 0 {
-					err = errors.Join(err, key.Delete(found))
+			for main := first; main < min(count, first+step); main++ {
+				if main%kept != 0 {
+					err = errors.Join(err, key.Delete(revision(main)))
 				}
 			}
 			return err
