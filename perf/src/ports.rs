@@ -7,6 +7,8 @@ use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The lowest port to choose. Lower ports belong to well-known services.
 const FIRST: u16 = 10_000;
@@ -15,17 +17,22 @@ const USUAL_OUTGOING: u16 = 32_768;
 /// How many ports are tried.
 const TRIES: u32 = 1000;
 
+/// Counts the tries, from a random start. A port that was found may still be free, because its member is only
+/// starting. So the process must not try it again soon.
+static NEXT: LazyLock<AtomicUsize> = LazyLock::new(|| usize::from(fastrand::u16(..)).into());
+
 /// Finds `count` free ports on the loopback interface.
 pub(crate) fn find(count: u64) -> io::Result<Vec<SocketAddr>> {
     let range = listening(fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok());
-    // Keep the listeners open until the end, so that no port is found twice.
+    let (first, ports) = (range.start, range.len());
     let mut found: Vec<TcpListener> = Vec::new();
     let mut last = None;
     for _ in 0..TRIES {
         if found.len() as u64 == count {
             break;
         }
-        match TcpListener::bind((Ipv4Addr::LOCALHOST, fastrand::u16(range.clone()))) {
+        let port = first + u16::try_from(NEXT.fetch_add(1, Relaxed) % ports).unwrap_or_default();
+        match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
             Ok(listener) => found.push(listener),
             Err(error) => last = Some(error),
         }
@@ -67,10 +74,10 @@ mod tests {
     }
 
     #[test]
-    fn finds_different_ports() {
-        let mut found = find(9).unwrap();
+    fn finds_no_port_twice_although_nobody_listens_yet() {
+        let mut found: Vec<_> = (0..100).flat_map(|_| find(9).unwrap()).collect();
         found.sort_unstable();
         found.dedup();
-        assert_eq!(found.len(), 9);
+        assert_eq!(found.len(), 900);
     }
 }
