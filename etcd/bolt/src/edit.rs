@@ -252,7 +252,8 @@ impl<'a> Editor<'a> {
                 self.unsynced_bytes = 0;
             }
             self.store.write(self.buffer_page, self.buffer)?;
-            self.unsynced_bytes += self.buffer.len();
+            // A short write keeps the disk busy for about as long as a full one.
+            self.unsynced_bytes += self.buffer.len().max(WRITE_BYTES);
             self.buffer.clear();
         }
         Ok(())
