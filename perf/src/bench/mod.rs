@@ -66,7 +66,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Print the change since this report, and exit with 1 if raftwire is worse
+    /// Print the change since this report, and exit with 1 if raftwire is worse or no row is in both
     #[arg(long, global = true, value_name = "OLD.json")]
     compare: Option<PathBuf>,
 
@@ -195,6 +195,10 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
         })
     };
     printed.map_err(|source| BenchError::io("standard output", source))?;
+    if change.as_ref().is_some_and(|change| change.compared == 0) {
+        eprintln!("raftwire bench: the old report has none of these rows; repeat its options");
+        return Ok(ExitCode::FAILURE);
+    }
     Ok(ExitCode::from(u8::from(change.is_some_and(|change| change.worse > 0))))
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Options {
     #[arg(long)]
     secure: bool,
 
-    /// How many objects Kubernetes updates and lists [default: 20 000]
+    /// How many objects Kubernetes updates and lists, up to 200000. Other operations have none [default: 20000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=200_000))]
     objects: Option<u32>,
 
@@ -209,7 +209,7 @@ impl Options {
             operations.iter().flat_map(|it| self.loads_of(*it, depth)).collect();
         if loads.iter().any(|it| it.operation == Operation::Kubernetes && it.objects < it.clients) {
             return Err(BenchError::Usage(
-                "each client of kubernetes needs an object; raise --objects",
+                "each client of kubernetes needs an object; raise --objects to the number of clients",
             ));
         }
         if self.is_beside_other_parts {

@@ -14,8 +14,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=50_000_000))]
     records: Option<u32>,
 
-    /// Measure the restart of one member with so many objects of 4 KiB [default: 50 000; with --full
-    /// 500 000; none if only --records or --data are given]
+    /// Measure the restart of one member with so many objects of 4 KiB, up to 25 million [default: 50000;
+    /// with --full 500000; none if only --records or --data are given]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=25_000_000))]
     objects: Option<u32>,
 
@@ -77,7 +77,8 @@ impl Options {
             let shape = Shape::new(objects as usize, OBJECT_BYTES as usize);
             Data { name: shape.to_string(), objects: shape.entries, has_upkeep: false }
         });
-        restarted.into_iter().chain(self.data.iter().cloned()).collect()
+        let firsts = self.data.iter().enumerate().filter(|(at, it)| !self.data[..*at].contains(it));
+        restarted.into_iter().chain(firsts.map(|(_, data)| data.clone())).collect()
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) struct Comparison {
     /// Only raftwire's rows that are worse or better.
     pub(crate) changed: Table,
     /// How many of raftwire's rows were compared, and how many of them are worse.
-    compared: usize,
+    pub(crate) compared: usize,
     pub(crate) worse: usize,
 }
 
@@ -72,11 +72,13 @@ pub(crate) fn compare(old: &Report, new: &Report, threshold_percent: f64) -> Com
     let header =
         ["operation", "input", "contender", "time or rate", "p50", "CPU", "allocs", "now", ""];
     let table = Table {
-        title: format!("Change since {}", old.run.command_line.join(" ")),
+        title: "Change since the old report".to_owned(),
         note: format!(
             "{} A row is worse if it changed by more than {threshold_percent} % and beyond the \
-             range of both runs, or if it allocates more. Only raftwire's rows count.",
-            conditions(old, new)
+             range of both runs, or if it allocates more. Only raftwire's rows count. The old command \
+             was: {}",
+            conditions(old, new),
+            old.run.command_line.join(" ")
         ),
         names: 3,
         header: header.map(str::to_owned).to_vec(),
@@ -174,7 +176,7 @@ mod tests {
     #[test]
     fn other_contenders_are_shown_and_do_not_count() {
         let comparison = compare(&rate(TONIC, 1e6), &rate(TONIC, 1e5), 10.0);
-        assert_eq!(comparison.worse, 0);
+        assert_eq!((comparison.compared, comparison.worse), (0, 0));
         assert!(comparison.table.to_string().contains("(slower)"));
     }
 

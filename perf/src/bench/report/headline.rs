@@ -45,13 +45,13 @@ fn headline(rows: &[Row]) -> Option<Headline<'_>> {
 /// Returns the headline as a sentence.
 pub(super) fn title(report: &Report) -> String {
     let doubt = if report.is_reliable() { "" } else { "NOT RELIABLE: " };
-    let Some(headline) = headline(&report.rows) else { return format!("{doubt}raftwire bench") };
+    let Some(headline) = headline(&report.rows) else { return "raftwire bench".to_owned() };
     let Headline { measure, rows, verb, unit, .. } = &headline;
     let figures = |is_ours: bool| {
         let rows = rows.iter().filter(move |row| (row.contender == OURS) == is_ours);
         rows.filter_map(|row| Some((row.value(measure)?, &row.contender)))
     };
-    let Some((ours, _)) = figures(true).next() else { return format!("{doubt}raftwire bench") };
+    let Some((ours, _)) = figures(true).next() else { return "raftwire bench".to_owned() };
     let best = match measure.better {
         Better::Lower => figures(false).min_by(|a, b| a.0.total_cmp(&b.0)),
         Better::Higher => figures(false).max_by(|a, b| a.0.total_cmp(&b.0)),
