@@ -43,15 +43,14 @@ def summary($name; $operation; $input; $metric; $unit):
 def words: {cpu: "CPU time", written: "bytes written", same_work_memory: "memory", first_read: "time",
     syscalls: "system calls"}[.] // .;
 
-# One sentence with each load in which etcd is better. Loads that lose the same figures stand together.
+# A table of the loads in which etcd is better, each with its worst figure. The worst load comes first.
 def etcd_is_better:
-    [.losses[] | select(.against == "etcd")]
+    [.losses[] | select(.against == "etcd") | .factor = ([.ours / .theirs, .theirs / .ours] | max)]
     | if length == 0 then "etcd is clearly better in no load of this run."
-    else group_by([.operation, .place])
-        | map({operation: .[0].operation, place: .[0].place, metrics: (map(.metric | words) | join(", "))})
-        | group_by([.operation, .metrics])
-        | map("`\(.[0].operation)` with \(map(.place | sub(", disk$"; "")) | join("; ")) (\(.[0].metrics))")
-        | "[etcd is better](BENCHMARKING.md#where-raftwire-loses) in " + join(", in ") + "."
+    else "etcd is better in [these rows](BENCHMARKING.md#where-raftwire-loses):", "",
+        (["row", "figure", "by a factor of"] | header),
+        (group_by([.operation, .place]) | map(max_by(.factor)) | sort_by(-.factor)[]
+            | ["\(.operation), \(.place | sub(", disk$"; ""))", (.metric | words), (.factor | figure(2))] | line)
     end;
 
 def losses:
@@ -64,7 +63,7 @@ def threads:
     [.rows[] | select(.medium == "disk" and (.input | endswith("256 clients")))] as $rows
     | ($rows[] | select(.metrics.computed_ceiling) | .metrics
         | "For one put of 256 clients, the leader's threads take "
-        + ([$rows[] | select(.metrics.thread_cpu)] | sort_by(-.metrics.thread_cpu.value)
+        + ([$rows[] | select(.metrics.thread_cpu.value >= 0.01)] | sort_by(-.metrics.thread_cpu.value)
             | map("\(.metrics.thread_cpu.value | figure(2)) µs (`\(.input | rtrimstr(": 256 clients"))`)") | join(", "))
         + ". The computed ceiling is \(.computed_ceiling.value | figure(3)) puts a second.");
 
@@ -82,8 +81,8 @@ def outcomes($outcome): [.verdicts[] | select(.outcome == $outcome)] | length;
 def missed:
     (["promise", "bound", "measured"] | header),
     (.verdicts[] | select(.outcome == "not_met")
-        | [.promise, (.bound | to_entries[0] | "\(.key | sub("_"; " ")) \(.value | figure(3))"),
-            (.value | figure(3))] | line);
+        | [(.promise | sub("serial_cpu"; "µs of the leader's busiest thread") | gsub("_"; " ")), (.bound | to_entries[0] | "\(.key | sub("_"; " ")) \(.value | figure(3))"),
+            (.value | figure(4))] | line);
 
 def measured: outcomes("met") + outcomes("not_met");
 
@@ -100,10 +99,10 @@ elif $file == "README.md" then
     summary("CPU time of three members for a put of 256 clients"; "put"; "256 clients"; "cpu"; " µs"),
     summary("Median latency of a put, 1 client"; "put"; "1 client"; "p50"; " µs"),
     summary("CPU time to send and answer one entry of 256 B"; "send"; "1x256"; "cpu"; " µs"),
-    summary("Time to decode a message of 64 entries of 1 KiB"; "decode"; "64x1KiB"; "time"; " ns"),
+    summary("Time to copy and decode a message of 64 entries of 1 KiB"; "decode with copy"; "64x1KiB"; "time"; " ns"),
     "", etcd_is_better,
-    "", "Machine: \(.machine.cpu), \(.machine.cores) cores. The run [misses \(outcomes("not_met")) of its"
-        + " \(measured) promises of speed and memory](BENCHMARKING.md#missed-promises)."
+    "", "Machine: \(.machine.cpu), \(.machine.cores) shared cores, so read the ratios rather than the times. The run [misses \(outcomes("not_met")) of its"
+        + " \(measured) goals for speed and memory](BENCHMARKING.md#missed-promises)."
 else
     "Source: [\($report)](\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
     "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
@@ -111,6 +110,8 @@ else
     (.more[] | "Further rows: `\(.)`."),
     (.run.used_by_others * 100 | round | select(. > 10)
         | "**Not reliable:** other programs took \(.) % of the processors' time."),
+    ([.notes[] | select(test("earlier"))] | length | select(. > 0)
+        | "In \(.) figures etcd was more than 25 % off earlier runs, so only the ratios mean something."),
     "", "### Clients", "",
     table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["rate", "per second", ["etcd"]],
         ["p50", "p50 µs", ["etcd"]], ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]]]),
@@ -133,13 +134,14 @@ else
     "", "### Database", "",
     table("database"; ["bolt put", "bolt open", "bolt compaction", "mvcc put", "mvcc range", "mvcc scan", "mvcc watch"];
         [["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
-    "", "### One member with much data", "",
+    "", "### One member with much data", "", "A row without a ratio was measured without etcd.", "",
     table("database"; ["restart"]; [["first_read", "first read ms", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
     (select(any(.rows[]; .operation == "put when quiet")) | "",
         table("database"; ["put when quiet", "put during a compaction", "put during a snapshot"];
             [["p99", "p99 µs", ["etcd"]], ["max", "max µs", ["etcd"]], ["upkeep", "upkeep ms", ["etcd"]]])),
     "", "### Where raftwire loses", "", losses,
     "", "### Missed promises", "",
+    "A promise is a goal that `raftwire bench` checks, and `--verbose` lists them all.",
     "The run has a figure for \(measured) promises. It meets \(outcomes("met")), and misses \(outcomes("not_met")).",
     "", missed
 end
