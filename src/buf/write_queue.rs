@@ -287,7 +287,6 @@ impl WriteQueue {
         }
     }
 
-    #[inline]
     fn push(&mut self, slice: Slice, len: usize) {
         if self.open < self.used {
             self.slices.push_back(Slice::Buffered { start: self.open, end: self.used });
