@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::promise::{PROMISES, Promise, SMALL_DATA};
-use super::row::{OURS, Row, SYSCALLS, TLS, ratio};
+use super::row::{OURS, Row, SYSCALLS, THREADS, TLS, ratio};
 use super::table::figure;
 use Bound::{AtLeast, AtMost};
 
@@ -46,6 +46,8 @@ impl Promise {
     fn is_about(&self, row: &Row) -> bool {
         row.part == self.part
             && row.contender == self.contender
+            // Such a row is a detail of another one, and has none of its figures.
+            && row.operation != THREADS
             && (row.medium == TLS) == (self.medium == TLS)
     }
 
@@ -179,6 +181,18 @@ mod tests {
             verdicts.iter().filter(|verdict| verdict.line(false).contains("NOT RELIABLE"));
         assert_eq!(doubtful.count(), 1, "the rate, and not the allocations");
         assert!(!verdicts.iter().any(|verdict| verdict.line(true).contains("NOT RELIABLE")));
+    }
+
+    #[test]
+    fn the_rows_of_threads_hide_no_missed_promise() {
+        use super::super::row::{PUT, SAME_WORK_MEMORY};
+        let client = |row| Row { part: Part::Client, ..row };
+        let rows = [
+            client(row(PUT, OURS, &SAME_WORK_MEMORY, 60.0)),
+            client(row(PUT, "etcd 3.7", &SAME_WORK_MEMORY, 100.0)),
+            client(row(THREADS, OURS, &RATE, 1.0)),
+        ];
+        assert_eq!(outcome(&rows, "same_work_memory relative to etcd"), Outcome::NotMet);
     }
 
     #[test]
