@@ -3,6 +3,7 @@
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::messages::{RangeRequest, RangeResponse, ResponseHeader};
+use crate::range_reader::PART_BYTES;
 use crate::read::{self, Content, Found, Source, check_revision, locate};
 use crate::state::Saved;
 use crate::store::{Limits, Store};
@@ -13,9 +14,6 @@ use std::mem;
 /// The field `kvs` of a response, and the most bytes that its tag and its length take.
 const PAIRS: u32 = 2;
 const PREFIX_BYTES_MAX: usize = 6;
-
-/// The size of a part, unless one pair is larger.
-const PART_BYTES: usize = 256 << 10;
 
 /// Up to this many pairs of at least this size are read in the order of their keys. They seldom share a page,
 /// and each is then copied only once.
@@ -50,11 +48,10 @@ impl Store {
             return Ok(None);
         }
         let view = self.view().limited(Limits { keys: usize::MAX, bytes: bytes_max });
-        let revision = if request.revision <= 0 { view.revision } else { request.revision };
+        let revision = request.revision_or(view.revision);
         check_revision(&view, revision)?;
-        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         let range = KeyRange::new(&request.key, &request.range_end);
-        let pairs_max = limit.unwrap_or(usize::MAX).min(DIRECT_PAIRS_MAX + 1);
+        let pairs_max = request.pairs_max().unwrap_or(usize::MAX).min(DIRECT_PAIRS_MAX + 1);
         let found = locate(&view, &range, revision, pairs_max, Content::Pair)?;
         if !is_read_directly(&found)? {
             return Ok(None);

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::{mem, vec};
 
 /// The size that a part should have, in bytes.
-const PART_BYTES: usize = 256 << 10;
+pub(crate) const PART_BYTES: usize = 256 << 10;
 
 /// Reads the pairs of a range in parts, all at one revision.
 ///
@@ -82,7 +82,7 @@ impl Store {
         let reader = RangeReader {
             shared: self.shared.clone(),
             range: KeyRange::new(&request.key, &request.range_end).to_shared(),
-            revision: if request.revision <= 0 { view.revision } else { request.revision },
+            revision: request.revision_or(view.revision),
             response,
             found,
             left,

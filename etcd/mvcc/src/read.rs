@@ -161,9 +161,8 @@ pub(crate) fn check_revision(source: &impl Source, revision: i64) -> Result<(), 
 /// Answers a request.
 pub(crate) fn range(source: &impl Source, request: &RangeRequest) -> Result<RangeResponse, Error> {
     let current = source.revision();
-    let revision = if request.revision <= 0 { current } else { request.revision };
+    let (revision, limit) = (request.revision_or(current), request.pairs_max());
     check_revision(source, revision)?;
-    let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
     let pairs_max = match limit {
         _ if request.count_only => 0,
         // One more shows whether there are more.
@@ -209,6 +208,16 @@ fn needs_all(request: &RangeRequest) -> bool {
 }
 
 impl RangeRequest {
+    /// Returns the revision that the request names, or `current` if it names none.
+    pub(crate) const fn revision_or(&self, current: i64) -> i64 {
+        if self.revision <= 0 { current } else { self.revision }
+    }
+
+    /// Returns the limit of the request, if it has one.
+    pub(crate) fn pairs_max(&self) -> Option<usize> {
+        usize::try_from(self.limit).ok().filter(|limit| *limit > 0)
+    }
+
     /// Returns whether the request has a sort order other than ascending keys.
     #[must_use]
     pub fn has_custom_order(&self) -> bool {

@@ -171,9 +171,11 @@ fn a_condition_on_a_value_does_not_wait() {
     fill(&store, 8, 3000);
     let (target, operand) = (CompareTarget::Value.into(), Operand::Value(vec![7; 3000].into()));
     let compare = Compare { key: "a".into(), target, operand: Some(operand), ..Default::default() };
-    let txn = TxnRequest { compare: vec![compare], ..Default::default() };
+    // Each of the two values takes one read of the file.
+    let other = Compare { key: "b".into(), ..compare.clone() };
+    let txn = TxnRequest { compare: vec![compare, other], ..Default::default() };
     let expected = store.read_txn_if_short(&txn);
-    assert!(misses_before(&cache, &expected, || store.read_txn_if_cached(&txn)) > 0);
+    assert!(misses_before(&cache, &expected, || store.read_txn_if_cached(&txn)) > 1);
 }
 
 #[test]
