@@ -17,7 +17,7 @@ const USUAL_OUTGOING: u16 = 32_768;
 /// How many ports are tried.
 const TRIES: u32 = 1000;
 
-/// Counts the tries, from a random start. A port that was found may still be free, because its member is only
+/// Selects the next port to try. A port that was found earlier may still be free, because its member is only
 /// starting. So the process must not try it again soon.
 static NEXT: LazyLock<AtomicUsize> = LazyLock::new(|| usize::from(fastrand::u16(..)).into());
 

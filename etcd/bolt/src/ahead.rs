@@ -9,7 +9,7 @@ use bytes::Bytes;
 /// The longest read. It fits into the processor's cache.
 const READ_BYTES_MAX: usize = 128 << 10;
 
-/// How many bytes between two leaves are read for nothing. More would cost as much as another call.
+/// The largest gap between two leaves that one read may span. A larger gap costs as much as a second read.
 const GAP_BYTES_MAX: usize = 8 << 10;
 
 /// The pages that a range has read before it needs them.
@@ -17,12 +17,12 @@ const GAP_BYTES_MAX: usize = 8 << 10;
 pub(crate) struct Ahead {
     first: u64,
     pages: Bytes,
-    /// How much the next call may read. It doubles each time, so a short range reads little too much.
+    /// The maximum size of the next read. The size doubles with each read, so a short range wastes few bytes.
     read_bytes: usize,
 }
 
 impl Ahead {
-    /// Returns the leaf of a cursor that moves forward. The cache does not get it.
+    /// Returns the leaf of a cursor that moves forward, without adding the leaf to the cache.
     pub(crate) fn leaf(
         &mut self,
         store: &Store,

@@ -20,11 +20,11 @@ pub(crate) const BUFFER_BYTES: usize = 256 << 10;
 /// A group of leaves ends at this size, because it keeps its old pages in memory.
 const GROUP_BYTES_MAX: usize = 256 << 10;
 
-/// Writes the buffer when it has this size. Linux caches the pages of one write as a unit, and counts all of it
+/// The editor writes its buffer at this size. Linux caches the pages of one write as a unit, and counts the unit
 /// as dirty when a later commit uses one of them again.
 const WRITE_BYTES: usize = 32 << 10;
 
-/// Waits for the disk after this many bytes. An fsync of another file may have to wait for all of them.
+/// A commit syncs the file after this many bytes. An fsync of the log may have to wait for all unsynced bytes.
 const UNSYNCED_BYTES_MAX: usize = 2 << 20;
 
 /// The changes of one commit.

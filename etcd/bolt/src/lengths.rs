@@ -9,7 +9,7 @@ use std::sync::{PoisonError, RwLock};
 #[derive(Debug, Default)]
 pub(crate) struct Lengths(RwLock<Vec<u64>>);
 
-/// Returns the word and the bit of a page.
+/// Returns the index of the word and the mask of the bit that belong to a page.
 fn place(page: u64) -> (usize, u64) {
     (usize::try_from(page / 64).unwrap_or(usize::MAX), 1 << (page % 64))
 }
@@ -25,7 +25,7 @@ impl Lengths {
         (1..).take_while(continues).last().unwrap_or(0) + 1
     }
 
-    /// Records a node in pages that were free.
+    /// Records the length of a new node. Its pages must have been free.
     pub(crate) fn add(&self, node: Run) {
         self.change(node, |word, bit| *word |= bit);
     }

@@ -40,9 +40,9 @@ pub(crate) enum Depth {
     Branches,
     /// Branches, and the headers of leaves.
     Headers,
-    /// The same. Before that, the scan brings the file into the system's cache in large pieces.
+    /// Like `Headers`. The scan also brings the file into the system's cache in large pieces.
     WarmHeaders,
-    /// All pages, which it checks.
+    /// All pages. The scan checks each of them.
     All,
 }
 

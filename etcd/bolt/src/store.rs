@@ -85,14 +85,14 @@ impl Store {
         self.cached(id).map_or_else(|| self.load(id, end, on_miss), Ok)
     }
 
-    /// Returns whether a node has several pages, and more bytes than a leaf that values share.
+    /// Returns whether a node has several pages, and is larger than [`SHARED_LEAF_BYTES_MAX`].
     pub(crate) fn is_large(&self, id: u64) -> bool {
         self.lengths.get(id) as usize > (SHARED_LEAF_BYTES_MAX / self.page_bytes).max(1)
     }
 
     /// Returns the key and the pages of a large leaf with one value. Reads only its first page.
     ///
-    /// Returns `None` for any other node, and if a checksum is unknown. A commit needs those to free the pages.
+    /// Returns `None` for any other node, and if a checksum is unknown. A commit needs the checksums to free the pages.
     pub(crate) fn large_leaf(&self, id: u64, end: u64) -> Result<Option<(Bytes, Run)>, Error> {
         let pages = self.lengths.get(id);
         let is_known = |sums: Vec<u32>| sums.len() == pages as usize && !sums.contains(&UNKNOWN);
@@ -178,7 +178,7 @@ impl Store {
         self.node_in(self.read(id, bytes, on_miss)?, id, end, on_miss)
     }
 
-    /// Checks and returns the node `id`, with which `bytes` begin. Reads it again if they lack a part.
+    /// Checks and returns the node `id` at the start of `bytes`. Reads the node again if `bytes` is too short.
     pub(crate) fn node_in(
         &self,
         mut bytes: Bytes,
@@ -229,7 +229,7 @@ impl Store {
         Ok(bytes.into())
     }
 
-    /// Reads `buffer` full from the page `first` on, unless the system has the page `last` in memory.
+    /// Fills `buffer` from the page `first` on. Does nothing if the page `last` is in the system's cache.
     pub(crate) fn warm(&self, first: u64, last: u64, buffer: &mut [u8]) -> io::Result<()> {
         let [offset, last] = [first, last].map(|id| id.saturating_mul(self.page_bytes as u64));
         match self.file.read_cached_at(&mut buffer[..1], last) {

@@ -31,7 +31,7 @@ pub struct EncodedRange {
 }
 
 impl Store {
-    /// Reads a range for a client. This is the fastest way for a page of a list.
+    /// Reads a range and encodes its pairs in one pass. Use it for a range with a limit and large values.
     ///
     /// Returns `None` if the request sorts, filters or leaves out values, or if its pairs are many or small.
     /// [`range_reader`](Self::range_reader) is better for those, because it reads in the order of the file.
@@ -76,7 +76,7 @@ impl Store {
     }
 }
 
-/// Returns whether the pairs are better read in the order of their keys. The first one stands for all.
+/// Returns whether to read the pairs in key order. The size of the first pair is the estimate for all pairs.
 fn is_read_directly(found: &Found) -> Result<bool, Error> {
     match (&found.saved, found.in_file.first()) {
         _ if found.pairs.len() > DIRECT_PAIRS_MAX => Ok(false),
@@ -108,7 +108,7 @@ impl Parts {
 
     fn end_part(&mut self) {
         let mut part = mem::take(&mut self.last);
-        // Callers count the lengths of the parts, so these must not hold much more memory.
+        // The caller's budget counts only the length of a part, so a part must not keep much unused capacity.
         if part.len() < part.capacity() / 8 * 7 {
             part.shrink_to_fit();
         }

@@ -57,14 +57,14 @@ pub(crate) struct Found {
     pub(crate) pairs: Vec<Bytes>,
     /// The number of keys in the range, including those beyond the limit.
     pub(crate) count: i64,
-    /// The pairs that are still empty because the file has them: their revisions and positions.
+    /// The revision and the position in `pairs` of each pair that still has to be read from the file.
     pub(crate) in_file: Vec<(Revision, usize)>,
     /// The file, if it has some of the pairs.
     pub(crate) saved: Option<Saved>,
 }
 
 impl Found {
-    /// Reads the pairs that the file has. In the order of the file, each page is read once.
+    /// Reads the missing pairs from the file. It reads them in file order, so that it reads each page once.
     fn read_file(&mut self, source: &impl Source) -> Result<(), Error> {
         let Some(mut saved) = self.saved.take().map(Saved::into_pairs) else { return Ok(()) };
         self.in_file.sort_unstable();

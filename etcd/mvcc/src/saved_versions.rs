@@ -26,7 +26,7 @@ const PART_BYTES: usize = if cfg!(test) { 8 << 10 } else { 16 << 20 };
 /// The most versions in a batch.
 const BATCH_VERSIONS: usize = if cfg!(test) { 50 } else { 100_000 };
 
-/// A smaller batch has too few neighbouring keys to pay for sorting it.
+/// The smallest batch that is sorted. For a smaller batch, sorting costs more time than it saves.
 const SORTED_VERSIONS_MIN: usize = BATCH_VERSIONS / 10;
 
 /// Keys with their versions. The versions of a key are in the order of their revisions.
@@ -40,7 +40,7 @@ type Part<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// Calls `add` with each version and its key. The versions of a key come in the order of their revisions.
 pub(crate) fn for_each(records: &Bucket, mut add: impl FnMut(&[u8], Version)) -> Result<(), Error> {
-    // A put and a deletion with the same revision must be in the same part, which then refuses them.
+    // A put and a deletion with the same revision must be in the same part, so that its reader finds the conflict.
     let without_mark = |key: &Bytes| match Revision::decode(key) {
         Some((revision, _)) => Ok(revision.key(false)),
         None => Err(invalid_key(key)),

@@ -110,7 +110,7 @@ impl Pairs {
         self.get_in_page(revision, deleted).map(without_page)
     }
 
-    /// Reads the same without a copy. The record keeps its whole page in memory.
+    /// Reads the record at a revision without copying it. The record keeps its whole page in memory.
     pub(crate) fn get_in_page(
         &mut self,
         revision: Revision,

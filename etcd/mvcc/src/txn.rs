@@ -202,7 +202,7 @@ pub(crate) fn delete_range(
 fn holds(source: &impl Source, condition: &Compare) -> Result<bool, Error> {
     let target = CompareTarget::try_from(condition.target).ok();
     let is_value = target == Some(CompareTarget::Value);
-    // Most conditions compare a number of one key, which the index has.
+    // Most conditions compare a revision, the version or the lease of one key. The index has these numbers.
     if !is_value && condition.range_end.is_empty() {
         let latest = source.with(|state| {
             state.version_at(state.index.get(&condition.key)?, source.revision())?.latest

@@ -12,7 +12,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 const LINE_PAUSE: Duration = Duration::from_secs(10);
 
 thread_local! {
-    /// The name of the part that is measured, and whether lines are wanted.
+    /// The name of the running part of the benchmark, and whether progress may be printed as lines of text.
     static PART: RefCell<(String, bool)> = const { RefCell::new((String::new(), false)) };
 }
 
@@ -45,7 +45,7 @@ impl Progress {
             eprintln!("{} {percent:>3} % {measuring}", self.bar.prefix());
         }
         self.bar.set_message(measuring);
-        // A change soon after another one is not drawn, and the next change may be far away.
+        // The bar skips an update that closely follows another one, and the next update may come much later.
         self.bar.force_draw();
     }
 

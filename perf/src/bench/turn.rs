@@ -124,7 +124,7 @@ pub(crate) struct Turn {
 
 /// A percentile is shown only if this many operations took longer.
 pub(crate) const SAMPLES_BEYOND_MIN: f64 = 100.0;
-/// The same for clients, whose slowest loads have only some hundred operations in a second.
+/// The minimum of samples beyond a percentile for clients, whose slowest loads have a few hundred operations a second.
 pub(crate) const FEW_SAMPLES_BEYOND_MIN: f64 = 25.0;
 
 /// Adds the figures of all turns to `row`.

@@ -96,7 +96,7 @@ fn cpu_ns(process: u32) -> io::Result<u64> {
 
 /// Finds the peak of the anonymous memory of some processes.
 ///
-/// The kernel only records a peak that includes mapped files.
+/// The memory is sampled, because the kernel's own peak also counts mapped files.
 #[derive(Debug)]
 pub(crate) struct MemoryWatch {
     running: mpsc::Sender<()>,

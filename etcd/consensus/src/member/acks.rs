@@ -11,7 +11,7 @@ use raftwire::raftpb::{Message, MessageType};
 pub(super) struct Acks {
     /// The receiver, the term and the index of the last answer that has accepted entries.
     last: Option<(MemberId, u64, u64)>,
-    /// Whether a message has arrived since then that needs an answer.
+    /// Whether a message that needs an answer has arrived since the last answer.
     is_owed: bool,
 }
 

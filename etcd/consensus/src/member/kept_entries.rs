@@ -10,14 +10,14 @@ use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire_raft::Role;
 
-/// So many bytes of entries stay even if all members have them. A member that joins a young cluster then
+/// This many bytes of entries stay in memory even if all members have them. A member that joins a young cluster then
 /// needs no snapshot.
 const KEPT_BYTES_MIN: u64 = 2 << 20;
 
 impl<S: StateMachine> Member<S> {
-    /// Finds the entries that no member needs. This looks at many entries, so it runs once in a tick.
+    /// Drops the entries that no member needs. The search visits many entries, so it runs only once per tick.
     ///
-    /// It finds none if the operator has asked for more entries than the default.
+    /// Drops nothing if the operator has raised the number of entries above the default.
     pub(super) fn find_unneeded(&mut self) {
         if self.raft.role() == Role::Leader {
             self.everywhere = self.raft.members().iter().map(|it| it.matched).min().unwrap_or(0);

@@ -95,7 +95,7 @@ pub struct Member<S: StateMachine> {
     replayed: u64,
     /// The last applied entry that a follower could not apply. See [`StateMachine::can_replay`].
     unreplayable: u64,
-    /// All members have the entries up to this index, as far as this one knows.
+    /// All members have the entries up to this index, as far as this member knows.
     everywhere: u64,
     /// The entries up to this index need not stay in memory for any member.
     unneeded: u64,

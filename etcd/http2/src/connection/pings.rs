@@ -2,7 +2,7 @@
 //!
 //! Go's gRPC client sends a probe whenever it gets data and no probe is open. So each small response would cost
 //! both sides another wake-up. The client only uses the answer to enlarge its window, and only if it has
-//! received two thirds of that window meanwhile. The answer therefore waits until almost so much is sent, or
+//! received two thirds of that window meanwhile. The answer therefore waits until almost that amount is sent, or
 //! until the next tick of the clock.
 //!
 //! Source: grpc-go `internal/transport/bdp_estimator.go`.
@@ -13,7 +13,7 @@ use bytes::BytesMut;
 /// The payload of a probe.
 pub(super) const PROBE: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
 
-/// A little less than two thirds of the smallest window.
+/// A probe is answered after this much data. It is a little less than two thirds of Go's smallest window.
 pub(super) const PROBED_BYTES: usize = 40 << 10;
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Pings {
 }
 
 impl Pings {
-    /// Answers a ping. A probe waits if it `may_wait`.
+    /// Answers a ping. If `may_wait` is true, the answer to a probe of the bandwidth may be delayed.
     pub(super) fn receive(&mut self, payload: &[u8], may_wait: bool, output: &mut BytesMut) {
         self.release(output);
         if payload != PROBE {

@@ -245,7 +245,7 @@ mod tests {
     fn key() -> impl Strategy<Value = Vec<u8>> {
         // Few different bytes, so that keys have prefixes in common.
         let letters = prop::collection::vec(prop::sample::select(b"\0ab\xff".to_vec()), 0..8);
-        // Each `b` stands for many, so that some keys differ only after their heads.
+        // Each `b` is repeated, so that some keys differ only after their first 8 bytes.
         let widen = |letter| vec![letter; if letter == b'b' { 7 } else { 1 }];
         letters.prop_map(move |letters| letters.into_iter().flat_map(widen).collect())
     }

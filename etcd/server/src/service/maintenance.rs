@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The size of the parts of a snapshot, as in etcd.
 const SNAPSHOT_PART_BYTES: usize = 32 << 10;
 
-/// How many parts another thread reads before it hands them over. Each hand-over wakes two threads.
+/// How many parts of a snapshot one blocking task reads. Each such task wakes two threads.
 const SNAPSHOT_PARTS_AT_ONCE: usize = 8;
 
 /// A commit moves at least so much of the file, if it can move anything.

@@ -86,7 +86,7 @@ enum Long {
 struct Memory(Option<Permit>);
 
 impl Memory {
-    /// Takes a quarter of the budget, or nothing. Reading in parts takes two to four times as long.
+    /// Reserves a quarter of the budget if that is free. Without it the range is read in parts, which is slower.
     fn take(member: &Member) -> Self {
         let budget = &member.budgets.range_mib;
         Self(budget.try_take(budget.size as usize / 4))
@@ -96,7 +96,7 @@ impl Memory {
         self.0.as_ref().map_or(0, Permit::num_permits) << 20
     }
 
-    /// Returns the part that a response of `bytes` needs.
+    /// Returns a permit for a response of `bytes`. The other reserved memory is freed when `self` is dropped.
     fn keep(&mut self, bytes: usize) -> Option<Permit> {
         let all = self.0.as_mut()?;
         all.split(((bytes >> 20) + 1).min(all.num_permits()))

@@ -65,7 +65,7 @@ impl Spares {
         Self { maker, background }
     }
 
-    /// Orders the next spare once a quarter of the current segment is `used`.
+    /// Asks the thread for the next segment once `used` reaches a quarter of the current segment.
     pub(super) fn report_used(&mut self, used: u64) {
         if let Some(background) = &mut self.background
             && used >= self.maker.bytes / 4

@@ -1,7 +1,7 @@
 //! Decides when the log writes zeros ahead of its records.
 //!
 //! The first write to a reserved block also changes the file system's journal, and its fsync takes about twice
-//! as long. Zeros pay that price once for many small batches. But each byte of the log is then written twice,
+//! as long. One write of zeros does that for many small batches. But each byte of the log is then written twice,
 //! so large batches get none.
 
 /// Batches up to this average size get zeros.
@@ -10,7 +10,7 @@ const SMALL_BYTES: usize = 6 << 10;
 /// How many zeros follow a batch. They delay it by a fraction of a millisecond.
 const AHEAD_BYTES: u64 = 256 << 10;
 
-/// How many recent batches the average stands for.
+/// The average size of a batch is taken over about this many batches.
 const RECENT_BATCHES: usize = 8;
 
 #[derive(Debug, Default)]

@@ -32,7 +32,7 @@ const KEY_AT: usize = PREFIX_BYTES + 2;
 /// The first bytes of each value say how often its client has put the key.
 pub(super) const COUNT_BYTES: usize = 8;
 
-/// A compaction begins when this part of a turn is over.
+/// A compaction begins after the length of a turn divided by this number.
 const COMPACTION_PART: u32 = 4;
 
 /// How long a run lasts.

@@ -115,7 +115,7 @@ impl Cluster {
             self.compare(&members, revision).await?;
             Ok(peak_bytes.iter().sum())
         };
-        // The operations take a slow contender some times as long as a turn.
+        // A slow contender may need several times the length of a turn for these operations.
         in_time(4 * length, prepare).await.map_err(|fault| self.failed(fault))
     }
 
@@ -156,7 +156,7 @@ impl Cluster {
         Ok(Measured::new(&run, used.collect(), peak_bytes))
     }
 
-    /// Returns a connection of root to each member, and the clients of the load.
+    /// Returns a connection to each member as the user root, and the clients of the load.
     async fn connect(&mut self, seed: u64) -> Result<(Vec<Channel>, Clients), Fault> {
         let mut token = None;
         if self.load.has_users {

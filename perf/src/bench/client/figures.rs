@@ -12,13 +12,13 @@ use crate::bench::scratch::DISK;
 use crate::bench::turn::{FEW_SAMPLES_BEYOND_MIN, Turn, set_percentiles, summarize};
 use crate::bench::usage::Used;
 
-/// The name of the threads that a member has more of on a host with more cores.
+/// The name of the threads whose number grows with the cores of the host.
 const MULTIPLIED: &str = "clients";
 
 /// With fewer clients the batches are small, and the threads are far from their limit.
 const CEILING_CLIENTS_MIN: u32 = 256;
 
-/// One measured run, with what each member has used. The leader is the first.
+/// One measured run, with the resources that each member has used. The leader comes first.
 pub(super) struct Measured {
     turn: Turn,
     used: Vec<Used>,

@@ -55,7 +55,7 @@ pub(super) struct Caches {
     watches: Vec<(Call, Cache)>,
 }
 
-/// What the events of one watch have said so far.
+/// The state that one watch has learned from its events.
 struct Cache {
     revision: i64,
     stored: Vec<Stored>,
@@ -198,7 +198,7 @@ impl Position {
         }
     }
 
-    /// Checks a page, and moves behind it.
+    /// Checks a page, and advances the position to the next page.
     fn advance(&mut self, page: RangeResponse, objects: &Objects) -> Result<(), Fault> {
         let left = objects.count() - self.listed;
         let found = (page.kvs.len(), page.count, page.more);

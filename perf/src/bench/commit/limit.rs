@@ -18,7 +18,7 @@ use crate::bench::scratch::Scratch;
 
 const PAGE_BYTES: usize = 4 << 10;
 const FILE_BYTES_MIN: usize = 1 << 20;
-/// Larger batches are no faster.
+/// The largest batch that is written. A larger batch would not be faster.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
 pub(super) fn about() -> About {

@@ -32,7 +32,7 @@ const AGAINST: (u32, Duration) = (3, Duration::from_millis(300));
 /// One proposer needs about 700 operations per second for a p99.
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 
-/// The bare fsync is steady, and gets only this part of the time of a turn.
+/// The bare fsync runs for the length of a turn divided by this number, because its results vary little.
 const LIMIT_PART: u32 = 5;
 
 /// States of this size are compared quickly, and proposers rarely put the same key.

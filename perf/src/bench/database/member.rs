@@ -16,7 +16,7 @@ use crate::bench::usage::{MemoryWatch, Usage};
 use crate::grpc::Channel;
 use crate::member::{Addresses, founder_flags};
 
-/// Transactions with so many objects fill a member faster than single puts.
+/// Transactions with this many objects fill a member faster than single puts.
 pub(super) const BATCH_OBJECTS: usize = 16;
 /// The last objects are put one by one, so that a restart finds the log of an ordinary member.
 /// This is more than twice the distance of etcd's snapshots.

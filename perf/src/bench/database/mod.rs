@@ -31,7 +31,7 @@ use options::Data;
 pub(crate) use options::Options;
 use upkeep::Upkeep;
 
-/// Only the puts into a quiet member run for a fixed time.
+/// The default plan. Its duration applies only to the puts into a quiet member.
 const QUIET_PUTS: (u32, Duration) = (3, Duration::from_secs(3));
 
 /// The store needs this many keys for a scan, and gets as many events.

@@ -32,7 +32,7 @@ pub(crate) struct Options {
 /// What one member holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Data {
-    /// The input of its rows.
+    /// The name of this amount of data, in the column `input` of the report.
     pub(super) name: String,
     pub(super) objects: usize,
     /// False if only the restart is measured.

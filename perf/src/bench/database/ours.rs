@@ -64,7 +64,7 @@ impl Ours {
             (BOLT_COMPACTION, _) => {
                 operations -= count / KEPT;
                 let database = self.database.as_ref().ok_or("no database is open")?;
-                // A member does this at its start.
+                // A member verifies its file at its start, so this time does not count for the compaction.
                 database.verify()?;
                 timed(|| compact(database, count))?
             }

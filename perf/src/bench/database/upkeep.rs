@@ -23,10 +23,10 @@ use crate::grpc::{Channel, frame};
 pub(super) const PUTS_PER_SECOND: u64 = 2000;
 pub(super) const CLIENTS: usize = 64;
 
-/// Before a compaction, one of so many objects gets a new version.
+/// Before a compaction, one in this many objects gets a new version.
 const REPLACED_ONE_IN: usize = 20;
 
-/// A short upkeep is repeated for a p99, up to so many times as often as planned.
+/// Too few puts give no p99. So a short compaction or snapshot gets up to this many times the planned repetitions.
 const REPETITIONS_FACTOR_MAX: u32 = 5;
 
 /// What the member does beside the puts.

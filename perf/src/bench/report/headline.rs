@@ -66,7 +66,7 @@ pub(super) fn title(report: &Report) -> String {
     format!("{doubt}raftwire {verb} {} {unit}{relation}", figure(ours))
 }
 
-/// Returns a sentence on the promises that the run has a figure for.
+/// Returns a sentence that says how many of the measured promises are met.
 pub(super) fn promises(report: &Report) -> Option<String> {
     let count = |outcome| report.verdicts.iter().filter(|it| it.outcome == outcome).count();
     match (count(Outcome::Met), count(Outcome::NotMet)) {

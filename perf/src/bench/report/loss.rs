@@ -20,7 +20,7 @@ pub(crate) struct Loss {
     pub(crate) theirs: f64,
 }
 
-/// The compared figures, their words, and the factor below which a difference is chance.
+/// Each compared metric, its name in sentences, and the smallest factor that counts as a real difference.
 const COMPARED: [(&Measure, &str, f64); 11] = [
     (&TIME, "time", 1.05),
     (&RATE, "rate", 1.05),
@@ -29,7 +29,7 @@ const COMPARED: [(&Measure, &str, f64); 11] = [
     (&P99, "p99", 1.1),
     (&CPU, "CPU", 1.05),
     (&ALLOCATIONS, "allocations", 1.0),
-    // Each system call finds more or fewer bytes by chance.
+    // The number of system calls varies by chance, with the bytes that each call finds.
     (&SYSCALLS, "system calls", 1.1),
     (&WRITTEN, "bytes written", 1.05),
     (&SAME_WORK_MEMORY, "memory", 1.05),
@@ -39,7 +39,7 @@ const COMPARED: [(&Measure, &str, f64); 11] = [
 /// Medians that differ by more than this factor count even if the ranges overlap.
 const LARGE_FACTOR: f64 = 1.25;
 
-/// A pool that grows once more is no difference.
+/// The smallest difference in allocations that counts. A pool may grow once more by chance.
 const ALLOCATIONS_SPREAD: f64 = 0.01;
 
 /// Compares raftwire with each other contender of the run, and with the better version of etcd.
@@ -48,7 +48,7 @@ pub(super) fn losses(rows: &[Row]) -> Vec<Loss> {
     for row in rows.iter().filter(|row| row.contender == OURS) {
         for against in [ETCD, TONIC, PLAIN] {
             losses.extend(COMPARED.iter().filter_map(|&(measure, _, spread)| {
-                // Only etcd does the same work and keeps as much. Clients have a fairer figure.
+                // Memory is compared only with etcd, which stores the same data. Rows of clients use the memory for the same work.
                 if *measure == MEMORY && (against != ETCD || row.get(&SAME_WORK_MEMORY).is_some()) {
                     return None;
                 }

@@ -210,7 +210,7 @@ pub(crate) mod tests {
         report
     }
 
-    /// A real report with etcd, concluded again.
+    /// Returns a published report with etcd. Its verdicts and losses are computed again.
     pub(crate) fn published() -> Report {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-25.json");
         let mut report = Report { notes: Vec::new(), ..Report::read(path.as_ref()).unwrap() };

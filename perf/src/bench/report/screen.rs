@@ -10,7 +10,7 @@ const LABEL_COLUMNS: usize = 45;
 const FIGURE_COLUMNS: usize = 11;
 
 const BAR_COLUMNS: f64 = 72.0;
-/// One for each step of a commit. Neighbours differ clearly.
+/// The character that draws each step of a commit. Neighbouring characters are easy to tell apart.
 const BAR_SIGNS: [char; 6] = ['.', '>', 'w', '#', '<', '+'];
 
 /// More lines of losses would push the answers off the screen.

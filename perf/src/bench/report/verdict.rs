@@ -46,7 +46,7 @@ impl Promise {
     fn is_about(&self, row: &Row) -> bool {
         row.part == self.part
             && row.contender == self.contender
-            // Such a row is a detail of another one, and has none of its figures.
+            // A row for a thread has only that thread's CPU time, so no promise applies to it.
             && row.operation != THREADS
             && (row.medium == TLS) == (self.medium == TLS)
     }

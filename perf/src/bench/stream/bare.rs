@@ -55,7 +55,7 @@ pub(crate) struct Head {
     index: u64,
     entries: u64,
     payload_bytes: u64,
-    /// Only the sender has them.
+    /// The payloads. They are empty on the receiving side.
     payloads: Vec<Bytes>,
 }
 
@@ -164,7 +164,7 @@ impl Connection {
         })
     }
 
-    /// Writes what is queued, reads once, and passes the complete messages to `stub`.
+    /// Writes the queued messages, reads from the socket once, and passes each complete message to `stub`.
     fn turn(&mut self, stub: &Stub<Head>) -> io::Result<()> {
         self.sender.flush(&self.socket)?;
         let payload_bytes = usize::try_from(self.head.payload_bytes).map_err(io::Error::other)?;

@@ -28,7 +28,7 @@ fn kept_after_ticks(cluster: &mut Cluster, absent: u64) -> Vec<u64> {
 fn all_members_keep_the_entries_that_one_of_them_lacks() {
     let mut cluster = Cluster::new(3);
     assert_eq!(commit_large(&mut cluster, 3)[..2], [40, 40]);
-    // Once it has them, 2 MiB are left.
+    // Once member 3 has caught up, each member keeps only 2 MiB of entries.
     assert_eq!(kept_after_ticks(&mut cluster, 0), [20; 3]);
 }
 
