@@ -6,7 +6,7 @@ use crate::edit::{BUFFER_BYTES, Editor};
 use crate::file::open_file;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
 use crate::page::{self, Content, HEADER_BYTES, Page, u64_at};
-use crate::scan::{Depth, scan};
+use crate::scan::{self, Depth, scan};
 use crate::shrink::Sweep;
 use crate::snapshot::Version;
 use crate::space::{Run, Space};
@@ -15,8 +15,9 @@ use crate::sums::sum_of;
 use crate::tree::{BUCKET_BYTES, Tree, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
 use std::collections::VecDeque;
+use std::mem;
 use std::path::Path;
-use std::sync::atomic::{Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// bbolt's limits.
@@ -29,6 +30,8 @@ const PAGE_BYTES_MAX: u32 = 65536;
 const CUT_BYTES_MIN: u64 = 1 << 20;
 /// The most that is cut off at a time, because the file system needs time for each part of a file.
 const CUT_BYTES_MAX: u64 = 64 << 20;
+/// The most that one system call cuts off. A disk that discards the freed blocks serves no other file meanwhile.
+const CUT_STEP_BYTES: u64 = 1 << 20;
 
 /// The settings of a [`Database`].
 #[derive(Clone, Debug)]
@@ -48,7 +51,8 @@ pub struct Options {
     /// Whether opening for writing brings the file into the system's cache, in large pieces. False by default.
     ///
     /// Set it if all data is read next. From a cold cache, the order of the file is several times as fast
-    /// as that of the keys.
+    /// as that of the keys. Damage to the header of a leaf may then show only at the first read, commit or
+    /// [`verify`](Database::verify).
     pub reads_ahead: bool,
 }
 
@@ -64,6 +68,10 @@ pub struct Database {
     store: Arc<Store>,
     current: Mutex<Arc<Version>>,
     writer: Mutex<Writer>,
+    /// The number of pages that the last commit uses.
+    used_pages: AtomicU64,
+    /// Whether the writer's map and `used_pages` still lack the further pages of some leaves.
+    has_guesses: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -108,7 +116,7 @@ impl Database {
         // If the sync of this page failed, only the system's cache has it, and another sync does not
         // write it.
         write_meta(&*file, &meta)?;
-        let depth = if options.reads_ahead { Depth::WarmHeaders } else { Depth::Headers };
+        let depth = if options.reads_ahead { Depth::Guesses } else { Depth::Headers };
         Self::at(file, meta, options, depth)
     }
 
@@ -138,10 +146,11 @@ impl Database {
         let store =
             Store::new(file, meta.page_bytes as usize, meta.page_count, options.cache_bytes);
         let store = Arc::new(store);
-        let scan = scan(&store, &meta, if options.is_nested { Depth::All } else { depth })?;
+        let depth = if options.is_nested { Depth::All } else { depth };
+        let scan = scan(&store, &meta, depth)?;
         let free_list_pages = scan.free_list.map_or(0, |(_, count)| count);
         let used_pages = scan.space.used() - u64::from(free_list_pages);
-        let current = Arc::new(Version { store: store.clone(), meta, used_pages });
+        let current = Arc::new(Version { store: store.clone(), meta });
         let old = scan.free_list.map(|pages| (Arc::downgrade(&current), vec![pages]));
         let writer = Writer {
             space: scan.space,
@@ -152,7 +161,13 @@ impl Database {
             seal: meta.seal,
             has_failed: false,
         };
-        Ok(Self { store, current: Mutex::new(current), writer: Mutex::new(writer) })
+        Ok(Self {
+            store,
+            current: Mutex::new(current),
+            writer: Mutex::new(writer),
+            used_pages: used_pages.into(),
+            has_guesses: (depth == Depth::Guesses).into(),
+        })
     }
 
     /// Returns a view of the last commit. It never changes.
@@ -227,10 +242,10 @@ impl Database {
         write_meta(&*self.store.file, &meta)?;
         writer.has_failed = false;
 
-        let used_pages = before.used_pages + page_sum(&written);
-        let used_pages = used_pages.saturating_sub(page_sum(&freed));
+        let used_pages = self.used_pages.load(Ordering::Relaxed) + page_sum(&written);
+        self.used_pages.store(used_pages.saturating_sub(page_sum(&freed)), Ordering::Relaxed);
         writer.old.push_back((Arc::downgrade(&before), freed));
-        let version = Version { store: self.store.clone(), meta, used_pages };
+        let version = Version { store: self.store.clone(), meta };
         *self.current() = Arc::new(version);
         writer.cut_file(&self.store, page_count);
         Ok(())
@@ -275,20 +290,40 @@ impl Database {
     }
 
     fn writer(&self) -> Result<MutexGuard<'_, Writer>, Error> {
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        if writer.has_failed { Err(Error::Failed) } else { Ok(writer) }
+        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        if writer.has_failed {
+            return Err(Error::Failed);
+        }
+        if self.has_guesses.load(Ordering::Acquire) {
+            let (space, end) = (mem::replace(&mut writer.space, Space::new()), self.page_count());
+            let before = space.used();
+            writer.has_failed = true;
+            writer.space = scan::finish(&self.store, space, end)?;
+            writer.has_failed = false;
+            self.used_pages.fetch_add(writer.space.used() - before, Ordering::Relaxed);
+            self.has_guesses.store(false, Ordering::Release);
+        }
+        Ok(writer)
+    }
+
+    fn page_count(&self) -> u64 {
+        self.current().meta.page_count
     }
 
     /// Returns the size of the file in bytes, without free pages at its end.
     #[must_use]
     pub fn size(&self) -> u64 {
-        self.current().meta.page_count * self.store.page_bytes as u64
+        self.page_count() * self.store.page_bytes as u64
     }
 
     /// Returns the size of the pages that the last commit uses, in bytes.
     #[must_use]
     pub fn size_in_use(&self) -> u64 {
-        self.current().used_pages * self.store.page_bytes as u64
+        if self.has_guesses.load(Ordering::Acquire) {
+            // After an error the size is too low, and the next commit fails.
+            drop(self.writer());
+        }
+        self.used_pages.load(Ordering::Relaxed) * self.store.page_bytes as u64
     }
 
     fn current(&self) -> MutexGuard<'_, Arc<Version>> {
@@ -319,9 +354,13 @@ impl Writer {
         self.file_bytes = self.file_bytes.max(used_bytes);
         if self.file_bytes - used_bytes >= CUT_BYTES_MIN {
             let file_bytes = used_bytes.max(self.file_bytes.saturating_sub(CUT_BYTES_MAX));
-            // If this fails, the file only stays longer than necessary.
-            if store.file.truncate(file_bytes).is_ok() {
-                self.file_bytes = file_bytes;
+            while self.file_bytes > file_bytes {
+                let next = file_bytes.max(self.file_bytes.saturating_sub(CUT_STEP_BYTES));
+                // If this fails, the file only stays longer than necessary.
+                if store.file.truncate(next).is_err() {
+                    return;
+                }
+                self.file_bytes = next;
             }
         }
     }

@@ -28,6 +28,18 @@ pub trait File: Send + Sync + fmt::Debug {
     /// An I/O error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// Returns `count` bytes at `offset`, or fewer at the end of the file. A file may save the work of zeroing them first.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error.
+    fn read_new_at(&self, count: usize, offset: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; count];
+        let read = self.read_at(&mut bytes, offset)?;
+        bytes.truncate(read);
+        Ok(bytes)
+    }
+
     /// Reads bytes at `offset` without waiting for the disk. Returns their number.
     ///
     /// The read ends at the first byte that is not in memory.
@@ -128,6 +140,20 @@ impl File for std::fs::File {
             }
         }
         Ok(read)
+    }
+
+    fn read_new_at(&self, count: usize, offset: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(count);
+        while bytes.len() < count {
+            let offset = offset + bytes.len() as u64;
+            match rustix::io::pread(self, rustix::buffer::spare_capacity(&mut bytes), offset) {
+                Ok(0) => break,
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        bytes.truncate(count);
+        Ok(bytes)
     }
 
     #[cfg(target_os = "linux")]

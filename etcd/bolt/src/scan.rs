@@ -2,11 +2,12 @@
 //!
 //! The branches name all pages at which a node begins. Only the header of a leaf tells whether the
 //! leaf continues in the pages after it. So opening a database reads all branches, and the headers
-//! of the leaves before a gap. That takes a second or less for each 10 GB.
+//! of the leaves before a gap. That takes a second or less for each 10 GB. If all leaves are read next anyway,
+//! their readers see most of these headers, and [`finish`] reads only the others.
 
 use crate::Error;
 use crate::meta::{Meta, NO_FREE_LIST};
-use crate::page::{Content, Page};
+use crate::page::{Content, Page, SHARED_LEAF_BYTES_MAX};
 use crate::space::{Run, Space};
 use crate::store::Store;
 use crate::tree::{Root, Tree};
@@ -40,13 +41,14 @@ pub(crate) enum Depth {
     Branches,
     /// Branches, and the headers of leaves.
     Headers,
-    /// Like `Headers`. The scan also brings the file into the system's cache in large pieces.
-    WarmHeaders,
+    /// Branches, and the headers of leaves that may be large. The scan guesses the lengths of the other leaves, so
+    /// [`finish`] must follow. It also brings the file into the system's cache in large pieces.
+    Guesses,
     /// All pages. The scan checks each of them.
     All,
 }
 
-/// The size of a piece that [`Depth::WarmHeaders`] reads.
+/// The size of a piece that [`Depth::Guesses`] reads.
 const WARM_BYTES: usize = 1 << 20;
 
 /// Finds the pages that a commit uses.
@@ -71,9 +73,6 @@ pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Err
             store.add_old_node(node.id);
         }
         scan.take(node.id, 1)?;
-        if node.level == Some(0) && !node.has_buckets {
-            continue;
-        }
         let page = store.page(node.id, end)?;
         let level = match node.level {
             Some(level) => level,
@@ -90,6 +89,10 @@ pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Err
                         nodes.push(Node::root(id, is_full));
                     }
                 }
+                Content::Child(leaf) if level == 1 && !node.has_buckets => {
+                    store.add_old_node(leaf);
+                    scan.take(leaf, 1)?;
+                }
                 Content::Child(id) => nodes.push(Node {
                     id,
                     level: Some(level - 1),
@@ -105,23 +108,21 @@ pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Err
         }
     }
 
-    if is_full || depth == Depth::Branches {
-        return Ok(scan);
+    match depth {
+        Depth::Headers => scan.take_further_pages(store, |_| true)?,
+        Depth::Guesses => scan.guess_lengths(store)?,
+        Depth::Branches | Depth::All => {}
     }
-    let mut piece = (depth == Depth::WarmHeaders).then(|| vec![0; WARM_BYTES]);
-    let mut warm_end = 0;
-    for id in (2..end.saturating_sub(1)).filter(|&id| store.is_old_node(id)) {
-        if let Some(piece) = piece.as_mut().filter(|_| id >= warm_end) {
-            warm_end = id + (WARM_BYTES / store.page_bytes) as u64;
-            store.warm(id, warm_end.min(end) - 1, piece)?;
-        }
-        if !scan.space.is_used(id + 1) {
-            let overflow = store.header(id, end)?.overflow;
-            scan.take(id + 1, overflow)?;
-            store.lengths.add((id, overflow + 1));
-        }
-    }
+    scan.space.rebuild();
     Ok(scan)
+}
+
+/// Adds the further pages of the leaves to the result of a scan with [`Depth::Guesses`].
+pub(crate) fn finish(store: &Store, space: Space, end: u64) -> Result<Space, Error> {
+    let mut scan = Scan { space, free_list: None, end };
+    scan.take_further_pages(store, |id| store.lengths.is_guessed(id))?;
+    scan.space.rebuild();
+    Ok(scan.space)
 }
 
 impl Node {
@@ -145,6 +146,52 @@ impl Node {
 }
 
 impl Scan {
+    /// Takes the further pages of the nodes before a gap. Reads the header of each node whose length `is_unknown`.
+    fn take_further_pages(
+        &mut self,
+        store: &Store,
+        is_unknown: impl Fn(u64) -> bool,
+    ) -> Result<(), Error> {
+        for id in (2..self.end.saturating_sub(1)).filter(|&id| store.is_old_node(id)) {
+            if self.space.is_used(id + 1) {
+                continue;
+            }
+            if is_unknown(id) {
+                self.take_by_header(store, id)?;
+            } else {
+                self.take(id + 1, store.lengths.get(id) - 1)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_by_header(&mut self, store: &Store, id: u64) -> Result<(), Error> {
+        let overflow = store.header(id, self.end)?.overflow;
+        self.take(id + 1, overflow)?;
+        store.lengths.confirm((id, overflow + 1));
+        store.lengths.add((id, overflow + 1));
+        Ok(())
+    }
+
+    /// Assumes that a node fills a short gap after it. Reads the headers of the nodes before long gaps.
+    fn guess_lengths(&mut self, store: &Store) -> Result<(), Error> {
+        let pages_max = u32::try_from(SHARED_LEAF_BYTES_MAX / store.page_bytes).unwrap_or_default();
+        let (mut piece, mut warm_end) = (vec![0; WARM_BYTES], 0);
+        for id in (2..self.end.saturating_sub(1)).filter(|&id| store.is_old_node(id)) {
+            if id >= warm_end {
+                warm_end = id + (WARM_BYTES / store.page_bytes) as u64;
+                store.warm(id, warm_end.min(self.end) - 1, &mut piece)?;
+            }
+            let ends_gap = |page| page >= self.end || self.space.is_used(page);
+            match (1..=pages_max.max(1)).find(|pages| ends_gap(id + u64::from(*pages))) {
+                Some(1) => {}
+                Some(pages) => store.lengths.guess((id, pages)),
+                None => self.take_by_header(store, id)?,
+            }
+        }
+        Ok(())
+    }
+
     fn check_free(&self, page: u64) -> Result<(), Error> {
         if self.space.is_used(page) {
             return Err(Error::InvalidPage { page, problem: "used twice" });
@@ -155,7 +202,7 @@ impl Scan {
     fn take(&mut self, page: u64, count: u32) -> Result<(), Error> {
         let problem = if page.saturating_add(u64::from(count)) > self.end {
             "outside of the file"
-        } else if !self.space.take(page, count) {
+        } else if !self.space.mark(page, count) {
             "used twice"
         } else {
             return Ok(());

@@ -16,8 +16,6 @@ use std::sync::Arc;
 pub(crate) struct Version {
     pub(crate) store: Arc<Store>,
     pub(crate) meta: Meta,
-    /// The number of pages that this state uses.
-    pub(crate) used_pages: u64,
 }
 
 /// The state of a database after one commit. Clones are cheap.

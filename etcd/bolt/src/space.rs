@@ -115,6 +115,14 @@ impl Space {
     /// Marks pages as used. Returns false, and may mark a part of them, if one is used already.
     #[must_use]
     pub(crate) fn take(&mut self, page: u64, count: u32) -> bool {
+        let were_free = self.mark(page, count);
+        self.update_tree(page, count);
+        were_free
+    }
+
+    /// Does what [`take`](Self::take) does, several times as fast. Call [`rebuild`](Self::rebuild) before the next search.
+    #[must_use]
+    pub(crate) fn mark(&mut self, page: u64, count: u32) -> bool {
         while page + u64::from(count) > u64::from(self.capacity()) {
             self.grow(2 * self.words.len());
         }
@@ -133,11 +141,13 @@ impl Space {
             return false;
         }
         self.used = self.used.saturating_sub(u64::from(count));
-        self.update(page, count, |word, bits| {
+        let were_used = self.update(page, count, |word, bits| {
             let were_used = *word & bits == bits;
             *word &= !bits;
             were_used
-        })
+        });
+        self.update_tree(page, count);
+        were_used
     }
 
     /// Changes the words of some pages until `change` returns false.
@@ -151,6 +161,15 @@ impl Space {
             if !change(&mut self.words[word], mask) {
                 return false;
             }
+            page += bits;
+        }
+        true
+    }
+
+    /// Updates the nodes above the words of some pages.
+    fn update_tree(&mut self, page: u64, count: u32) {
+        for word in page / 64..(page + u64::from(count)).div_ceil(64) {
+            let word = usize::try_from(word).expect("the map fits into memory");
             let mut node = self.words.len() + word;
             self.nodes[node] = FreeRuns::of_word(self.words[word]);
             let mut pages = WORD_PAGES;
@@ -159,9 +178,7 @@ impl Space {
                 self.nodes[node] = self.nodes[2 * node].join(self.nodes[2 * node + 1], pages);
                 pages *= 2;
             }
-            page += bits;
         }
-        true
     }
 
     fn capacity(&self) -> u32 {
@@ -170,6 +187,12 @@ impl Space {
 
     fn grow(&mut self, words: usize) {
         self.words.resize(words, 0);
+        self.rebuild();
+    }
+
+    /// Computes the whole tree from the words.
+    pub(crate) fn rebuild(&mut self) {
+        let words = self.words.len();
         self.nodes = vec![FreeRuns::default(); 2 * words];
         for (node, &word) in self.nodes[words..].iter_mut().zip(&self.words) {
             *node = FreeRuns::of_word(word);

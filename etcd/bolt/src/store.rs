@@ -191,6 +191,7 @@ impl Store {
         }
         let header = self.checked_header(id, end, &bytes)?;
         let pages = header.overflow.saturating_add(1);
+        self.lengths.confirm((id, pages));
         let node_bytes = self.page_bytes.saturating_mul(pages as usize);
         if pages > 1 {
             if (id + 1..id + u64::from(pages)).any(|page| self.is_old_node(page)) {
@@ -212,9 +213,9 @@ impl Store {
 
     /// Reads `count` bytes from the start of a page, or fewer at the end of the file.
     pub(crate) fn read(&self, id: u64, count: usize, on_miss: OnMiss) -> Result<Bytes, Error> {
-        let mut bytes = vec![0; count];
         let offset = id.saturating_mul(self.page_bytes as u64);
         if on_miss == OnMiss::Fail && self.has_cached_reads.load(Relaxed) {
+            let mut bytes = vec![0; count];
             match self.file.read_cached_at(&mut bytes, offset) {
                 Ok(read) if read == count => return Ok(bytes.into()),
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {
@@ -224,9 +225,7 @@ impl Store {
                 Ok(_) | Err(_) => return Err(Error::NotCached),
             }
         }
-        let read = self.file.read_at(&mut bytes, offset)?;
-        bytes.truncate(read);
-        Ok(bytes.into())
+        Ok(self.file.read_new_at(count, offset)?.into())
     }
 
     /// Fills `buffer` from the page `first` on. Does nothing if the page `last` is in the system's cache.

@@ -1,6 +1,6 @@
 //! A page that has changed on the disk is found, and no other page is blamed.
 
-use crate::model::{Model, options};
+use crate::model::{Model, options, read};
 use raftwire_bolt::{Batch, Database, Error, Options};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -116,4 +116,29 @@ fn commits_do_not_look_like_damage() {
     let path = dir.path().join("copy");
     io::copy(&mut database.snapshot().reader(), &mut fs::File::create(&path).unwrap()).unwrap();
     assert!(open(&path).verify().unwrap(), "a copy has the seal");
+}
+
+#[test]
+fn reading_ahead_finds_the_same_pages_whichever_leaves_were_read() {
+    for seed in 0..4 {
+        let (dir, mut model) = (tempfile::tempdir().unwrap(), Model::new(seed));
+        let mut options = options(seed / 2);
+        (options.is_nested, options.reads_ahead) = (false, true);
+        let mut used = None;
+        for _ in 0..12 {
+            let database = Database::open(&dir.path().join("db"), &options).unwrap();
+            if let Some(bucket) = database.snapshot().bucket(model.name().as_bytes()).unwrap() {
+                bucket
+                    .range(..)
+                    .take(model.random.usize(..500))
+                    .for_each(|item| drop(item.unwrap()));
+            }
+            if model.random.bool() {
+                assert!(used.is_none_or(|used| used == database.size_in_use()), "seed {seed}");
+            }
+            (0..3).for_each(|_| database.commit(model.change()).unwrap());
+            assert!(database.verify().unwrap() && read(&database.snapshot()) == model.buckets);
+            used = Some(database.size_in_use());
+        }
+    }
 }
