@@ -176,6 +176,11 @@ pub trait File: Send + fmt::Debug {
         self.truncate(length)
     }
 
+    /// Returns true if the file was removed, and has no other hard link. The default is false.
+    fn has_no_name(&self) -> bool {
+        false
+    }
+
     /// Sets the path for error messages after the file was renamed.
     fn renamed(&mut self, path: &Path);
 }

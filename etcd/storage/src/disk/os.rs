@@ -21,7 +21,7 @@ use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The file system of the operating system.
@@ -226,18 +226,9 @@ impl File for OsFile {
     fn read_at(&self, offset: u64, count: usize) -> Result<Vec<u8>, DiskError> {
         // Do not allocate more than the file has.
         let rest = self.length()?.saturating_sub(offset);
-        let mut bytes = vec![0; count.min(usize::try_from(rest).unwrap_or(usize::MAX))];
-        let mut read = 0;
-        while read < bytes.len() {
-            match self.file.read_at(&mut bytes[read..], offset + read as u64) {
-                Ok(0) => break,
-                Ok(count) => read += count,
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.error(DiskOperation::Read, error)),
-            }
-        }
-        bytes.truncate(read);
-        Ok(bytes)
+        let count = count.min(usize::try_from(rest).unwrap_or(usize::MAX));
+        raftwire_bolt::File::read_new_at(&self.file, count, offset)
+            .map_err(|error| self.error(DiskOperation::Read, error))
     }
 
     fn write_whole_blocks(&mut self) {
@@ -272,6 +263,10 @@ impl File for OsFile {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.truncate(length),
             allocated => allocated.map_err(|error| self.error(DiskOperation::Write, error)),
         }
+    }
+
+    fn has_no_name(&self) -> bool {
+        self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
     fn renamed(&mut self, path: &Path) {

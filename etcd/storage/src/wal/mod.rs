@@ -48,6 +48,7 @@ mod open;
 mod options;
 mod reader;
 mod record;
+mod removed;
 mod repair;
 mod replay;
 mod segment;

@@ -164,7 +164,7 @@ impl EncodedFields {
 
     #[allow(clippy::cast_possible_truncation, reason = "each byte of a varint has seven bits")]
     #[inline(always)]
-    fn varint(mut self, mut value: u64) -> Self {
+    fn varint(&mut self, mut value: u64) -> &mut Self {
         while value >= 0x80 {
             self.bytes[self.len] = value as u8 | 0x80;
             self.len += 1;
@@ -177,28 +177,31 @@ impl EncodedFields {
 
     /// Adds field `number` (up to 15) with a varint.
     #[inline(always)]
-    fn number(self, number: u64, value: u64) -> Self {
+    fn number(&mut self, number: u64, value: u64) -> &mut Self {
         self.varint(number << 3).varint(value)
     }
 
     /// Adds the key and the length of field `number` (up to 15) with bytes.
-    fn length(self, number: u64, len: usize) -> Self {
-        self.varint(number << 3 | 2).varint(len as u64)
+    fn length(&mut self, number: u64, len: usize) {
+        self.varint(number << 3 | 2).varint(len as u64);
     }
 
     /// Encodes an entry without the bytes of its data. Like etcd up to 3.6, it writes zeros too.
     pub(super) fn entry(entry: &EntryRef<'_>) -> Self {
         // Protobuf sign-extends an enum.
         let kind = i64::from(entry.entry_type.0).cast_unsigned();
-        let fields = Self::new().number(1, kind).number(2, entry.term).number(3, entry.index);
-        match entry.data {
-            Some(data) => fields.length(4, data.len()),
-            None => fields,
+        let mut fields = Self::new();
+        fields.number(1, kind).number(2, entry.term).number(3, entry.index);
+        if let Some(data) = entry.data {
+            fields.length(4, data.len());
         }
+        fields
     }
 
     pub(super) fn hard_state(state: HardState) -> Self {
-        Self::new().number(1, state.term).number(2, state.vote.0).number(3, state.commit)
+        let mut fields = Self::new();
+        fields.number(1, state.term).number(2, state.vote.0).number(3, state.commit);
+        fields
     }
 
     pub(super) fn as_slice(&self) -> &[u8] {
@@ -208,11 +211,11 @@ impl EncodedFields {
 
 /// Appends a record in its frame to `out`. Its data is the concatenation of `parts`.
 pub(super) fn put(out: &mut AlignedBuffer, kind: RecordKind, crc: u32, parts: &[&[u8]]) {
-    let mut fields =
-        EncodedFields::new().number(1, kind.0.cast_unsigned()).number(2, u64::from(crc));
+    let mut fields = EncodedFields::new();
+    fields.number(1, kind.0.cast_unsigned()).number(2, u64::from(crc));
     let data_bytes = parts.iter().map(|part| part.len()).sum::<usize>();
     if kind != RecordKind::CRC {
-        fields = fields.length(3, data_bytes);
+        fields.length(3, data_bytes);
     }
     let lengths = Lengths::of_record(fields.len + data_bytes);
     out.extend(&lengths.encode());

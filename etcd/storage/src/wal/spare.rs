@@ -1,13 +1,14 @@
-//! Creates the next segment in advance, and closes removed ones.
+//! Creates the next segment in advance, and frees removed ones.
 //!
 //! A file system needs up to a tenth of a second to reserve or to free the blocks of a segment. So another
 //! thread does that. A spare has the name `0.tmp` or `1.tmp` until the log uses it.
 
+use super::removed::Removed;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 
 /// Which thread prepares spare segments.
@@ -47,7 +48,7 @@ struct Background {
 
 enum Work {
     Make,
-    Close(Box<dyn File>),
+    Free(Box<dyn File>),
 }
 
 impl Spares {
@@ -85,15 +86,15 @@ impl Spares {
         })
     }
 
-    /// Removes a segment. The file system frees its blocks when the thread closes the file.
+    /// Removes a segment. The thread frees its blocks later.
     pub(super) fn remove(&self, path: &Path) -> Result<(), DiskError> {
         let disk = &self.maker.disk;
         let Some(background) = &self.background else { return disk.remove_if_exists(path) };
-        let open = disk.open_to_read(path);
+        let open = disk.open(path).or_else(|_| disk.open_to_read(path));
         disk.remove_if_exists(path)?;
         if let Ok(file) = open {
             // Without the thread, the file is closed here.
-            let _ = background.work.send(Work::Close(file));
+            let _ = background.work.send(Work::Free(file));
         }
         Ok(())
     }
@@ -117,10 +118,17 @@ impl Background {
     fn start(mut maker: Maker) -> Option<Self> {
         let ((work, orders), (results, made)) = (channel(), channel());
         let run = move || {
-            for order in orders {
-                match order {
-                    Work::Make => drop(results.send(maker.make())),
-                    Work::Close(file) => drop(file),
+            let mut removed = Removed::default();
+            loop {
+                match orders.recv_timeout(removed.wait()) {
+                    // A full disk may have room once the removed segments are freed.
+                    Ok(Work::Make) => drop(results.send(match maker.make() {
+                        Err(_) if removed.free_all() => maker.make(),
+                        made => made,
+                    })),
+                    Ok(Work::Free(file)) => removed.add(file),
+                    Err(RecvTimeoutError::Timeout) => drop(removed.free_all()),
+                    Err(RecvTimeoutError::Disconnected) => return,
                 }
             }
         };
@@ -150,10 +158,12 @@ impl Maker {
     fn make(&mut self) -> Result<Spare, DiskError> {
         // Two names alternate, because the previous spare may not be renamed yet.
         let path = self.dir.join(format!("{}.tmp", self.count % 2));
-        self.count += 1;
         self.disk.remove_if_exists(&path)?;
         match make(&*self.disk, &path, self.bytes) {
-            Ok(file) => Ok(Spare { path, file }),
+            Ok(file) => {
+                self.count += 1;
+                Ok(Spare { path, file })
+            }
             Err(error) => {
                 // Otherwise the next call removes the file.
                 let _ = self.disk.remove(&path);

@@ -230,8 +230,8 @@ impl Wal {
     ///
     /// The new segment gets its name once its first records are durable.
     fn cut(&mut self, end: u64) -> Result<(), DiskError> {
+        // The new length needs no sync. The records are durable, and readers skip the zeros after them.
         self.last.file.truncate(end)?;
-        self.last.file.sync()?;
 
         let mut spare = self.spares.take()?;
         self.batch.begin_segment();
