@@ -1,10 +1,11 @@
 //! Removing versions that nobody can read any more.
 //!
-//! A compaction takes effect at once: older revisions cannot be read. Then all records are hashed,
+//! A compaction takes effect at once: older revisions cannot be read. Then the records are hashed,
 //! and the old versions removed, in small steps between writes.
 
 use crate::hash::{Hashing, RecordsHash};
 use crate::revision::Revision;
+use crate::survivors::Survivors;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,12 +28,22 @@ pub(crate) struct Compaction {
     pub(crate) hashes: VecDeque<RecordsHash>,
     /// The computation of the first missing hash.
     pub(crate) hashing: Option<Hashing>,
+    /// What the last hash has left for the next one.
+    pub(crate) survivors: Option<Survivors>,
 }
 
 impl Compaction {
     pub(crate) fn new(finished: i64) -> Self {
         let (next, hashes) = (Vec::new(), VecDeque::new());
-        Self { finished, has_finished: false, pass: None, next, hashes, hashing: None }
+        Self {
+            finished,
+            has_finished: false,
+            pass: None,
+            next,
+            hashes,
+            hashing: None,
+            survivors: None,
+        }
     }
 }
 

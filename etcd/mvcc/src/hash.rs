@@ -2,6 +2,7 @@
 
 use crate::index::Summary;
 use crate::revision::Revision;
+use crate::survivors::{Run, Survivors};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -75,11 +76,24 @@ pub(crate) struct RecordsHash {
 #[derive(Debug)]
 pub(crate) struct Hashing {
     pub(crate) target: RecordsHash,
-    /// The old records that are not hashed, in order. `None` before the first step.
-    pub(crate) hidden: Option<Vec<Revision>>,
+    /// `None` before the first step.
+    pub(crate) selection: Option<Selection>,
     /// The last record so far.
     pub(crate) position: Revision,
     pub(crate) hash: u32,
+    /// The runs after `position` that the previous compaction has kept.
+    pub(crate) known: VecDeque<Run>,
+    /// The runs up to `position` that this compaction keeps, if they are wanted.
+    pub(crate) survivors: Option<Survivors>,
+}
+
+/// What the index says about the records of a hash. Both lists are in order.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    /// The old records that are not hashed.
+    pub(crate) hidden: Vec<Revision>,
+    /// The records after the previous compaction that are still visible, if survivors are wanted.
+    pub(crate) new: Vec<Revision>,
 }
 
 #[cfg(test)]

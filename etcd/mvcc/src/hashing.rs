@@ -3,16 +3,9 @@
 use crate::compaction::Compaction;
 use crate::error::Error;
 use crate::hash::{Hashing, RecordsHash};
-use crate::index::Key;
-use crate::key_range::{End, KeyRange};
-use crate::read::KEYS_PER_LOCK;
-use crate::record::invalid_key;
-use crate::revision::Revision;
 use crate::schema;
 use crate::state::State;
-use crate::store::{Shared, Store};
-use crate::unsaved::Unsaved;
-use std::ops::Bound;
+use crate::store::Store;
 
 /// The answer of etcd's `HashKV`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,20 +104,23 @@ impl Store {
     pub(crate) fn hash_some(&self) -> bool {
         let mut state = self.shared.write();
         let saved = state.saved.revision;
-        let Compaction { hashes, hashing, .. } = &mut state.compaction;
+        let Compaction { hashes, hashing, survivors, .. } = &mut state.compaction;
         // Later records are not in the file yet. They are hashed after the next commit.
         let mut missing = hashes.iter().filter(|hash| hash.hash.is_none() && hash.last <= saved);
-        let next = hashing.take().or_else(|| Some(Hashing::new(missing.next()?.clone())));
+        let begin = |target: &RecordsHash| Hashing::after(survivors.take(), target.clone());
+        let next = hashing.take().or_else(|| missing.next().map(begin));
         drop(state);
         let Some(mut next) = next else { return false };
         let advanced = next.advance(&self.shared);
         let mut state = self.shared.write();
         if state.replacements == next.target.replacements {
-            let Compaction { hashes, hashing, .. } = &mut state.compaction;
+            let Compaction { hashes, hashing, survivors, .. } = &mut state.compaction;
             match hashes.iter().position(|hash| hash.last == next.target.last) {
                 // The next request for this hash computes it again, and returns the error.
                 Some(position) if advanced.is_err() => drop(hashes.remove(position)),
-                Some(position) if next.target.hash.is_some() => hashes[position] = next.target,
+                Some(position) if next.target.hash.is_some() => {
+                    (hashes[position], *survivors) = (next.target, next.survivors);
+                }
                 Some(_) => *hashing = Some(next),
                 None => {}
             }
@@ -135,98 +131,6 @@ impl Store {
 
 /// For how many compactions a store remembers the hash, as in etcd.
 const COMPACTIONS_MAX: usize = 10;
-/// How many records are hashed at a time.
-const RECORDS_PER_STEP: usize = 1000;
-
-impl RecordsHash {
-    fn new(state: &State, last: i64, is_compaction: bool) -> Self {
-        let (compacted, replacements) = (state.compacted, state.replacements);
-        let reader = Some(state.readers.clone());
-        Self { hash: None, last, compacted, is_compaction, reader, replacements }
-    }
-
-    /// Returns the old records that are not hashed, in order.
-    fn hidden(&self, shared: &Shared) -> Result<Vec<Revision>, Error> {
-        match self.hidden_at(self.last, shared)? {
-            (hidden, true) => Ok(hidden),
-            // In this case etcd also hashes the records that were replaced after the compaction.
-            (_, false) => Ok(self.hidden_at(self.compacted, shared)?.0),
-        }
-    }
-
-    /// Returns the old records that are not visible at a revision, and whether any key is visible.
-    fn hidden_at(&self, revision: i64, shared: &Shared) -> Result<(Vec<Revision>, bool), Error> {
-        let everything = KeyRange { start: &b""[..], end: End::Open };
-        let (mut hidden, mut has_keys, mut after) = (Vec::new(), false, None::<Vec<u8>>);
-        loop {
-            after = {
-                let state = shared.read_same(self.replacements)?;
-                let mut keys = state.index.range(&everything, after.as_deref());
-                let mut last = None;
-                for (key, history) in keys.by_ref().take(KEYS_PER_LOCK) {
-                    last = Some(key);
-                    let visible = state.version_at(history, revision).map(|found| found.revision);
-                    has_keys |= visible.is_some();
-                    if self.is_compaction && !has_keys {
-                        let key = key.to_vec();
-                        let mut changes = state.revisions_since(&key, self.last);
-                        has_keys = changes.any(|(at, deleted)| deleted && at.main == self.last);
-                    }
-                    let old = history.since(0).map(|(at, _)| at);
-                    let old = old.take_while(|at| at.main <= self.compacted);
-                    hidden.extend(old.filter(|at| Some(*at) != visible));
-                }
-                let next = keys.next().and(last).map(Key::to_vec);
-                if next.is_none() {
-                    // The last compaction removed these from the index, but not from the file yet.
-                    hidden.extend(state.all_unsaved().flat_map(Unsaved::removed));
-                }
-                next
-            };
-            if after.is_none() {
-                break;
-            }
-        }
-        hidden.sort_unstable();
-        Ok((hidden, has_keys))
-    }
-}
-
-impl Hashing {
-    fn new(target: RecordsHash) -> Self {
-        let hash = crc32c::crc32c(schema::KEY.as_bytes());
-        Self { target, hidden: None, position: Revision { main: 0, sub: 0 }, hash }
-    }
-
-    /// Hashes some records. The file must have all records up to the last revision.
-    fn advance(&mut self, shared: &Shared) -> Result<(), Error> {
-        let target = &mut self.target;
-        let Some(hidden) = &self.hidden else {
-            self.hidden = Some(target.hidden(shared)?);
-            return Ok(());
-        };
-        let records = shared.read_same(target.replacements)?.saved.records.clone();
-        let start = self.position.key(true);
-        let end = Revision { main: target.last, sub: u32::MAX }.key(true);
-        let range = (Bound::Excluded(&start[..]), Bound::Included(&end[..]));
-        let mut count = 0;
-        for record in records.range(range).take(RECORDS_PER_STEP) {
-            let (key, pair) = record?;
-            let (at, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
-            let is_old = at.main <= target.compacted;
-            if !is_old || !deleted && hidden.binary_search(&at).is_err() {
-                self.hash = crc32c::crc32c_append(self.hash, &key);
-                self.hash = crc32c::crc32c_append(self.hash, &pair);
-            }
-            self.position = at;
-            count += 1;
-        }
-        if count < RECORDS_PER_STEP {
-            (target.hash, target.reader) = (Some(self.hash), None);
-        }
-        Ok(())
-    }
-}
 
 impl State {
     /// Schedules the hash of a compaction. Call this before the compaction begins.
@@ -246,6 +150,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hash_steps::STEP_BYTES;
     use crate::messages::PutRequest;
     use crate::store::tests::empty_store;
 
@@ -254,7 +159,7 @@ mod tests {
         let store = empty_store();
         let put = || store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
         // This takes more than one step.
-        (0..3 * RECORDS_PER_STEP).for_each(|_| drop(put()));
+        (0..3 * STEP_BYTES / 1000).for_each(|_| drop(put()));
         let revision = store.revision() - 1;
         let before = store.hash_kv(revision).unwrap();
         store.compact(revision).unwrap();

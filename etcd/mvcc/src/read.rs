@@ -19,6 +19,9 @@ pub(crate) const KEYS_PER_LOCK: usize = 1000;
 /// What a pair takes in memory besides its bytes.
 pub(crate) const PAIR_BYTES: usize = 64;
 
+/// After this many pairs from the file, a reader estimates the size of the others.
+const SAMPLED_PAIRS: usize = 32;
+
 /// Where requests read: the store, or a transaction that sees its own changes.
 pub(crate) trait Source {
     /// Returns the revision that the requests see.
@@ -32,6 +35,11 @@ pub(crate) trait Source {
 
     /// Counts what a request reads. Fails if that is more than it may.
     fn spend(&self, _keys: usize, _bytes: usize) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// May fail if a request will probably read more than it may, because about `bytes` are left.
+    fn expect(&self, _bytes: usize) -> Result<(), Error> {
         Ok(())
     }
 
@@ -68,9 +76,14 @@ impl Found {
     fn read_file(&mut self, source: &impl Source) -> Result<(), Error> {
         let Some(mut saved) = self.saved.take().map(Saved::into_pairs) else { return Ok(()) };
         self.in_file.sort_unstable();
-        for (revision, position) in mem::take(&mut self.in_file) {
+        let (count, mut bytes) = (self.in_file.len(), 0);
+        for (read, (revision, position)) in (1..).zip(mem::take(&mut self.in_file)) {
             let pair = saved.get(revision, false)?;
             source.spend(0, pair.len())?;
+            bytes += pair.len();
+            if read == SAMPLED_PAIRS {
+                source.expect((bytes / read).saturating_mul(count - read))?;
+            }
             self.pairs[position] = pair;
         }
         Ok(())

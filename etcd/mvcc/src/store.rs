@@ -165,6 +165,12 @@ impl Source for View<'_> {
         Ok(())
     }
 
+    fn expect(&self, bytes: usize) -> Result<(), Error> {
+        // Only a reader that must not wait gives up early. Its caller has another way to read.
+        let gives_up = self.on_miss == OnMiss::Fail && bytes > self.left.get().bytes;
+        if gives_up { Err(Error::TooLong) } else { Ok(()) }
+    }
+
     fn on_miss(&self) -> OnMiss {
         self.on_miss
     }
@@ -238,7 +244,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// As for [`range_if_short`](Self::range_if_short).
+    /// As for [`range_if_short`](Self::range_if_short). [`Error::TooLong`] also if the first pairs suggest it.
     pub fn range_if_cached(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, Error> {
         unless_missed(read::range(&self.view().limited(SHORT).reading(OnMiss::Fail), request))
     }
@@ -462,5 +468,20 @@ pub(crate) mod tests {
         drop(store.replace(empty_store()));
         assert!(matches!(read::range(&view, &request), Err(Error::Replaced)));
         assert_eq!(store.range(&request).unwrap().count, 0);
+    }
+
+    #[test]
+    fn only_a_cached_read_guesses_that_a_range_is_long() {
+        let store = empty_store();
+        for key in 1..=200 {
+            let value = vec![0; if key <= 40 { 20_000 } else { 10 }].into();
+            store.put(&PutRequest { key: vec![key].into(), value, ..Default::default() }).unwrap();
+        }
+        store.commit().unwrap();
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        assert_eq!(store.range_if_short(&all).unwrap().count, 200);
+        assert!(matches!(store.range_if_cached(&all), Err(Error::TooLong)));
+        let page = store.range_if_cached(&RangeRequest { limit: 90, ..all });
+        assert_eq!(page.unwrap().unwrap().kvs.len(), 90);
     }
 }
