@@ -136,7 +136,7 @@ impl<H: Handler> Stream<H> {
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Does what is due. Returns whether the connection has to be polled again.
     pub(super) fn poll_clock(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
-        let is_busy = !self.account.is_empty() || !self.output.is_empty() || self.awaits_head();
+        let is_busy = !self.account.is_empty() || self.output.len() > 0 || self.awaits_head();
         let Some(clock) = &mut self.clock else { return Ok(false) };
         if (is_busy || self.pings.is_holding()) && clock.tick.is_none() {
             clock.tick = Some(Instant::now() + clock.tick_period);
@@ -153,8 +153,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             if clock.pinged.replace(now).is_some() {
                 return Err(timed_out("the client has not answered a ping"));
             }
-            Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output);
-            self.output.put_u64(0);
+            Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output.frames);
+            self.output.frames.put_u64(0);
         }
         let has_deadline = clock.deadline.take_if(|deadline| *deadline <= now).is_some();
         let has_tick = clock.tick.take_if(|tick| *tick <= now).is_some();
@@ -162,7 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.end_late_requests(now);
         }
         if has_tick {
-            self.pings.release(&mut self.output);
+            self.pings.release(&mut self.output.frames);
             self.check_head()?;
             self.end_stalled_requests();
         }

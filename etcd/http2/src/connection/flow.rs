@@ -152,10 +152,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         if std::mem::replace(&mut self.receive_window, window) == window {
             return;
         }
-        Head { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(&mut self.output);
+        Head { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(&mut self.output.frames);
         // SETTINGS_INITIAL_WINDOW_SIZE
-        self.output.put_u16(4);
-        self.output.put_uint(window as u64, 4);
+        self.output.frames.put_u16(4);
+        self.output.frames.put_uint(window as u64, 4);
         if window == TIGHT_STREAM_WINDOW {
             let mut ids: Vec<_> = self.streams.keys().copied().collect();
             ids.sort_unstable();

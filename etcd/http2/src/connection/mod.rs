@@ -7,6 +7,7 @@
 //! collect   takes answers from the handler, in turns
 //! quota     limits the calls of a turn
 //! send      writes them
+//! output    holds them until the socket takes them
 //! pings     answers pings
 //! clock     ends what takes too long
 //! ```
@@ -15,6 +16,7 @@ mod clock;
 mod collect;
 mod flow;
 mod messages;
+mod output;
 mod pings;
 mod quota;
 mod receive;
@@ -31,11 +33,12 @@ use clock::Clock;
 use flow::{STREAM_WINDOW, Turn};
 use futures_util::future::Abortable;
 use futures_util::stream::FuturesUnordered;
+use output::Output;
 use pings::Pings;
 use quota::Quota;
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -49,6 +52,9 @@ const READ_BYTES: usize = 4 << 10;
 
 /// The buffer for frames to send is freed when it is empty, if it is larger than this.
 const OUTPUT_BYTES_KEPT: usize = 16 << 10;
+
+/// How many parts of the output one write takes.
+const SLICES_MAX: usize = 64;
 
 /// How often a connection reads before the other tasks of the thread run.
 const READS_PER_TURN: u32 = 16;
@@ -205,7 +211,7 @@ struct Connection<S, H: Handler> {
     canceled_bytes: usize,
 
     /// Frames that were not written.
-    output: BytesMut,
+    output: Output,
     pings: Pings,
     needs_flush: bool,
     /// Whether the socket has refused the last write.
@@ -235,14 +241,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         input.advance(PREFACE.len().min(input.len()));
         let streams_max = limits.streams_max as usize;
         let (taken_sender, taken) = unbounded_channel();
-        let mut output = BytesMut::new();
+        let mut output = Output::default();
         // 3: SETTINGS_MAX_CONCURRENT_STREAMS, 4: SETTINGS_INITIAL_WINDOW_SIZE, 6: SETTINGS_MAX_HEADER_LIST_SIZE.
         let settings = [(3, streams_max), (4, STREAM_WINDOW), (6, hpack::LIST_BYTES_MAX)];
         Head { len: 6 * settings.len(), kind: frame::SETTINGS, flags: 0, stream: 0 }
-            .write(&mut output);
+            .write(&mut output.frames);
         for (setting, value) in settings {
-            output.put_u16(setting);
-            output.put_uint(value as u64, 4);
+            output.frames.put_u16(setting);
+            output.frames.put_uint(value as u64, 4);
         }
         let mut connection = Self {
             socket,
@@ -354,8 +360,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, Error> {
         let mut write = |cx: &mut Context<'_>| {
-            while !self.output.is_empty() {
-                let written = Pin::new(&mut self.socket).poll_write(cx, &self.output);
+            while self.output.has_remaining() {
+                let socket = Pin::new(&mut self.socket);
+                let written = if self.output.has_lent() {
+                    let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+                    let count = self.output.chunks_vectored(&mut slices);
+                    socket.poll_write_vectored(cx, &slices[..count])
+                } else {
+                    socket.poll_write(cx, &self.output.frames)
+                };
                 let was_full = std::mem::replace(&mut self.is_socket_full, written.is_pending());
                 let written = ready!(written)?;
                 // The client has read. Its answer to a PING may be far behind.
@@ -369,8 +382,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 self.output.advance(written);
                 self.needs_flush = true;
             }
-            if self.output.try_reclaim(OUTPUT_BYTES_KEPT + 1) {
-                self.output = BytesMut::new();
+            if self.output.frames.try_reclaim(OUTPUT_BYTES_KEPT + 1) {
+                self.output = Output::default();
             }
             if self.needs_flush {
                 ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
@@ -380,7 +393,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         };
         Ok(match write(cx) {
             Poll::Ready(written) => Poll::Ready(written?),
-            Poll::Pending => Poll::Pending,
+            Poll::Pending => {
+                self.output.copy_lent();
+                Poll::Pending
+            }
         })
     }
 }

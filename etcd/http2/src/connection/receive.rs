@@ -126,7 +126,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     return Err(wrong_length());
                 }
                 if !head.has(frame::ACK) {
-                    self.pings.receive(&payload, self.clock.is_some(), &mut self.output);
+                    self.pings.receive(&payload, self.clock.is_some(), &mut self.output.frames);
                 } else if self.is_stopping
                     && self.last_accepted.is_none()
                     && payload[..] == *STOP_PING
@@ -306,7 +306,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             let streams = self.streams.iter_mut();
             self.queue.extend(streams.filter_map(|(id, it)| it.enqueue().then_some(*id)));
         }
-        Head { len: 0, flags: frame::ACK, ..head }.write(&mut self.output);
+        Head { len: 0, flags: frame::ACK, ..head }.write(&mut self.output.frames);
         Ok(())
     }
 

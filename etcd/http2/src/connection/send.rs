@@ -1,5 +1,6 @@
 //! Writes the answers.
 
+use super::output::LENT_BYTES_MIN;
 use super::receive::CALL_BYTES;
 use super::{Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, Pace, STOP_PING};
 use crate::frame::{self, Head, Reason};
@@ -86,7 +87,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             }
             Part::End => {
                 Head { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream: id }
-                    .write(&mut self.output);
+                    .write(&mut self.output.frames);
                 self.finish(id);
             }
             Part::Failed => self.reset(id, Reason::Internal),
@@ -126,14 +127,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 stream.pace.add(data_bytes - stream.data.len());
                 return;
             }
-            // Growing step by step would copy the output again and again.
-            if self.output.len() + len > OUTPUT_BYTES_KEPT.max(self.output.capacity()) {
-                self.output
-                    .reserve((OUTPUT_BYTES_MAX + TURN_BYTES).saturating_sub(self.output.len()));
+            Head { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output.frames);
+            let payload = stream.data.split_to(len);
+            if len >= LENT_BYTES_MIN && !self.is_socket_full && self.socket.is_write_vectored() {
+                self.output.lend(payload);
+            } else {
+                // Growing step by step would copy the output again and again.
+                let frames = &mut self.output.frames;
+                if frames.len() + len > OUTPUT_BYTES_KEPT.max(frames.capacity()) {
+                    frames.reserve((OUTPUT_BYTES_MAX + TURN_BYTES).saturating_sub(frames.len()));
+                }
+                frames.put_slice(&payload);
             }
-            Head { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output);
-            self.output.put_slice(&stream.data.split_to(len));
-            self.pings.count(len, &mut self.output);
+            self.pings.count(len, &mut self.output.frames);
             turn_bytes -= len;
             // This never fails, because a frame is short.
             let sent = i64::try_from(len).unwrap_or_default();
@@ -181,7 +187,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             self.ended_early.truncate(ENDED_EARLY_MAX - 1);
             self.ended_early.push_front(id);
         }
-        frame::write_number(&mut self.output, frame::RST_STREAM, id, reason as u32);
+        frame::write_number(&mut self.output.frames, frame::RST_STREAM, id, reason as u32);
     }
 
     /// Removes a stream for which the handler may still work.
@@ -213,16 +219,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
 
     fn write_fields(&mut self, stream: u32, fields: &[u8], flags: u8) {
         if std::mem::take(&mut self.owes_table_size) {
-            frame::write_fields(&mut self.output, stream, &[NO_TABLE, fields].concat(), flags);
+            frame::write_fields(
+                &mut self.output.frames,
+                stream,
+                &[NO_TABLE, fields].concat(),
+                flags,
+            );
         } else {
-            frame::write_fields(&mut self.output, stream, fields, flags);
+            frame::write_fields(&mut self.output.frames, stream, fields, flags);
         }
     }
 
     pub(super) fn write_window(&mut self, stream: u32, bytes: usize) {
         // Windows have 31 bits.
         let bytes = u32::try_from(bytes).unwrap_or_default();
-        frame::write_number(&mut self.output, frame::WINDOW_UPDATE, stream, bytes);
+        frame::write_number(&mut self.output.frames, frame::WINDOW_UPDATE, stream, bytes);
     }
 
     /// Sends a GOAWAY that refuses no stream, and a PING (RFC 9113, section 6.8).
@@ -230,17 +241,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// The answer to the PING arrives after all requests that were on their way. Then the final GOAWAY follows.
     pub(super) fn announce_stop(&mut self) {
         self.is_stopping = true;
-        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output);
-        self.output.put_i32(i32::MAX);
-        self.output.put_u32(Reason::NoError as u32);
-        Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output);
-        self.output.put_slice(STOP_PING);
+        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        self.output.frames.put_i32(i32::MAX);
+        self.output.frames.put_u32(Reason::NoError as u32);
+        Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        self.output.frames.put_slice(STOP_PING);
     }
 
     pub(super) fn write_go_away(&mut self, reason: Reason) {
-        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output);
-        self.output.put_u32(*self.last_accepted.get_or_insert(self.last_stream));
-        self.output.put_u32(reason as u32);
+        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        self.output.frames.put_u32(*self.last_accepted.get_or_insert(self.last_stream));
+        self.output.frames.put_u32(reason as u32);
     }
 }
 
