@@ -16,9 +16,9 @@ use std::path::Path;
 /// order of the log. Clients read the state from other threads meanwhile, so an implementation
 /// needs a lock.
 ///
-/// The member's own thread applies most requests, because it can then answer a client without
-/// waking another thread. Another thread applies requests that are [slow](Self::is_slow), commits,
-/// and sends and loads snapshots. The member's thread handles heartbeats and fsyncs meanwhile.
+/// The member's own thread applies a few requests at a time, because it can then answer a client without
+/// waking another thread. Other threads apply large batches and requests that are [slow](Self::is_slow), commit,
+/// and send and load snapshots. The member's thread handles heartbeats and fsyncs meanwhile.
 ///
 /// Consensus does not decode requests. [`Node::propose`](crate::Node::propose) gives each request
 /// an id, which is part of the encoded request. [`apply`](Self::apply) decodes the id and answers

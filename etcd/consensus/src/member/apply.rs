@@ -1,6 +1,6 @@
 //! Applies committed entries: requests to the state machine, membership changes to raft.
 
-use super::job::{JobKind, committed};
+use super::job::{AppliedBatch, Batch, JobKind, committed, data_bytes, is_slow};
 use super::{Member, NodeError, PeerChange};
 use crate::change_rules::Referee;
 use crate::conf_change::CommittedChange;
@@ -20,6 +20,13 @@ const ENTRIES_PER_TURN: u64 = 1024;
 const ENTRIES_WAITING_MAX: u64 = 16 * ENTRIES_PER_TURN;
 
 impl<S: StateMachine> Member<S> {
+    /// Lets a [job](Self::take_job) apply the committed requests whenever at least `entries` of them wait.
+    ///
+    /// The turns go on meanwhile. By default, jobs apply only slow requests.
+    pub fn apply_batches_from(&mut self, entries: u64) {
+        self.batch_entries_min = entries.max(1);
+    }
+
     /// Applies committed requests, up to the next membership change or slow request.
     ///
     /// Call it between [`begin_turn`](Self::begin_turn) and [`persist`](Self::persist), so that
@@ -30,13 +37,10 @@ impl<S: StateMachine> Member<S> {
     /// [`NodeError::State`] and [`NodeError::Conflict`].
     pub fn apply_requests(&mut self) -> Result<(), NodeError> {
         self.confirm_state()?;
-        if !self.can_apply() {
+        if !self.can_apply() || self.has_batch() {
             return Ok(());
         }
-        let before = self.applied;
-        let last = self.last_applicable();
-        let end = last
-            .min((before.index + ENTRIES_PER_TURN).max(last.saturating_sub(ENTRIES_WAITING_MAX)));
+        let (before, end) = (self.applied, self.end_of_turn());
         self.recorder.committed(end);
         let machine = &*self.machine;
         let (applied, log_bytes) = (&mut self.applied, &mut self.snapshot_schedule.log_bytes);
@@ -109,6 +113,21 @@ impl<S: StateMachine> Member<S> {
         self.raft.log().committed().min(self.raft.log().persisted())
     }
 
+    /// Returns the last entry that a turn or a job may apply now.
+    fn end_of_turn(&self) -> u64 {
+        let last = self.last_applicable();
+        let usual = self.applied.index + ENTRIES_PER_TURN;
+        last.min(usual.max(last.saturating_sub(ENTRIES_WAITING_MAX)))
+    }
+
+    /// Returns whether so many requests wait that a job applies them.
+    fn has_batch(&self) -> bool {
+        self.last_applicable().saturating_sub(self.applied.index) >= self.batch_entries_min
+            && self.applied.index >= self.durable_index
+            && self.unconfirmed_term.is_none()
+            && self.next_entry().is_ok_and(|entry| entry.entry_type == EntryType::NORMAL)
+    }
+
     /// Returns whether the next committed entry can be applied now, by a turn or by a job.
     fn can_apply(&self) -> bool {
         !self.is_applying && self.last_applicable() > self.applied.index
@@ -117,7 +136,7 @@ impl<S: StateMachine> Member<S> {
     /// Returns whether a turn can apply the next committed entry.
     pub(super) fn can_apply_here(&self) -> bool {
         let is_slow = |entry| is_slow(&*self.machine, self.durable_index, entry);
-        self.can_apply() && !self.next_entry().is_ok_and(is_slow)
+        self.can_apply() && !self.has_batch() && !self.next_entry().is_ok_and(is_slow)
     }
 
     fn next_entry(&self) -> Result<&Entry, NodeError> {
@@ -133,26 +152,31 @@ impl<S: StateMachine> Member<S> {
         self.compact();
     }
 
-    /// Returns a job for the next request if it is slow.
+    /// Returns a job for the next request if it is slow, or for a batch of requests.
     pub(super) fn apply_job(&mut self) -> Option<JobKind<S>> {
         if !self.can_apply() {
             return None;
         }
-        let entry = self.next_entry().ok()?.clone();
-        if !is_slow(&*self.machine, self.durable_index, &entry) {
-            return None;
-        }
+        let first = self.next_entry().ok()?;
+        let end = match is_slow(&*self.machine, self.durable_index, first) {
+            true => first.index,
+            false => self.has_batch().then(|| self.end_of_turn())?,
+        };
+        self.recorder.committed(end);
+        let further = self.raft.log().range(first.index..=end).skip(1);
+        let further = further.take_while(|entry| entry.entry_type == EntryType::NORMAL);
+        let (first, further) = (first.clone(), further.cloned().collect());
+        let batch = Batch { first, further, recorder: self.recorder.clone() };
         self.is_applying = true;
-        self.snapshot_schedule.log_bytes += data_bytes(&entry);
         let (machine, ids) = (self.machine.clone(), self.ids.clone());
-        Some(JobKind::Apply { machine, entry, ids, replayed: self.replayed })
+        Some(JobKind::Apply { machine, batch, ids, replayed: self.replayed })
     }
 
-    pub(super) fn finish_apply_job(&mut self, at: Position, mut outcomes: Vec<(u64, S::Outcome)>) {
+    pub(super) fn finish_apply_job(&mut self, mut batch: AppliedBatch<S::Outcome>) {
         self.is_applying = false;
-        self.applied = at;
-        self.updates.applied.append(&mut outcomes);
-        self.recorder.applied(at.index);
+        self.applied = batch.last;
+        self.snapshot_schedule.log_bytes += batch.bytes;
+        self.updates.applied.append(&mut batch.outcomes);
         self.find_readable();
         self.report_applied();
         self.step_snapshot();
@@ -246,15 +270,4 @@ impl<S: StateMachine> Member<S> {
         let urls = configured.map_or(urls, |founder| &founder.urls).to_vec();
         self.updates.peers.push(PeerChange::Set(id, urls));
     }
-}
-
-/// Returns whether a job must apply `entry`. The state machine has the entries up to
-/// `durable_index` already.
-fn is_slow(machine: &impl StateMachine, durable_index: u64, entry: &Entry) -> bool {
-    entry.index > durable_index
-        && committed(entry).request.is_some_and(|request| machine.is_slow(request))
-}
-
-fn data_bytes(entry: &Entry) -> u64 {
-    entry.data.as_ref().map_or(0, |data| data.len() as u64)
 }

@@ -1,4 +1,4 @@
-//! Work that another thread does: slow requests, commits of the state machine, snapshots, and
+//! Work that another thread does: slow requests, batches of requests, commits of the state machine, snapshots, and
 //! dropping large states.
 //!
 //! ```text
@@ -10,6 +10,7 @@ use super::{Member, NodeError};
 use crate::membership::{MEMBERS_MAX, Members};
 use crate::request_ids::RequestIds;
 use crate::state_machine::{Answers, Committed, StateMachine};
+use crate::trace::Recorder;
 use bytes::Bytes;
 use raftwire::raftpb::{ConfState, Entry, EntryType, Message, Snapshot, SnapshotMetadata};
 use raftwire_raft::Position;
@@ -21,8 +22,8 @@ use std::sync::Arc;
 pub struct Job<S: StateMachine>(pub(super) JobKind<S>);
 
 pub(super) enum JobKind<S: StateMachine> {
-    /// Applies one slow request.
-    Apply { machine: Arc<S>, entry: Entry, ids: Arc<RequestIds>, replayed: u64 },
+    /// Applies one slow request, or a batch of requests up to the next slow one.
+    Apply { machine: Arc<S>, batch: Batch, ids: Arc<RequestIds>, replayed: u64 },
     /// Commits the state.
     Commit { machine: Arc<S> },
     /// Commits the state, and writes a snapshot file.
@@ -33,11 +34,25 @@ pub(super) enum JobKind<S: StateMachine> {
     Drop(Vec<Box<dyn Send>>),
 }
 
+/// The entries that a job applies.
+pub(super) struct Batch {
+    pub(super) first: Entry,
+    pub(super) further: Vec<Entry>,
+    pub(super) recorder: Recorder,
+}
+
+/// The entries that a job has applied.
+pub(super) struct AppliedBatch<O> {
+    pub(super) last: Position,
+    pub(super) bytes: u64,
+    pub(super) outcomes: Vec<(u64, O)>,
+}
+
 /// The result of a [`Job`], for [`Member::finish_job`].
 pub struct FinishedJob<S: StateMachine>(JobResult<S>);
 
 enum JobResult<S: StateMachine> {
-    Applied { at: Position, outcomes: Vec<(u64, S::Outcome)> },
+    Applied(AppliedBatch<S::Outcome>),
     Committed,
     Saved { metadata: SnapshotMetadata },
     Loaded { message: Message, state: LoadedState<S> },
@@ -72,7 +87,22 @@ impl<S: StateMachine> std::fmt::Debug for FinishedJob<S> {
     }
 }
 
+impl<S: StateMachine> FinishedJob<S> {
+    /// Takes the outcomes of the applied requests, for a caller that answers their clients itself.
+    pub(crate) fn take_outcomes(&mut self) -> Vec<(u64, S::Outcome)> {
+        match &mut self.0 {
+            JobResult::Applied(batch) => std::mem::take(&mut batch.outcomes),
+            _ => Vec::new(),
+        }
+    }
+}
+
 impl<S: StateMachine> Job<S> {
+    /// Returns whether the job applies several requests.
+    pub(crate) fn is_batch(&self) -> bool {
+        matches!(&self.0, JobKind::Apply { batch, .. } if !batch.further.is_empty())
+    }
+
     /// Returns whether the job writes a snapshot of this member.
     #[must_use]
     pub fn is_save(&self) -> bool {
@@ -86,12 +116,18 @@ impl<S: StateMachine> Job<S> {
     /// The state machine or a snapshot file fails. The member must end.
     pub fn run(self) -> Result<FinishedJob<S>, NodeError> {
         Ok(FinishedJob(match self.0 {
-            JobKind::Apply { machine, entry, ids, replayed } => {
+            JobKind::Apply { machine, batch, ids, replayed } => {
+                let Batch { first, further, recorder } = &batch;
+                let further = further.iter().take_while(|entry| !is_slow(&*machine, 0, entry));
+                let (mut last, mut bytes) = (Position::from(first), 0);
+                let entries = std::iter::once(first).chain(further).inspect(|entry| {
+                    (last, bytes) = (Position::from(*entry), bytes + data_bytes(entry));
+                });
                 let mut outcomes = Vec::new();
                 let mut answers = Answers { ids: &ids, replayed, outcomes: &mut outcomes };
-                let entries = std::iter::once(committed(&entry));
-                machine.apply(entries, &mut answers).map_err(NodeError::State)?;
-                JobResult::Applied { at: Position::from(&entry), outcomes }
+                machine.apply(entries.map(committed), &mut answers).map_err(NodeError::State)?;
+                recorder.applied(last.index);
+                JobResult::Applied(AppliedBatch { last, bytes, outcomes })
             }
             JobKind::Commit { machine } => {
                 machine.commit().map_err(NodeError::State)?;
@@ -157,6 +193,17 @@ pub(super) fn committed(entry: &Entry) -> Committed<'_> {
     Committed { index: entry.index, term: entry.term, request, members: None }
 }
 
+/// Returns whether `entry` needs a job of its own. The state machine has the entries up to
+/// `durable_index` already.
+pub(super) fn is_slow(machine: &impl StateMachine, durable_index: u64, entry: &Entry) -> bool {
+    entry.index > durable_index
+        && committed(entry).request.is_some_and(|request| machine.is_slow(request))
+}
+
+pub(super) fn data_bytes(entry: &Entry) -> u64 {
+    entry.data.as_ref().map_or(0, |data| data.len() as u64)
+}
+
 impl<S: StateMachine> Member<S> {
     /// Returns the next job. Call it after each turn and each [`finish_job`](Self::finish_job),
     /// until it returns `None`.
@@ -180,7 +227,7 @@ impl<S: StateMachine> Member<S> {
     /// The log cannot be written.
     pub fn finish_job(&mut self, finished: FinishedJob<S>) -> Result<(), NodeError> {
         match finished.0 {
-            JobResult::Applied { at, outcomes } => self.finish_apply_job(at, outcomes),
+            JobResult::Applied(batch) => self.finish_apply_job(batch),
             JobResult::Committed => self.is_committing = false,
             JobResult::Saved { metadata } => self.finish_save_job(&metadata)?,
             JobResult::Loaded { message, state } => self.finish_load_job(message, state),

@@ -81,8 +81,10 @@ pub struct Member<S: StateMachine> {
 
     /// The last applied entry.
     applied: Position,
-    /// Whether a job is applying a request.
+    /// Whether a job is applying requests.
     is_applying: bool,
+    /// From this many waiting entries on, a job applies them.
+    batch_entries_min: u64,
     /// Whether a job is committing the state.
     is_committing: bool,
     commit_is_due: bool,

@@ -145,6 +145,7 @@ impl<S: StateMachine> Member<S> {
             updates: Updates::default(),
             applied: snapshot,
             is_applying: false,
+            batch_entries_min: u64::MAX,
             is_committing: false,
             commit_is_due: false,
             replayed,

@@ -101,7 +101,8 @@ impl<S: StateMachine> Member<S> {
     /// Raft asks again if this call does not make it, and also sends it only when it asks again.
     pub(super) fn offer_snapshot(&mut self) {
         let index = self.applied.index;
-        if !self.raft.take_snapshot_request() || !self.is_state_exact() {
+        // Under load a job applies entries most of the time. The request stays until that job has ended.
+        if self.is_applying || !self.raft.take_snapshot_request() || !self.is_state_exact() {
             return;
         }
         let state = Arc::new(self.machine.snapshot());

@@ -11,9 +11,11 @@
 //! One thread runs the streams, raft, the fsyncs of the log, and the state machine. Everything that
 //! arrives during an fsync is handled in the next turn, with one fsync. So writes are grouped, and
 //! a commit wakes no other thread. A leader hands its messages to the sockets before the fsync.
-//! Snapshots and slow requests run on other threads.
+//! Snapshots, slow requests and large batches of requests run on other threads.
 
+mod apply_thread;
 mod mailbox;
+mod panic;
 mod peer_handler;
 mod run;
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! The loop of a member: it empties the mailbox, makes turns, and answers clients.
 
+use super::apply_thread::{ApplyThread, BATCH_ENTRIES_MIN};
 use super::mailbox::{ClientRequest, Input, Mailbox, Proposal, Queues};
-use super::waiters::Waiters;
+use super::panic::catch_panic;
+use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
 use crate::member::{Member, NodeError, PeerChange, ProposeError, Status, Updates};
 use crate::state_machine::StateMachine;
@@ -9,7 +11,6 @@ use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{SendError, SnapshotBody, Transport};
 use std::future::poll_fn;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
@@ -19,14 +20,21 @@ use tracing::{Span, debug, error, warn};
 
 /// Runs the member until it is stopped or fails.
 pub(super) async fn run<S: StateMachine>(
-    member: Member<S>,
+    mut member: Member<S>,
     mailbox: Arc<Mailbox<S>>,
     transport: Transport<Message>,
     config: NodeConfig,
 ) {
+    let waiters = SharedWaiters::new(config.request_ticks(), config.clients.as_ref());
+    // Without this thread, the member's own one applies the batches.
+    let apply_thread = ApplyThread::start(mailbox.clone(), waiters.clone()).ok();
+    if apply_thread.is_some() {
+        member.apply_batches_from(BATCH_ENTRIES_MIN);
+    }
     let mut node = NodeLoop {
         member,
-        waiters: Waiters::new(config.request_ticks(), config.clients.as_ref()),
+        waiters,
+        apply_thread,
         transport: transport.clone(),
         config,
         mailbox: mailbox.clone(),
@@ -45,8 +53,9 @@ pub(super) async fn run<S: StateMachine>(
         Err(error) => error!("the member stops after an error: {error}"),
     }
     // Answer the clients first, because closing the streams takes a while.
-    let NodeLoop { member, waiters, jobs, .. } = node;
-    waiters.stop();
+    let NodeLoop { member, waiters, apply_thread, mut jobs, .. } = node;
+    waiters.lock().stop();
+    jobs.spawn_blocking(|| apply_thread.map_or((), ApplyThread::join));
     transport.stop().await;
     // Jobs may still write to the data directory.
     jobs.join_all().await;
@@ -76,7 +85,8 @@ impl<S: StateMachine> Drop for EndGuard<'_, S> {
 
 struct NodeLoop<S: StateMachine> {
     member: Member<S>,
-    waiters: Waiters<S::Outcome>,
+    waiters: SharedWaiters<S::Outcome>,
+    apply_thread: Option<ApplyThread<S>>,
     transport: Transport<Message>,
     config: NodeConfig,
     mailbox: Arc<Mailbox<S>>,
@@ -133,7 +143,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
                 yield_once().await;
-            } else if self.mailbox.is_empty(self.waiters.room()) {
+            } else if self.mailbox.is_empty(self.waiters.lock().room()) {
                 self.send_commit_notices();
                 return Ok(());
             }
@@ -143,7 +153,8 @@ impl<S: StateMachine> NodeLoop<S> {
     /// Gives the member everything that arrived since the last turn.
     fn take_queues(&mut self) -> Result<(), NodeError> {
         let mut queues = std::mem::take(&mut self.queues);
-        self.mailbox.swap(&mut queues, self.waiters.room());
+        let room = self.waiters.lock().room();
+        self.mailbox.swap(&mut queues, room);
         for input in queues.inputs.drain(..) {
             self.take_input(input)?;
         }
@@ -163,10 +174,11 @@ impl<S: StateMachine> NodeLoop<S> {
         member.record_proposals(proposals.iter().map(|proposal| proposal.proposed_ns));
         let requests = proposals.iter_mut().map(|proposal| std::mem::take(&mut proposal.data));
         let proposed = member.propose(requests);
-        let now_ticks = self.waiters.now_ticks();
+        let mut waiters = self.waiters.lock();
+        let now_ticks = waiters.now_ticks();
         for Proposal { request, answer, .. } in proposals.drain(..) {
             match proposed {
-                Ok(()) => self.waiters.proposals.add(request, now_ticks, answer),
+                Ok(()) => waiters.proposals.add(request, now_ticks, answer),
                 Err(error) => {
                     self.member.metrics.failed_proposals.inc();
                     let _ = answer.send(Err(error));
@@ -205,24 +217,25 @@ impl<S: StateMachine> NodeLoop<S> {
     fn handle_updates(&mut self) {
         let mut updates = self.member.take_updates();
         let Updates { applied, changed, readable, peers } = &mut updates;
-        for (request, outcome) in applied.drain(..) {
-            self.waiters.proposals.answer(request, Ok(outcome));
-        }
-        for request in readable.drain(..) {
-            self.waiters.reads.answer(request, Ok(()));
-        }
         self.voters_changed |= !changed.is_empty() || !peers.is_empty();
-        for (request, result) in changed.drain(..) {
-            self.waiters.changes.answer(request, result.map_err(ProposeError::Refused));
-        }
         for change in peers.drain(..) {
             self.update_peer(change);
         }
         if self.voters_changed {
             self.publish_status();
         }
-        self.member.metrics.pending_proposals.set(self.waiters.proposals.len());
-        self.waiters.send_answers();
+        let mut waiters = self.waiters.lock();
+        for (request, outcome) in applied.drain(..) {
+            waiters.proposals.answer(request, Ok(outcome));
+        }
+        for request in readable.drain(..) {
+            waiters.reads.answer(request, Ok(()));
+        }
+        for (request, result) in changed.drain(..) {
+            waiters.changes.answer(request, result.map_err(ProposeError::Refused));
+        }
+        self.member.metrics.pending_proposals.set(waiters.proposals.len());
+        waiters.send_answers();
         self.member.recycle(updates);
     }
 
@@ -276,17 +289,18 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     fn take_request(&mut self, request: ClientRequest) {
-        let now_ticks = self.waiters.now_ticks();
+        let mut waiters = self.waiters.lock();
+        let now_ticks = waiters.now_ticks();
         match request {
             ClientRequest::Read { answer } => {
                 let id = self.mailbox.next_id();
-                self.waiters.reads.add(id, now_ticks, answer);
+                waiters.reads.add(id, now_ticks, answer);
                 self.member.read(id);
             }
             ClientRequest::Change { change, answer } => {
                 let id = self.mailbox.next_id();
                 match self.member.change(id, &change) {
-                    Ok(()) => self.waiters.changes.add(id, now_ticks, answer),
+                    Ok(()) => waiters.changes.add(id, now_ticks, answer),
                     Err(error) => {
                         let _ = answer.send(Err(error));
                     }
@@ -300,7 +314,7 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     fn tick(&mut self) -> Result<(), NodeError> {
-        self.member.metrics.failed_proposals.inc_by(self.waiters.tick());
+        self.member.metrics.failed_proposals.inc_by(self.waiters.lock().tick());
         self.mailbox.ticks.fetch_add(1, Ordering::Relaxed);
         *self.mailbox.last_tick() = Instant::now();
         if self.member.is_removed() {
@@ -323,6 +337,10 @@ impl<S: StateMachine> NodeLoop<S> {
     /// Starts the jobs that are due on other threads.
     fn start_jobs(&mut self) {
         while let Some(job) = self.member.take_job() {
+            if let Some(thread) = self.apply_thread.as_ref().filter(|_| job.is_batch()) {
+                thread.run(job);
+                continue;
+            }
             let (mailbox, span) = (self.mailbox.clone(), Span::current());
             self.jobs.spawn_blocking(move || {
                 let finished = span.in_scope(|| catch_panic(|| job.run()).unwrap_or_else(Err));
@@ -377,15 +395,6 @@ fn send<S: StateMachine>(transport: &Transport<Message>, mailbox: &Mailbox<S>, m
         mailbox.add_input(Input::Unreachable(to));
         mailbox.wake();
     }
-}
-
-/// Turns a panic of the state machine into an error.
-fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, NodeError> {
-    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        NodeError::Panicked(text.unwrap_or("unknown panic").to_owned())
-    })
 }
 
 /// Lets all ready tasks run before this task continues.

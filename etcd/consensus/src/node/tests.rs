@@ -1,6 +1,7 @@
-//! Tests of slow requests in a running member.
+//! Tests of slow requests and batches in a running member.
 
-use super::Node;
+use super::apply_thread::BATCH_ENTRIES_MIN;
+use super::{Line, Node};
 use crate::config::{Founder, NodeConfig};
 use crate::member::ProposeError;
 use crate::state_machine::tests::{Tally, request};
@@ -40,6 +41,28 @@ async fn the_client_of_a_slow_request_gets_its_answer_at_once() {
     assert_eq!(propose(&node, "slow").await, Ok(2));
     let status = node.status();
     assert_eq!(status.applied, status.commit);
+    node.stop().await;
+    assert!(node.ended().await.is_none());
+}
+
+#[tokio::test]
+async fn each_client_of_a_batch_gets_its_own_answer() {
+    let (node, _dir) = start().await;
+    let (mailbox, count) = (node.mailbox(), 3 * BATCH_ENTRIES_MIN);
+    let propose = |text| mailbox.propose(Line::Normal, |id, out| out.extend(request(id, text)));
+    // The others become a batch while the first request waits for the gate.
+    let answers = {
+        let _gate = node.machine().gate.lock().unwrap();
+        let texts = (0..count).map(|at| if at == 0 { "slow" } else { "" });
+        let answers: Vec<_> = texts.map(propose).collect();
+        while node.with_status(|status| status.commit < status.applied + count) {
+            std::thread::yield_now();
+        }
+        answers
+    };
+    for (expected, answer) in (1..).zip(answers) {
+        assert_eq!(answer.await, Ok(Ok(expected)));
+    }
     node.stop().await;
     assert!(node.ended().await.is_none());
 }

@@ -5,6 +5,7 @@
 
 use crate::member::{ProposeError, ReadError};
 use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -15,6 +16,25 @@ pub(super) type Answer<T> = oneshot::Sender<T>;
 ///
 /// A read and a change of the members wait for all entries before them, so the log must stay short under overload.
 const OPEN_PROPOSALS_MAX: usize = 2048;
+
+/// The waiters, for the member's thread and the one that applies batches.
+pub(super) struct SharedWaiters<O>(Arc<Mutex<Waiters<O>>>);
+
+impl<O: Send + 'static> SharedWaiters<O> {
+    pub(super) fn new(timeout_ticks: u64, clients: Option<&Handle>) -> Self {
+        Self(Arc::new(Mutex::new(Waiters::new(timeout_ticks, clients))))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Waiters<O>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<O> Clone for SharedWaiters<O> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
 
 pub(super) struct Waiters<O> {
     timeout_ticks: u64,
@@ -59,7 +79,7 @@ impl<O> AnswerBatch<O> {
 }
 
 impl<O: Send + 'static> Waiters<O> {
-    pub(super) fn new(timeout_ticks: u64, clients: Option<&Handle>) -> Self {
+    fn new(timeout_ticks: u64, clients: Option<&Handle>) -> Self {
         let batches = clients.map(|runtime| {
             let (sender, mut batches) = mpsc::unbounded_channel::<AnswerBatch<O>>();
             runtime.spawn(async move {
@@ -127,7 +147,7 @@ impl<O: Send + 'static> Waiters<O> {
     }
 
     /// Tells all waiting clients that the member has ended.
-    pub(super) fn stop(mut self) {
+    pub(super) fn stop(&mut self) {
         self.proposals.answer_before(u64::MAX, || Err(ProposeError::Stopped));
         self.changes.answer_before(u64::MAX, || Err(ProposeError::Stopped));
         self.reads.answer_before(u64::MAX, || Err(ReadError::Stopped));

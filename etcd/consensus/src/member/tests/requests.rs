@@ -113,6 +113,30 @@ fn a_slow_request_delays_only_the_requests_after_it() {
 }
 
 #[test]
+fn a_job_applies_a_batch_up_to_the_next_slow_request() {
+    let mut cluster = Cluster::new(3);
+    let leader = &mut cluster.members[0];
+    leader.apply_batches_from(3);
+    let ids = [(); 5].map(|()| leader.ids().next());
+    leader.propose(ids.map(|id| if id == ids[2] { request(id, "slow") } else { put(id) })).unwrap();
+    cluster.settle();
+    let leader = &mut cluster.members[0];
+    assert!(leader.take_updates().applied.is_empty() && !leader.has_work());
+    for expected in [&[(ids[0], 1), (ids[1], 2)][..], &[(ids[2], 3)]] {
+        let job = leader.take_job().unwrap();
+        assert!(leader.take_job().is_none());
+        leader.finish_job(job.run().unwrap()).unwrap();
+        assert_eq!(leader.take_updates().applied, expected);
+    }
+    // The last two are no batch.
+    assert!(leader.take_job().is_none());
+    turns(leader);
+    assert_eq!(leader.take_updates().applied, [(ids[3], 4), (ids[4], 5)]);
+    let bytes = 4 * put(0).len() + request(0, "slow").len();
+    assert_eq!(leader.snapshot_schedule.log_bytes, bytes as u64);
+}
+
+#[test]
 fn drops_entries_while_a_slow_request_is_applied_and_the_log_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(1, 3, dir.path());

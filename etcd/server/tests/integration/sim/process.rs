@@ -142,7 +142,11 @@ impl Process {
         self.config.election_seed = Some(random.u64(..));
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let open = |dir: &Path| Applier::open(disk.clone(), dir, Default::default());
-        let member = Member::open(self.config.clone(), open, &disk, self.lives)?;
+        let mut member = Member::open(self.config.clone(), open, &disk, self.lives)?;
+        // In every second life, jobs apply the batches of requests.
+        if (self.lives + self.config.id.0).is_multiple_of(2) {
+            member.apply_batches_from(3);
+        }
         let mut status = Status::default();
         member.update_status(&mut status);
         self.state = State::Running(Running {
