@@ -60,12 +60,13 @@ def losses:
     end;
 
 def threads:
-    [.rows[] | select(.medium == "disk" and (.input | endswith("256 clients")))] as $rows
-    | ($rows[] | select(.metrics.computed_ceiling) | .metrics
-        | "For one put of 256 clients, the leader's threads take "
-        + ([$rows[] | select(.metrics.thread_cpu.value >= 0.01)] | sort_by(-.metrics.thread_cpu.value)
-            | map("\(.metrics.thread_cpu.value | figure(2)) µs (`\(.input | rtrimstr(": 256 clients"))`)") | join(", "))
-        + ". The computed ceiling is \(.computed_ceiling.value | figure(3)) puts a second.");
+    [.rows[] | select(.medium == "disk")] as $rows
+    | $rows[] | select(.metrics.computed_ceiling) | (": " + .input) as $load
+    | "- For one put of \(.input), the leader's threads take "
+        + ([$rows[] | select((.input | endswith($load)) and .metrics.thread_cpu.value >= 0.01)]
+            | sort_by(-.metrics.thread_cpu.value)
+            | map("\(.metrics.thread_cpu.value | figure(2)) µs (`\(.input | rtrimstr($load))`)") | join(", "))
+        + ". The computed ceiling is \(.metrics.computed_ceiling.value | figure(3)) puts a second.";
 
 def test_of: [.operation, .input, .medium];
 
@@ -135,9 +136,9 @@ else
     table("database"; ["bolt put", "bolt open", "bolt compaction", "mvcc put", "mvcc range", "mvcc scan", "mvcc watch"];
         [["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
     "", "### One member with much data", "", "A row without a ratio was measured without etcd.", "",
-    table("database"; ["restart"]; [["first_read", "first read ms", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+    table("database"; ["restart", "cold restart"]; [["first_read", "first read ms", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
     (select(any(.rows[]; .operation == "put when quiet")) | "",
-        table("database"; ["put when quiet", "put during a compaction", "put during a snapshot"];
+        table("database"; ["put when quiet", "put during the first compaction", "put during a compaction", "put during a snapshot"];
             [["p99", "p99 µs", ["etcd"]], ["max", "max µs", ["etcd"]], ["upkeep", "upkeep ms", ["etcd"]]])),
     "", "### Where raftwire loses", "", losses,
     "", "### Missed promises", "",

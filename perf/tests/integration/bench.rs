@@ -276,6 +276,18 @@ fn measures_one_member_with_its_upkeep_and_restart() {
 }
 
 #[test]
+fn measures_a_cold_member_on_request() {
+    let report = measure_on_disk("database", &["--data=1MB", "--cold", "--duration=20ms"]);
+    let rows = list(&report, "rows");
+    for (operation, name) in
+        [("put during the first compaction", "upkeep"), ("cold restart", "first_read")]
+    {
+        let row = rows.iter().find(|row| text(row, "operation") == operation).unwrap();
+        assert!(expect(row, name) > 0.0, "{row}");
+    }
+}
+
+#[test]
 fn a_part_prints_its_progress_and_its_tables() {
     let folder = folder_on_disk();
     let disk = folder.path().to_str().unwrap();

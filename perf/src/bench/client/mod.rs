@@ -41,6 +41,7 @@ pub(super) fn measure(
         (false, false) => Depth::Quick,
     };
     let loads = options.loads(depth)?;
+    report.notes.extend(options.unused(&loads));
     let places = options.folders.places(USUAL_MEMBERS, &mut report.notes)?;
     scratch::remove_on_signals()?;
     let all = server::contenders(settings, &mut report.notes)?;

@@ -28,8 +28,8 @@ pub(crate) struct Options {
     value_bytes: Option<u32>,
 
     /// How many clients there are, a row each [default: 1,16,64,256 for put, 1,64 for range, 1000
-    /// for watch, 4 for list, and 64 for others; with --rate 256, except for watch, list and
-    /// kubernetes]
+    /// for watch, 4 for list, and 64 for others; with --full or --against also 2048 for put; with
+    /// --rate 256, except for watch, list and kubernetes]
     #[arg(
         long,
         value_name = "N,...",
@@ -114,6 +114,9 @@ impl Operation {
 /// Clients and value bytes of the rows with large values. A quick run has only the first.
 const LARGE: [(u32, u32); 2] = [(16, 64 << 10), (4, 1 << 20)];
 
+/// A member has at most this many proposals on their way, so further clients would not make its batches larger.
+const SATURATING_CLIENTS: u32 = 2048;
+
 const USUAL_OBJECTS: u32 = 20_000;
 /// The updates per second of a large Kubernetes cluster.
 const KUBERNETES_RATE: u64 = 500;
@@ -173,7 +176,9 @@ impl Load {
         let is_put = self.operation == Operation::Put;
         match depth {
             Depth::Quick => is_put && self.clients == 1,
-            Depth::Against => is_put && self.value_bytes < LARGE[0].1,
+            Depth::Against => {
+                is_put && self.clients < SATURATING_CLIENTS && self.value_bytes < LARGE[0].1
+            }
             // Values of 1 MiB would fill the memory.
             Depth::Full => self.value_bytes < LARGE[1].1,
         }
@@ -222,6 +227,30 @@ impl Options {
         Ok(loads)
     }
 
+    /// Returns a note for each option that none of the loads uses.
+    pub(super) fn unused(&self, loads: &[Load]) -> Vec<String> {
+        let count = loads.iter().filter(|load| load.operation.has_objects()).count();
+        let unused = [
+            (
+                self.objects.is_some() && count == 0,
+                "--objects",
+                "only kubernetes and list have objects",
+            ),
+            (
+                self.value_bytes.is_some() && count == loads.len(),
+                "--value-bytes",
+                "objects have 4 KiB",
+            ),
+            (
+                self.secure && count == loads.len(),
+                "--secure",
+                "kubernetes and list have TLS and no users",
+            ),
+        ];
+        let unused = unused.into_iter().filter(|(is_unused, ..)| *is_unused);
+        unused.map(|(_, option, why)| format!("{option} had no effect: {why}.")).collect()
+    }
+
     fn loads_of(&self, operation: Operation, depth: Depth) -> Vec<Load> {
         let load = |clients: u32| {
             let usual = Load { rate: self.rate, ..Load::new(operation, clients) };
@@ -239,6 +268,7 @@ impl Options {
         match operation {
             _ if !self.clients.is_empty() || self.rate.is_some() => {}
             Operation::Put if self.value_bytes.is_none() => {
+                loads.extend((depth != Depth::Quick).then(|| load(SATURATING_CLIENTS)));
                 let large = LARGE.iter().take(if depth == Depth::Quick { 1 } else { 2 });
                 loads.extend(
                     large.map(|&(clients, value_bytes)| Load { value_bytes, ..load(clients) }),
@@ -254,7 +284,9 @@ impl Options {
 /// Returns true for the loads of the grid that are measured beside other parts.
 fn is_main(load: &Load, depth: Depth) -> bool {
     match load.operation {
-        Operation::Put if load.value_bytes == USUAL_VALUE_BYTES => [1, 256].contains(&load.clients),
+        Operation::Put if load.value_bytes == USUAL_VALUE_BYTES => {
+            [1, 256, SATURATING_CLIENTS].contains(&load.clients)
+        }
         Operation::Range if load.clients > 1 => true,
         Operation::Kubernetes if load.rate.is_none() => true,
         Operation::Mixed | Operation::KeepAlive => false,
@@ -275,10 +307,10 @@ mod tests {
     #[test]
     fn measures_the_grid_unless_told_otherwise() {
         let mut options = Options { operation: vec![Operation::Put], ..Options::default() };
-        let grid = "put 1 client; put 16 clients; put 64 clients; put 256 clients; \
-                    put 16 clients of 64KiB";
-        assert_eq!(names(&options, Depth::Quick), grid);
-        assert_eq!(names(&options, Depth::Full), format!("{grid}; put 4 clients of 1MiB"));
+        let grid = "put 1 client; put 16 clients; put 64 clients; put 256 clients";
+        assert_eq!(names(&options, Depth::Quick), format!("{grid}; put 16 clients of 64KiB"));
+        let further = "put 2048 clients; put 16 clients of 64KiB; put 4 clients of 1MiB";
+        assert_eq!(names(&options, Depth::Full), format!("{grid}; {further}"));
         options.rate = Some(1000);
         assert_eq!(names(&options, Depth::Full), "put 256 clients, 1000/s");
         options = Options { clients: vec![2], secure: true, ..Options::default() };
@@ -295,11 +327,24 @@ mod tests {
         let quick =
             "put 1 client; put 256 clients; range 256 clients; kubernetes 64 clients of 4KiB, TLS";
         assert_eq!(names(&options, Depth::Quick), quick);
-        let against = "put 1 client; put 256 clients; put 16 clients of 64KiB; put 4 clients of 1MiB; \
+        let against = "put 1 client; put 256 clients; put 2048 clients; \
+                       put 16 clients of 64KiB; put 4 clients of 1MiB; \
                        range 1 client; range 256 clients; watch 1000 clients; \
                        kubernetes 64 clients of 4KiB, TLS; kubernetes 64 clients of 4KiB, 500/s, TLS; \
                        list 4 clients of 4KiB, TLS";
         assert_eq!(names(&options, Depth::Against), against);
+    }
+
+    #[test]
+    fn names_an_option_that_no_load_uses() {
+        let unused = |operation| {
+            let options =
+                Options { operation, secure: true, objects: Some(99), ..Options::default() };
+            options.unused(&options.loads(Depth::Quick).unwrap()).concat()
+        };
+        assert!(unused(vec![Operation::Put]).starts_with("--objects had no effect"));
+        assert!(unused(vec![Operation::List]).starts_with("--secure had no effect"));
+        assert_eq!(unused(vec![Operation::Put, Operation::List]), "");
     }
 
     #[test]

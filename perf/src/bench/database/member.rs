@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
 use tokio::time::{sleep, timeout};
@@ -24,6 +25,24 @@ const SINGLE_OBJECTS: usize = 25_000;
 
 const START_TIME_MAX: Duration = Duration::from_secs(900);
 const START_PAUSE: Duration = Duration::from_millis(2);
+
+/// What happens to a member's files in the page cache before a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cache {
+    Kept,
+    Emptied,
+}
+
+/// Takes the files below a folder out of the page cache.
+fn empty_cache(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return fs::read_dir(path)?.try_for_each(|entry| empty_cache(&entry?.path()));
+    }
+    let file = fs::File::open(path)?;
+    // The system keeps dirty pages.
+    file.sync_all()?;
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
+}
 
 /// A cluster of one member.
 #[derive(Debug)]
@@ -68,7 +87,12 @@ impl<'a> Member<'a> {
     }
 
     /// Kills the member and starts it again, several times. Adds the figures to `row`.
-    pub(super) async fn restart(&mut self, repetitions: u32, row: &mut Row) -> Result<(), Fault> {
+    pub(super) async fn restart(
+        &mut self,
+        repetitions: u32,
+        cache: Cache,
+        row: &mut Row,
+    ) -> Result<(), Fault> {
         let last = self.objects.count() - 1;
         let (mut channel, _) = self.first_read().await?;
         let mut turns = Vec::new();
@@ -76,6 +100,10 @@ impl<'a> Member<'a> {
             // The first read must return this put, which the member has only in its log so far.
             self.objects.put(&mut channel.method("KV/Put")?, last).await?;
             self.server = None;
+            if cache == Cache::Emptied {
+                let emptied = empty_cache(&self.scratch.path().join("member"));
+                emptied.map_err(|error| format!("cannot empty the page cache: {error}"))?;
+            }
             let began = Instant::now();
             let process = self.start()?;
             let memory = MemoryWatch::start(vec![process]);

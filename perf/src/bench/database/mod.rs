@@ -18,15 +18,15 @@ use super::objects::Objects;
 use super::process::{Consumed, Contender, Process, anonymous_memory_bytes};
 use super::progress::Progress;
 use super::report::row::{
-    ALLOCATED, ALLOCATIONS, BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, CPU, MEMORY, MVCC_PUT,
-    MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, RESTART, Row,
+    ALLOCATED, ALLOCATIONS, BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, COLD_RESTART, CPU, MEMORY,
+    MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, RESTART, Row,
 };
 use super::report::{About, PartRun, Report};
 use super::scratch::{DISK, Scratch, folder_on_disk, remove_on_signals};
 use super::server;
 use super::shape::Shape;
 use super::turn::{Plan, Settings, take_turns};
-use member::Member;
+use member::{Cache, Member};
 use options::Data;
 pub(crate) use options::Options;
 use upkeep::Upkeep;
@@ -97,7 +97,14 @@ pub(super) fn measure(
     }
     for data in &members {
         for contender in &servers {
-            report.rows.extend(measure_member(data, &folder, contender, &plan, &progress)?);
+            report.rows.extend(measure_member(
+                data,
+                options.cold,
+                &folder,
+                contender,
+                &plan,
+                &progress,
+            )?);
             progress.input_done();
         }
     }
@@ -120,6 +127,7 @@ pub(super) fn measure(
 /// The contenders do not take turns here, because their data would share the page cache.
 fn measure_member(
     data: &Data,
+    has_cold_rows: bool,
     folder: &Path,
     contender: &Contender,
     plan: &Plan,
@@ -138,11 +146,16 @@ fn measure_member(
         for upkeep in Upkeep::ALL.into_iter().filter(|_| data.has_upkeep) {
             let mut row = begin(upkeep.operation());
             upkeep.measure(&member, &channel, plan, &mut row).await?;
-            rows.push(row);
+            rows.extend((has_cold_rows || upkeep != Upkeep::FirstCompaction).then_some(row));
         }
         let mut row = begin(RESTART);
-        member.restart(plan.repetitions, &mut row).await?;
+        member.restart(plan.repetitions, Cache::Kept, &mut row).await?;
         rows.push(row);
+        if has_cold_rows {
+            let mut row = begin(COLD_RESTART);
+            member.restart(plan.repetitions, Cache::Emptied, &mut row).await?;
+            rows.push(row);
+        }
         Ok(rows)
     });
     measured.map_err(|fault: Fault| fault.of(name, &data.name, &member.scratch))

@@ -24,6 +24,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "SIZE,...", value_delimiter = ',', value_parser = size)]
     data: Vec<Data>,
 
+    /// Also measure a restart with an empty page cache, and with --data the puts during the first
+    /// compaction, which reads the whole file
+    #[arg(long)]
+    pub(super) cold: bool,
+
     /// A folder on a disk for the databases [default: as for commit]
     #[arg(long, value_name = "DIR")]
     pub(super) disk: Option<PathBuf>,

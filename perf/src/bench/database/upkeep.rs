@@ -14,7 +14,7 @@ use crate::bench::error::Fault;
 use crate::bench::objects::{OBJECT_BYTES, Objects};
 use crate::bench::pace::{Pace, latencies};
 use crate::bench::report::row::{
-    DURING_COMPACTION, DURING_SNAPSHOT, MAX, P50, P99, QUIET, Row, UPKEEP,
+    DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, MAX, P50, P99, QUIET, Row, UPKEEP,
 };
 use crate::bench::server::runtime;
 use crate::bench::turn::{FEW_SAMPLES_BEYOND_MIN, Plan};
@@ -33,16 +33,20 @@ const REPETITIONS_FACTOR_MAX: u32 = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Upkeep {
     Nothing,
+    /// The first compaction after a start hashes the whole file. The member has only one.
+    FirstCompaction,
     Compaction,
     Snapshot,
 }
 
 impl Upkeep {
-    pub(super) const ALL: [Self; 3] = [Self::Nothing, Self::Compaction, Self::Snapshot];
+    pub(super) const ALL: [Self; 4] =
+        [Self::Nothing, Self::FirstCompaction, Self::Compaction, Self::Snapshot];
 
     pub(super) fn operation(self) -> &'static str {
         match self {
             Self::Nothing => QUIET,
+            Self::FirstCompaction => DURING_FIRST_COMPACTION,
             Self::Compaction => DURING_COMPACTION,
             Self::Snapshot => DURING_SNAPSHOT,
         }
@@ -61,10 +65,15 @@ impl Upkeep {
         let has_p99 = || latencies.borrow().len() as f64 * 0.01 >= FEW_SAMPLES_BEYOND_MIN;
         let mut times_ms = Vec::new();
         for repetition in 0..REPETITIONS_FACTOR_MAX * plan.repetitions {
-            if repetition >= plan.repetitions && (has_p99() || self == Self::Nothing) {
+            let is_enough = match self {
+                Self::Nothing => repetition >= plan.repetitions,
+                Self::FirstCompaction => repetition > 0,
+                Self::Compaction | Self::Snapshot => repetition >= plan.repetitions && has_p99(),
+            };
+            if is_enough {
                 break;
             }
-            if self == Self::Compaction {
+            if matches!(self, Self::FirstCompaction | Self::Compaction) {
                 objects.write(channel, 0..objects.count(), REPLACED_ONE_IN, BATCH_OBJECTS).await?;
             }
             // The member first finishes what earlier writes have left to do.
@@ -73,7 +82,7 @@ impl Upkeep {
             let upkeep = async {
                 match self {
                     Self::Nothing => tokio::time::sleep(plan.budget).await,
-                    Self::Compaction => channel.compact(revision).await?,
+                    Self::FirstCompaction | Self::Compaction => channel.compact(revision).await?,
                     Self::Snapshot => download(member.addresses.clients, objects.count()).await?,
                 }
                 Ok(())

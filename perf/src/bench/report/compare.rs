@@ -4,7 +4,7 @@ use super::row::{
     ALLOCATIONS, Better, CPU, FIRST_READ, Measure, P50, Part, RATE, Row, TIME, TRACED,
 };
 use super::table::{Table, figure};
-use super::{Report, Run};
+use super::{PartRun, Report, Run};
 
 #[derive(Debug)]
 pub(crate) struct Comparison {
@@ -132,7 +132,12 @@ fn conditions(old: &Report, new: &Report) -> String {
         ]
     };
     let pairs = of(old).into_iter().zip(of(new));
-    let differences: Vec<String> = pairs
+    let durations = new.parts.iter().filter_map(|now| {
+        let then = old.parts.iter().find(|then| then.part == now.part)?;
+        let duration = |part: &PartRun| ("duration", format!("{} ms", part.measurement_ms));
+        Some((duration(then), duration(now)))
+    });
+    let differences: Vec<String> = (pairs.chain(durations))
         .filter(|(old, new)| old != new)
         .map(|((name, old), (_, new))| format!("{name} {old} then, {new} now"))
         .collect();
@@ -158,6 +163,20 @@ mod tests {
         let worse = |new: f64| compare(&rate(OURS, 1e6), &rate(OURS, new), 10.0).worse;
         // The repetitions lie 5 % around the median.
         assert_eq!([1e6, 0.92e6, 0.8e6, 2e6].map(worse), [0, 0, 1, 0]);
+    }
+
+    #[test]
+    fn names_a_different_duration() {
+        let lasting = |measurement_ms| {
+            let (conditions, contenders) = Default::default();
+            let (part, elapsed_s, repetitions) = (Part::Client, 0.0, 3);
+            let part =
+                PartRun { part, elapsed_s, repetitions, measurement_ms, conditions, contenders };
+            Report { parts: vec![part], ..Report::default() }
+        };
+        assert!(conditions(&lasting(250.0), &lasting(250.0)).starts_with("Same"));
+        let text = conditions(&lasting(250.0), &lasting(1000.0));
+        assert_eq!(text, "NOT the same conditions: duration 250 ms then, 1000 ms now.");
     }
 
     #[test]

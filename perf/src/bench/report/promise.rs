@@ -113,7 +113,7 @@ pub(super) const PROMISES: &[Promise] = &[
     on("disk", promise(Part::Client, PUT, &["256 clients"], &CPU, ETCD, AtMost(0.125))),
     on("disk", promise(Part::Client, PUT, &["256 clients"], &RATE, ETCD, AtLeast(4.0))),
     on("disk", promise(Part::Client, PUT, &["256 clients"], &P99, ETCD, AtMost(0.25))),
-    on("disk", promise(Part::Client, PUT, &["256 clients"], &SERIAL_CPU, "", AtMost(2.5))),
+    on("disk", promise(Part::Client, PUT, &["2048 clients"], &SERIAL_CPU, "", AtMost(2.5))),
     on("disk", promise(Part::Client, PUT, LARGE_PUTS, &RATE, ETCD, AtLeast(1.6))),
     on("disk", promise(Part::Client, PUT, LARGE_PUTS, &P99, ETCD, AtMost(0.6))),
     on("disk", promise(Part::Client, PUT, &[], &WRITTEN, ETCD, AtMost(1.05))),

@@ -60,6 +60,8 @@ pub(crate) const MVCC_WATCH: &str = "mvcc watch";
 /// The operations of one member with much data.
 pub(crate) const RESTART: &str = "restart";
 pub(crate) const QUIET: &str = "put when quiet";
+pub(crate) const COLD_RESTART: &str = "cold restart";
+pub(crate) const DURING_FIRST_COMPACTION: &str = "put during the first compaction";
 pub(crate) const DURING_COMPACTION: &str = "put during a compaction";
 pub(crate) const DURING_SNAPSHOT: &str = "put during a snapshot";
 

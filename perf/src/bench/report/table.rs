@@ -5,13 +5,13 @@ use std::fmt;
 use comfy_table::{CellAlignment, TableStyle};
 
 use super::row::{
-    ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_SOCKET, CEILING, CLOSED_BY_LEADER, COPIED, CPU,
-    DURING_COMPACTION, DURING_SNAPSHOT, ETCD, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY,
-    INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY,
-    LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99,
-    P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY,
-    SERIAL_CPU, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN,
-    operations, ratio,
+    ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_SOCKET, CEILING, CLOSED_BY_LEADER, COLD_RESTART,
+    COPIED, CPU, DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, ETCD, FIRST_READ,
+    FOLLOWER_FSYNCS, FOLLOWER_MEMORY, INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU,
+    LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER,
+    OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET, RATE, RESTART,
+    Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME,
+    TONIC, UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -35,7 +35,7 @@ pub(crate) enum Detail {
 /// The width of running text.
 pub(crate) const SCREEN_COLUMNS: usize = 100;
 
-const UPKEEPS: [&str; 3] = [QUIET, DURING_COMPACTION, DURING_SNAPSHOT];
+const UPKEEPS: [&str; 4] = [QUIET, DURING_FIRST_COMPACTION, DURING_COMPACTION, DURING_SNAPSHOT];
 
 /// The columns in their order, and whether a terminal shows them.
 const COLUMNS: [(&str, &Measure, bool); 29] = [
@@ -176,6 +176,7 @@ fn note(part: Part, operation: &str) -> &'static str {
             "One member after kill -9, from its start until it has answered a read. MiB: the peak of \
              anonymous memory."
         }
+        _ if operation == COLD_RESTART => "A restart after the files have left the page cache.",
         _ if UPKEEPS.contains(&operation) => {
             "One member. Puts of 4 KiB at a fixed rate, and their latency since they were due."
         }
