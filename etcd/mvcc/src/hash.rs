@@ -83,6 +83,8 @@ pub(crate) struct Hashing {
     pub(crate) hash: u32,
     /// The runs after `position` that the previous compaction has kept.
     pub(crate) known: VecDeque<Run>,
+    /// Whether a step has ended while it read the records of the first known run.
+    pub(crate) is_inside_run: bool,
     /// The runs up to `position` that this compaction keeps, if they are wanted.
     pub(crate) survivors: Option<Survivors>,
 }

@@ -16,7 +16,7 @@ use raftwire_bolt::Bucket;
 use std::ops::Bound;
 
 /// A step ends after it has read this many bytes.
-pub(crate) const STEP_BYTES: usize = 1 << 20;
+const STEP_BYTES: usize = if cfg!(test) { 4 << 10 } else { 1 << 20 };
 /// What a record and a known run count in a step, besides the bytes that are read.
 const RECORD_BYTES: usize = 1 << 10;
 const KNOWN_RUN_BYTES: usize = 256;
@@ -80,7 +80,15 @@ impl Hashing {
     pub(crate) fn new(target: RecordsHash) -> Self {
         let (hash, position) =
             (crc32c::crc32c(schema::KEY.as_bytes()), Revision { main: 0, sub: 0 });
-        Self { target, selection: None, position, hash, known: Default::default(), survivors: None }
+        Self {
+            target,
+            selection: None,
+            position,
+            hash,
+            known: Default::default(),
+            is_inside_run: false,
+            survivors: None,
+        }
     }
 
     /// Begins the hash of a compaction. It reads only what `before` lacks, and collects the next survivors.
@@ -106,14 +114,16 @@ impl Hashing {
             };
             let hidden = &selection.hidden;
             let next_hidden = hidden.get(hidden.partition_point(|at| *at <= self.position));
-            if run.has_one_record || next_hidden.is_none_or(|at| *at > run.last()) {
+            let is_whole = !self.is_inside_run && next_hidden.is_none_or(|at| *at > run.last());
+            if run.has_one_record || is_whole {
                 if hidden.binary_search(&run.last()).is_err() {
                     self.add(run);
                 }
             } else if !self.read(&records, &selection, run.last(), &mut bytes)? {
+                self.is_inside_run = true;
                 break;
             }
-            self.position = run.last();
+            (self.position, self.is_inside_run) = (run.last(), false);
             self.known.pop_front();
             bytes += KNOWN_RUN_BYTES;
         }
@@ -251,7 +261,7 @@ mod tests {
         };
         put_and_compact(100);
         // A read of the damaged record would fail.
-        let mut bytes = vec![0; 60_000];
+        let mut bytes = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
         file.read_exact_at(&mut bytes, 0).unwrap();
         let record = bytes.windows(1000).position(|bytes| bytes == [104; 1000]).unwrap();
         file.write_all_at(b"x", record as u64).unwrap();

@@ -150,7 +150,6 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hash_steps::STEP_BYTES;
     use crate::messages::PutRequest;
     use crate::store::tests::empty_store;
 
@@ -159,7 +158,7 @@ mod tests {
         let store = empty_store();
         let put = || store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
         // This takes more than one step.
-        (0..3 * STEP_BYTES / 1000).for_each(|_| drop(put()));
+        (0..3000).for_each(|_| drop(put()));
         let revision = store.revision() - 1;
         let before = store.hash_kv(revision).unwrap();
         store.compact(revision).unwrap();
