@@ -5,46 +5,43 @@
 
 use crate::disk::File;
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How many bytes a step frees.
 const STEP_BYTES: u64 = 1 << 20;
 
 /// How long a removed segment stays whole. Another program that was reading it can finish meanwhile.
-const GRACE: Duration = Duration::from_secs(1);
+const GRACE: Duration = Duration::from_secs(2);
 
-/// How many removed segments may stay whole.
-const WHOLE_MAX: usize = 3;
+/// How many removed segments may wait. A further one is only closed, which leaves it whole for other readers.
+const WAITING_MAX: usize = 8;
 
-/// The segments that are removed, but still open. The oldest one is first.
+/// The segments that are removed but still open, each with the time at which it is freed. The oldest one is first.
 #[derive(Debug, Default)]
-pub(super) struct Removed(VecDeque<Box<dyn File>>);
+pub(super) struct Removed(VecDeque<(Instant, Box<dyn File>)>);
 
 impl Removed {
-    pub(super) fn add(&mut self, file: Box<dyn File>) {
-        self.0.push_back(file);
-        self.0.drain(..self.0.len().saturating_sub(WHOLE_MAX)).for_each(free);
+    /// Takes a segment that has no name any more, even after a crash.
+    pub(super) fn add(&mut self, file: Box<dyn File>, now: Instant) {
+        if self.0.len() < WAITING_MAX {
+            self.0.push_back((now + GRACE, file));
+        }
     }
 
-    /// Returns how long the caller may wait for other work before it calls [`free_all`](Self::free_all).
-    pub(super) fn wait(&self) -> Duration {
-        if self.0.is_empty() { Duration::MAX } else { GRACE }
+    /// Frees the oldest segment if its time has come. Returns how long the caller may wait before the next call.
+    pub(super) fn free_next(&mut self, now: Instant) -> Duration {
+        if let Some((_, mut file)) = self.0.pop_front_if(|(due, _)| *due <= now) {
+            let steps = file.length().unwrap_or_default().div_ceil(STEP_BYTES);
+            // After an error, closing the file frees the rest.
+            let _ = (0..steps).rev().try_for_each(|left| file.truncate(left * STEP_BYTES));
+        }
+        self.0.front().map_or(Duration::MAX, |(due, _)| due.saturating_duration_since(now))
     }
 
-    /// Frees all segments. Returns whether there were any.
-    pub(super) fn free_all(&mut self) -> bool {
-        self.0.drain(..).map(free).count() > 0
+    /// Closes all segments at once. Returns whether there were any.
+    pub(super) fn close_all(&mut self) -> bool {
+        !std::mem::take(&mut self.0).is_empty()
     }
-}
-
-fn free(mut file: Box<dyn File>) {
-    // A backup may have a hard link to the segment.
-    if !file.has_no_name() {
-        return;
-    }
-    let steps = file.length().unwrap_or_default().div_ceil(STEP_BYTES);
-    // After an error, closing the file frees the rest.
-    let _ = (0..steps).rev().try_for_each(|left| file.truncate(left * STEP_BYTES));
 }
 
 #[cfg(test)]
@@ -54,25 +51,24 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn frees_the_oldest_segments_but_none_with_another_name() {
-        let (dir, disk, mut removed) =
-            (tempfile::tempdir().unwrap(), OsDisk::new(), Removed::default());
-        let whole = 2 * STEP_BYTES + 5;
-        let mut readers = Vec::new();
-        for number in 0..WHOLE_MAX + 2 {
-            let path = dir.path().join("segment");
+    #[expect(clippy::disallowed_methods, reason = "any moment can be the beginning")]
+    fn a_segment_stays_whole_for_a_while() {
+        let (dir, disk) = (tempfile::tempdir().unwrap(), OsDisk::new());
+        let (path, whole) = (dir.path().join("segment"), 2 * STEP_BYTES + 5);
+        let (mut removed, mut readers, begin) = (Removed::default(), Vec::new(), Instant::now());
+        for number in 0..=WAITING_MAX {
             let mut file = disk.create(&path).unwrap();
             file.truncate(whole).unwrap();
             readers.push(fs::File::open(&path).unwrap());
-            if number == 1 {
-                fs::hard_link(&path, dir.path().join("backup")).unwrap();
-            }
             disk.remove(&path).unwrap();
-            removed.add(file);
+            removed.add(file, if number < 2 { begin } else { begin + GRACE });
         }
-        let lengths = || readers.iter().map(|it| it.metadata().unwrap().len()).collect::<Vec<_>>();
-        assert_eq!((lengths(), removed.wait()), (vec![0, whole, whole, whole, whole], GRACE));
-        assert!(removed.free_all() && !removed.free_all());
-        assert_eq!((lengths(), removed.wait()), (vec![0, whole, 0, 0, 0], Duration::MAX));
+        let freed = || readers.iter().filter(|it| it.metadata().unwrap().len() < whole).count();
+        assert_eq!((removed.free_next(begin), freed()), (GRACE, 0));
+        assert_eq!((removed.free_next(begin + GRACE), freed()), (Duration::ZERO, 1));
+        assert_eq!((removed.free_next(begin + GRACE), freed()), (GRACE, 2));
+        assert_eq!(removed.0.len(), WAITING_MAX - 2);
+        assert!(removed.close_all() && !removed.close_all());
+        assert_eq!((removed.free_next(begin + 9 * GRACE), freed()), (Duration::MAX, 2));
     }
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
+use std::time::Instant;
 
 /// Which thread prepares spare segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,23 +116,9 @@ impl Drop for Spares {
 
 impl Background {
     /// Returns `None` if the system cannot start a thread.
-    fn start(mut maker: Maker) -> Option<Self> {
+    fn start(maker: Maker) -> Option<Self> {
         let ((work, orders), (results, made)) = (channel(), channel());
-        let run = move || {
-            let mut removed = Removed::default();
-            loop {
-                match orders.recv_timeout(removed.wait()) {
-                    // A full disk may have room once the removed segments are freed.
-                    Ok(Work::Make) => drop(results.send(match maker.make() {
-                        Err(_) if removed.free_all() => maker.make(),
-                        made => made,
-                    })),
-                    Ok(Work::Free(file)) => removed.add(file),
-                    Err(RecvTimeoutError::Timeout) => drop(removed.free_all()),
-                    Err(RecvTimeoutError::Disconnected) => return,
-                }
-            }
-        };
+        let run = move || maker.serve(&orders, &results);
         let thread = Builder::new().name("wal-prepare".to_owned()).spawn(run).ok()?;
         Some(Self { work, made, thread, is_ordered: false })
     }
@@ -155,6 +142,30 @@ struct Maker {
 }
 
 impl Maker {
+    /// Does the work of the thread until the log is closed.
+    #[expect(clippy::disallowed_methods, reason = "a simulation has no such thread")]
+    fn serve(mut self, orders: &Receiver<Work>, results: &Sender<Result<Spare, DiskError>>) {
+        let mut removed = Removed::default();
+        loop {
+            match orders.recv_timeout(removed.free_next(Instant::now())) {
+                Ok(Work::Make) => drop(results.send(match self.make() {
+                    // A full disk may have room without the removed segments.
+                    Err(_) if removed.close_all() => self.make(),
+                    made => made,
+                })),
+                // A crash must not bring back the name of a segment that was shortened.
+                Ok(Work::Free(file)) if file.has_no_name() => match self.disk.sync_dir(&self.dir) {
+                    Ok(()) => removed.add(file, Instant::now()),
+                    // The log fails when it takes the next spare.
+                    Err(error) => drop(results.send(Err(error))),
+                },
+                // A backup may have a hard link to the segment, so it is only closed.
+                Ok(Work::Free(_)) | Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
     fn make(&mut self) -> Result<Spare, DiskError> {
         // Two names alternate, because the previous spare may not be renamed yet.
         let path = self.dir.join(format!("{}.tmp", self.count % 2));
@@ -181,4 +192,30 @@ pub(super) fn make(disk: &dyn Disk, path: &Path, bytes: u64) -> Result<Box<dyn F
     file.allocate(bytes.max(1).next_multiple_of(BLOCK_BYTES as u64))?;
     file.sync()?;
     Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::OsDisk;
+    use std::fs;
+    use std::time::Duration;
+
+    #[test]
+    fn the_thread_frees_a_removed_segment_unless_it_has_another_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let [linked, backup, alone] = ["linked", "backup", "alone"].map(|it| dir.path().join(it));
+        [&linked, &alone].into_iter().for_each(|path| fs::write(path, "records").unwrap());
+        fs::hard_link(&linked, &backup).unwrap();
+        let reader = fs::File::open(&alone).unwrap();
+        let (disk, prepare) = (Arc::new(OsDisk::new()), PrepareSpares::Background);
+        let spares = Spares::new(disk, dir.path().to_owned(), 4096, prepare);
+        [&linked, &alone].into_iter().for_each(|path| spares.remove(path).unwrap());
+        let is_freed = (0..6000).any(|_| {
+            std::thread::park_timeout(Duration::from_millis(10));
+            reader.metadata().unwrap().len() == 0
+        });
+        assert!(is_freed && !linked.exists() && !alone.exists());
+        assert_eq!(fs::read(backup).unwrap(), b"records");
+    }
 }
