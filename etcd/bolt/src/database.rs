@@ -15,7 +15,6 @@ use crate::sums::sum_of;
 use crate::tree::{BUCKET_BYTES, Tree, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
 use std::collections::VecDeque;
-use std::mem;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -276,7 +275,7 @@ impl Database {
     ///
     /// The file cannot be written. Later commits still have the mark.
     pub fn condemn(&self) -> Result<(), Error> {
-        let mut writer = self.writer()?;
+        let mut writer = self.writer_with_guesses()?;
         writer.seal = Seal::Condemned;
         let meta = Meta { seal: writer.seal, ..self.current().meta };
         self.store.sums.report(meta.commit % 2, CONDEMNED);
@@ -289,21 +288,23 @@ impl Database {
         self.store.sums.damage()
     }
 
+    /// Locks the writer, and completes its map of the free pages first.
     fn writer(&self) -> Result<MutexGuard<'_, Writer>, Error> {
-        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        if writer.has_failed {
-            return Err(Error::Failed);
-        }
+        let mut writer = self.writer_with_guesses()?;
         if self.has_guesses.load(Ordering::Acquire) {
-            let (space, end) = (mem::replace(&mut writer.space, Space::new()), self.page_count());
-            let before = space.used();
-            writer.has_failed = true;
-            writer.space = scan::finish(&self.store, space, end)?;
-            writer.has_failed = false;
+            // After an error the old map stays, so the next caller gets the same error.
+            let before = writer.space.used();
+            writer.space = scan::finish(&self.store, writer.space.clone(), self.page_count())?;
             self.used_pages.fetch_add(writer.space.used() - before, Ordering::Relaxed);
             self.has_guesses.store(false, Ordering::Release);
         }
         Ok(writer)
+    }
+
+    /// Locks the writer for a change that needs no free pages.
+    fn writer_with_guesses(&self) -> Result<MutexGuard<'_, Writer>, Error> {
+        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        if writer.has_failed { Err(Error::Failed) } else { Ok(writer) }
     }
 
     fn page_count(&self) -> u64 {

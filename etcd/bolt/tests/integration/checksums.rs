@@ -142,3 +142,21 @@ fn reading_ahead_finds_the_same_pages_whichever_leaves_were_read() {
         }
     }
 }
+
+#[test]
+fn reading_ahead_names_a_leaf_whose_header_claims_too_many_pages() {
+    let (_dir, path) = file(5000);
+    let bytes = fs::read(&path).unwrap();
+    // The leaf with the needle has two pages. Its header counts the further ones at byte 12.
+    let leaf = bytes.windows(NEEDLE.len()).position(|it| it == NEEDLE).unwrap() / 4096 - 1;
+    assert_eq!(bytes[leaf * 4096 + 12], 1);
+    overwrite(&path, leaf * 4096 + 12, &[2]);
+    let mut options = Options::default();
+    (options.is_nested, options.reads_ahead) = (false, true);
+    let database = Database::open(&path, &options).unwrap();
+    assert!(database.size_in_use() < database.size());
+    for error in [database.verify().unwrap_err(), put(&database, 0).unwrap_err()] {
+        assert_eq!(error.to_string(), format!("invalid page {}: used twice", leaf + 1));
+    }
+    database.condemn().unwrap();
+}
