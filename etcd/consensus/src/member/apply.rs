@@ -18,6 +18,8 @@ const ENTRIES_PER_TURN: u64 = 1024;
 /// than [`ENTRIES_PER_TURN`]. Otherwise a follower with a slow disk would receive more entries in
 /// each turn than it applies.
 const ENTRIES_WAITING_MAX: u64 = 16 * ENTRIES_PER_TURN;
+/// How many entries of a batch the member's own thread checks for slow requests. The job checks all.
+const NEAR_ENTRIES: u64 = 8;
 
 impl<S: StateMachine> Member<S> {
     /// Lets a [job](Self::take_job) apply the committed requests whenever at least `entries` of them wait.
@@ -164,7 +166,12 @@ impl<S: StateMachine> Member<S> {
         };
         self.recorder.committed(end);
         let further = self.raft.log().range(first.index..=end).skip(1);
-        let further = further.take_while(|entry| entry.entry_type == EntryType::NORMAL);
+        // The job stops before a slow request. If one is near, cloning the entries after it would be wasted.
+        let is_near_and_slow = |entry: &Entry| {
+            entry.index < first.index + NEAR_ENTRIES && is_slow(&*self.machine, 0, entry)
+        };
+        let further =
+            further.take_while(|it| it.entry_type == EntryType::NORMAL && !is_near_and_slow(it));
         let (first, further) = (first.clone(), further.cloned().collect());
         let batch = Batch { first, further, recorder: self.recorder.clone() };
         self.is_applying = true;

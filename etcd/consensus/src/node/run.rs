@@ -279,7 +279,7 @@ impl<S: StateMachine> NodeLoop<S> {
             Input::FinishedJob(finished) => {
                 self.member.finish_job((*finished)?)?;
                 // There may be no other work, and so no turn that would do this. Publish the status
-                // first, so that a client with an answer sees it.
+                // first, so that the client of a slow request sees it with its answer.
                 self.publish_status();
                 self.handle_updates();
             }

@@ -117,12 +117,15 @@ fn a_job_applies_a_batch_up_to_the_next_slow_request() {
     let mut cluster = Cluster::new(3);
     let leader = &mut cluster.members[0];
     leader.apply_batches_from(3);
-    let ids = [(); 5].map(|()| leader.ids().next());
-    leader.propose(ids.map(|id| if id == ids[2] { request(id, "slow") } else { put(id) })).unwrap();
+    let ids = [(); 13].map(|()| leader.ids().next());
+    let outcomes: Vec<_> = ids.into_iter().zip(1..).collect();
+    leader
+        .propose(ids.map(|id| if id == ids[10] { request(id, "slow") } else { put(id) }))
+        .unwrap();
     cluster.settle();
     let leader = &mut cluster.members[0];
     assert!(leader.take_updates().applied.is_empty() && !leader.has_work());
-    for expected in [&[(ids[0], 1), (ids[1], 2)][..], &[(ids[2], 3)]] {
+    for expected in [&outcomes[..10], &outcomes[10..11]] {
         let job = leader.take_job().unwrap();
         assert!(leader.take_job().is_none());
         leader.finish_job(job.run().unwrap()).unwrap();
@@ -131,8 +134,8 @@ fn a_job_applies_a_batch_up_to_the_next_slow_request() {
     // The last two are no batch.
     assert!(leader.take_job().is_none());
     turns(leader);
-    assert_eq!(leader.take_updates().applied, [(ids[3], 4), (ids[4], 5)]);
-    let bytes = 4 * put(0).len() + request(0, "slow").len();
+    assert_eq!(leader.take_updates().applied, outcomes[11..]);
+    let bytes = 12 * put(0).len() + request(0, "slow").len();
     assert_eq!(leader.snapshot_schedule.log_bytes, bytes as u64);
 }
 

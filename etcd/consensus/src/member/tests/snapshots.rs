@@ -313,6 +313,37 @@ fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
 }
 
 #[test]
+fn a_follower_gets_a_snapshot_although_it_asks_only_during_batches() {
+    let mut cluster = Cluster::new(3);
+    cluster.members[0].config.catch_up_entries = 0;
+    for id in 0..30 {
+        cluster.members[0].propose([put(id)]).unwrap();
+        cluster.members[0].tick();
+        cluster.settle_without(3);
+    }
+    cluster.members[0].apply_batches_from(2);
+    let mut is_sent = false;
+    for _ in 0..10 {
+        cluster.members[0].propose([put(1), put(2)]).unwrap();
+        cluster.settle_without(3);
+        let [leader, _, follower] = &mut cluster.members[..] else { panic!("three members") };
+        let jobs: Vec<_> = std::iter::from_fn(|| leader.take_job()).collect();
+        assert!(leader.is_applying);
+        leader.tick();
+        for _ in 0..3 {
+            for sent in turns(leader).into_iter().filter(|sent| sent.to.0 == 3) {
+                is_sent |= sent.message_type == MessageType::SNAP;
+                follower.receive(sent).unwrap();
+                turns(follower).into_iter().for_each(|answer| leader.receive(answer).unwrap());
+            }
+            leader.offer_snapshot();
+        }
+        jobs.into_iter().for_each(|job| leader.finish_job(job.run().unwrap()).unwrap());
+    }
+    assert!(is_sent);
+}
+
+#[test]
 fn a_newer_snapshot_waits_while_another_is_loaded() {
     let dir = tempfile::tempdir().unwrap();
     let mut member = open(&config(1, 3, dir.path()));
