@@ -17,8 +17,9 @@ use std::path::Path;
 /// needs a lock.
 ///
 /// The member's own thread applies a few requests at a time, because it can then answer a client without
-/// waking another thread. Other threads apply large batches and requests that are [slow](Self::is_slow), commit,
-/// and send and load snapshots. The member's thread handles heartbeats and fsyncs meanwhile.
+/// waking another thread. Other threads apply requests that are [slow](Self::is_slow), commit, and send and load
+/// snapshots. If the clients have [their own runtime](crate::NodeConfig::clients), another thread also applies
+/// large batches. The member's thread handles heartbeats and fsyncs meanwhile.
 ///
 /// Consensus does not decode requests. [`Node::propose`](crate::Node::propose) gives each request
 /// an id, which is part of the encoded request. [`apply`](Self::apply) decodes the id and answers
@@ -241,6 +242,8 @@ pub(crate) mod tests {
         pub(crate) gate: Mutex<()>,
         pub(crate) state: Mutex<TallyState>,
         pub(crate) told: Told,
+        /// The name of the thread that has applied the last request.
+        pub(crate) last_thread: Mutex<String>,
     }
 
     /// The values that a test sets for `durable_term`, `change_rules` and `saved_members`.
@@ -276,7 +279,8 @@ pub(crate) mod tests {
             let file = dir.join("tally");
             let state = if file.exists() { TallyState::read(&file)? } else { Default::default() };
             let (gate, durable_index) = (Mutex::default(), state.index);
-            Ok(Self { file, durable_index, gate, state: Mutex::new(state), told: Told::default() })
+            let (state, told, last_thread) = (Mutex::new(state), Told::default(), Mutex::default());
+            Ok(Self { file, durable_index, gate, state, told, last_thread })
         }
     }
 
@@ -306,6 +310,8 @@ pub(crate) mod tests {
                     continue;
                 };
                 state.requests += 1;
+                let thread = std::thread::current();
+                thread.name().unwrap_or_default().clone_into(&mut self.last_thread.lock().unwrap());
                 let id = u64::from_be_bytes(*id);
                 if answers.is_awaited(index, id) {
                     answers.push(id, state.requests);

@@ -10,8 +10,8 @@ use std::sync::mpsc::{Sender, channel};
 use std::{io, thread};
 use tracing::Span;
 
-/// The smallest batch. For fewer entries, the two wake-ups would add more than a tenth to the work.
-pub(super) const BATCH_ENTRIES_MIN: u64 = 64;
+/// The smallest batch. With smaller ones the member's thread has time to spare, and a second thread only adds work.
+pub(super) const BATCH_ENTRIES_MIN: u64 = 256;
 
 pub(super) struct ApplyThread<S: StateMachine> {
     jobs: Sender<Job<S>>,

@@ -12,15 +12,21 @@ use std::net::TcpListener;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 
 /// Starts the only member of a cluster, and waits until it leads.
 async fn start() -> (Node<Tally>, tempfile::TempDir) {
+    start_with(None).await
+}
+
+async fn start_with(clients: Option<Handle>) -> (Node<Tally>, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir.path());
     let urls = vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()];
     config.members = vec![Founder { id: config.id, urls, is_learner: false }];
     config.wal.segment_bytes = 64 << 10;
+    config.clients = clients;
     config.election_ticks = 100_000;
     config.request_timeout = Duration::from_secs(60);
     let node = Node::start(config, Tally::open, listener, Arc::new(OsDisk::new())).unwrap();
@@ -46,8 +52,14 @@ async fn the_client_of_a_slow_request_gets_its_answer_at_once() {
 }
 
 #[tokio::test]
-async fn each_client_of_a_batch_gets_its_own_answer() {
-    let (node, _dir) = start().await;
+async fn another_thread_applies_a_batch_if_the_clients_have_their_own_runtime() {
+    assert_eq!(last_thread_of_a_batch(Some(Handle::current())).await, "apply");
+    assert_eq!(last_thread_of_a_batch(None).await, "member");
+}
+
+/// Proposes a batch, checks its answers, and returns the name of the thread that has applied it.
+async fn last_thread_of_a_batch(clients: Option<Handle>) -> String {
+    let (node, _dir) = start_with(clients).await;
     let (mailbox, count) = (node.mailbox(), 3 * BATCH_ENTRIES_MIN);
     let propose = |text| mailbox.propose(Line::Normal, |id, out| out.extend(request(id, text)));
     // The others become a batch while the first request waits for the gate.
@@ -65,6 +77,7 @@ async fn each_client_of_a_batch_gets_its_own_answer() {
     }
     node.stop().await;
     assert!(node.ended().await.is_none());
+    node.machine().last_thread.lock().unwrap().clone()
 }
 
 #[tokio::test]
