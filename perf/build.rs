@@ -17,9 +17,12 @@ fn main() {
     }
 
     // A source tree without git history has no commit.
-    let head = Path::new("../.git/logs/HEAD");
-    if head.exists() {
-        println!("cargo::rerun-if-changed={}", head.display());
+    if Path::new("../.git").exists() {
+        // A worktree keeps this file elsewhere.
+        let head = output(Command::new("git").args(["rev-parse", "--git-path", "logs/HEAD"]));
+        if let Some(head) = head.filter(|head| Path::new(head).exists()) {
+            println!("cargo::rerun-if-changed={head}");
+        }
         tell("RAFTWIRE_COMMIT", Command::new("git").args(["describe", "--always", "--dirty"]));
     }
 }
@@ -40,9 +43,12 @@ fn locked<'a>(lock: &'a str, crate_name: &str) -> Option<&'a str> {
 }
 
 fn tell(variable: &str, command: &mut Command) {
-    let Ok(output) = command.output() else { return };
-    if output.status.success() {
-        let text = String::from_utf8_lossy(&output.stdout);
-        println!("cargo::rustc-env={variable}={}", text.trim());
+    if let Some(text) = output(command) {
+        println!("cargo::rustc-env={variable}={text}");
     }
+}
+
+fn output(command: &mut Command) -> Option<String> {
+    let output = command.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
