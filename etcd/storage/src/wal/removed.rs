@@ -30,7 +30,9 @@ impl Removed {
 
     /// Frees the oldest segment if its time has come. Returns how long the caller may wait before the next call.
     pub(super) fn free_next(&mut self, now: Instant) -> Duration {
-        if let Some((_, mut file)) = self.0.pop_front_if(|(due, _)| *due <= now) {
+        if self.0.front().is_some_and(|(due, _)| *due <= now)
+            && let Some((_, mut file)) = self.0.pop_front()
+        {
             let steps = file.length().unwrap_or_default().div_ceil(STEP_BYTES);
             // After an error, closing the file frees the rest.
             let _ = (0..steps).rev().try_for_each(|left| file.truncate(left * STEP_BYTES));
