@@ -25,6 +25,9 @@ const REMOVALS_PER_COMMIT: usize = 10_000;
 
 /// How many steps of a compaction follow a commit. Each takes up to 1 ms, and there is a commit in each tick.
 const CLEANING_STEPS_MAX: usize = 500;
+/// The pause after each of these steps. The store's lock is not fair: without a pause, the next step would take it
+/// again before a thread that waits for it has woken up.
+const CLEANING_PAUSE: Duration = Duration::from_micros(200);
 
 /// The state machine of a member: the store, in the file `db`.
 pub struct Applier {
@@ -252,6 +255,7 @@ impl StateMachine for Applier {
             if changes > REMOVALS_PER_COMMIT || bytes > UNSAVED_BYTES_MAX / 2 {
                 self.commit_store()?;
             }
+            std::thread::park_timeout(CLEANING_PAUSE);
         }
         Ok(())
     }
