@@ -279,8 +279,8 @@ fn a_job_drops_the_states_that_are_not_needed() {
     assert_eq!((member.applied.index, states()), (100, 0));
 }
 
-#[test]
-fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
+/// Returns a cluster whose leader has dropped entries that member 3 still needs.
+fn cluster_with_member_3_far_behind() -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.members[0].config.catch_up_entries = 0;
     for id in 0..30 {
@@ -288,6 +288,12 @@ fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
         cluster.members[0].tick();
         cluster.settle_without(3);
     }
+    cluster
+}
+
+#[test]
+fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
+    let mut cluster = cluster_with_member_3_far_behind();
     // Member 3 comes back, and needs entries that the leader has dropped.
     let [leader, _, follower] = &mut cluster.members[..] else { panic!("three members") };
     let mut snapshot = None;
@@ -314,13 +320,7 @@ fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
 
 #[test]
 fn a_follower_gets_a_snapshot_although_it_asks_only_during_batches() {
-    let mut cluster = Cluster::new(3);
-    cluster.members[0].config.catch_up_entries = 0;
-    for id in 0..30 {
-        cluster.members[0].propose([put(id)]).unwrap();
-        cluster.members[0].tick();
-        cluster.settle_without(3);
-    }
+    let mut cluster = cluster_with_member_3_far_behind();
     cluster.members[0].apply_batches_from(2);
     let mut is_sent = false;
     for _ in 0..10 {
