@@ -29,7 +29,7 @@ const PAGE_BYTES_MAX: u32 = 65536;
 const CUT_BYTES_MIN: u64 = 1 << 20;
 /// The most that is cut off at a time, because the file system needs time for each part of a file.
 const CUT_BYTES_MAX: u64 = 64 << 20;
-/// The most that one system call cuts off. A disk that discards the freed blocks serves no other file meanwhile.
+/// The most bytes that one system call cuts off the file. A disk that discards the freed blocks serves no other file meanwhile.
 const CUT_STEP_BYTES: u64 = 1 << 20;
 
 /// The settings of a [`Database`].
@@ -321,7 +321,7 @@ impl Database {
     #[must_use]
     pub fn size_in_use(&self) -> u64 {
         if self.has_guesses.load(Ordering::Acquire) {
-            // After an error the size is too low, and the next commit fails.
+            // If completing the map fails, the returned size is too low, and the next commit fails.
             drop(self.writer());
         }
         self.used_pages.load(Ordering::Relaxed) * self.store.page_bytes as u64

@@ -63,7 +63,7 @@ impl Lengths {
         self.change(node, false);
     }
 
-    /// Records the most pages that a node can have.
+    /// Records an upper limit for the length of a node whose header was not read yet.
     pub(crate) fn guess(&self, (first, count): Run) {
         let mut pages = self.write();
         pages.further.set(first + 1..first + u64::from(count), true);

@@ -2,8 +2,8 @@
 //!
 //! The branches name all pages at which a node begins. Only the header of a leaf tells whether the
 //! leaf continues in the pages after it. So opening a database reads all branches, and the headers
-//! of the leaves before a gap. That takes a second or less for each 10 GB. If all leaves are read next anyway,
-//! their readers see most of these headers, and [`finish`] reads only the others.
+//! of the leaves before a gap. That takes a second or less for each 10 GB. A caller that reads all leaves right
+//! after opening sees most of these headers anyway. Then [`finish`] reads only the headers that are still unknown.
 
 use crate::Error;
 use crate::meta::{Meta, NO_FREE_LIST};
@@ -146,7 +146,7 @@ impl Node {
 }
 
 impl Scan {
-    /// Takes the further pages of the nodes before a gap. Reads the header of each node whose length `is_unknown`.
+    /// Marks the pages after the first one of each node as used. Reads the header of a node if `is_unknown` returns true.
     fn take_further_pages(
         &mut self,
         store: &Store,

@@ -28,7 +28,7 @@ pub(crate) struct Compaction {
     pub(crate) hashes: VecDeque<RecordsHash>,
     /// The computation of the first missing hash.
     pub(crate) hashing: Option<Hashing>,
-    /// What the last hash has left for the next one.
+    /// The checksums from the hash of the last compaction. The next hash uses them instead of the file.
     pub(crate) survivors: Option<Survivors>,
 }
 

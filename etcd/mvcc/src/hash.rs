@@ -85,7 +85,7 @@ pub(crate) struct Hashing {
     pub(crate) known: VecDeque<Run>,
     /// Whether a step has ended while it read the records of the first known run.
     pub(crate) is_inside_run: bool,
-    /// The runs up to `position` that this compaction keeps, if they are wanted.
+    /// The runs up to `position` that this compaction keeps. `None` if this hash does not collect them.
     pub(crate) survivors: Option<Survivors>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct Hashing {
 pub(crate) struct Selection {
     /// The old records that are not hashed.
     pub(crate) hidden: Vec<Revision>,
-    /// The records after the previous compaction that are still visible, if survivors are wanted.
+    /// The visible records that are newer than the previous compaction. Empty if the hash collects no survivors.
     pub(crate) new: Vec<Revision>,
 }
 

@@ -17,7 +17,7 @@ use std::ops::Bound;
 
 /// A step ends after it has read this many bytes.
 const STEP_BYTES: usize = if cfg!(test) { 4 << 10 } else { 1 << 20 };
-/// What a record and a known run count in a step, besides the bytes that are read.
+/// A step adds this many bytes to its count for each record and each known run, because they take time too.
 const RECORD_BYTES: usize = 1 << 10;
 const KNOWN_RUN_BYTES: usize = 256;
 
@@ -28,8 +28,8 @@ impl RecordsHash {
         Self { hash: None, last, compacted, is_compaction, reader, replacements }
     }
 
-    /// Finds the old records that are not visible at a revision, and the new ones that are if `needs_new`. Also returns
-    /// whether any key is visible.
+    /// Finds the old records that are not visible at a revision. With `needs_new`, also finds the new records that are
+    /// visible. The second result says whether any key is visible.
     fn select_at(
         &self,
         revision: i64,
@@ -91,7 +91,8 @@ impl Hashing {
         }
     }
 
-    /// Begins the hash of a compaction. It reads only what `before` lacks, and collects the next survivors.
+    /// Begins the hash of a compaction. It reads only the records whose checksums are not in `before`, and collects
+    /// the checksums for the next compaction.
     pub(crate) fn after(before: Option<Survivors>, target: RecordsHash) -> Self {
         let before = before.filter(|before| before.revision == target.compacted);
         let known = before.map(|before| before.runs.into()).unwrap_or_default();

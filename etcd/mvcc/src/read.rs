@@ -38,7 +38,7 @@ pub(crate) trait Source {
         Ok(())
     }
 
-    /// May fail if a request will probably read more than it may, because about `bytes` are left.
+    /// Announces that the request will read about `bytes` more. The source may fail now if that exceeds its limit.
     fn expect(&self, _bytes: usize) -> Result<(), Error> {
         Ok(())
     }

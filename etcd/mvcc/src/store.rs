@@ -244,7 +244,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// As for [`range_if_short`](Self::range_if_short). [`Error::TooLong`] also if the first pairs suggest it.
+    /// As for [`range_if_short`](Self::range_if_short). It also returns [`Error::TooLong`] if the sizes of the first
+    /// pairs suggest that the range is too long.
     pub fn range_if_cached(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, Error> {
         unless_missed(read::range(&self.view().limited(SHORT).reading(OnMiss::Fail), request))
     }

@@ -166,7 +166,7 @@ impl<S: StateMachine> Member<S> {
         };
         self.recorder.committed(end);
         let further = self.raft.log().range(first.index..=end).skip(1);
-        // The job stops before a slow request. If one is near, cloning the entries after it would be wasted.
+        // The job stops before a slow request. So look for one in the first entries, and clone none after it.
         let is_near_and_slow = |entry: &Entry| {
             entry.index < first.index + NEAR_ENTRIES && is_slow(&*self.machine, 0, entry)
         };

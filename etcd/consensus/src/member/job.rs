@@ -88,7 +88,7 @@ impl<S: StateMachine> std::fmt::Debug for FinishedJob<S> {
 }
 
 impl<S: StateMachine> FinishedJob<S> {
-    /// Takes the outcomes of the applied requests, for a caller that answers their clients itself.
+    /// Removes and returns the outcomes of the applied requests. The caller must send them to the clients.
     pub(crate) fn take_outcomes(&mut self) -> Vec<(u64, S::Outcome)> {
         match &mut self.0 {
             JobResult::Applied(batch) => std::mem::take(&mut batch.outcomes),

@@ -83,7 +83,7 @@ pub struct Member<S: StateMachine> {
     applied: Position,
     /// Whether a job is applying requests.
     is_applying: bool,
-    /// From this many waiting entries on, a job applies them.
+    /// A job applies the committed entries if at least this many wait.
     batch_entries_min: u64,
     /// Whether a job is committing the state.
     is_committing: bool,

@@ -101,7 +101,7 @@ impl<S: StateMachine> Member<S> {
     /// Raft asks again if this call does not make it, and also sends it only when it asks again.
     pub(super) fn offer_snapshot(&mut self) {
         let index = self.applied.index;
-        // Under load a job applies entries most of the time. The request stays until that job has ended.
+        // Under load a job applies entries most of the time. Raft's request for a snapshot waits until that job has ended.
         if self.is_applying || !self.raft.take_snapshot_request() || !self.is_state_exact() {
             return;
         }

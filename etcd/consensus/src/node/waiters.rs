@@ -17,7 +17,7 @@ pub(super) type Answer<T> = oneshot::Sender<T>;
 /// A read and a change of the members wait for all entries before them, so the log must stay short under overload.
 const OPEN_PROPOSALS_MAX: usize = 2048;
 
-/// The waiters, for the member's thread and the one that applies batches.
+/// The waiting clients. The member's thread shares them with the thread that applies batches.
 pub(super) struct SharedWaiters<O>(Arc<Mutex<Waiters<O>>>);
 
 impl<O: Send + 'static> SharedWaiters<O> {

@@ -4,15 +4,16 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
-/// The size from which a payload goes to the socket without a copy.
+/// A payload of at least this size goes to the socket without a copy.
 pub(super) const LENT_BYTES_MIN: usize = 4 << 10;
 
-/// Frames, some of whose payloads are still parts of their responses.
+/// The frames to send. A large payload is lent: the output refers to the bytes of the response, and has no copy.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     /// All bytes except the lent payloads. New frames are appended here.
     pub(super) frames: BytesMut,
-    /// Each lent payload, after the number of bytes of `frames` between it and the previous one.
+    /// The payloads that were not copied. Each has a number: how many bytes of `frames` are sent between the previous
+    /// payload and this one.
     lent: VecDeque<(usize, Bytes)>,
     /// How many bytes of `frames` come before the last lent payload.
     before_last: usize,

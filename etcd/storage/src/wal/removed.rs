@@ -21,7 +21,7 @@ const WAITING_MAX: usize = 8;
 pub(super) struct Removed(VecDeque<(Instant, Box<dyn File>)>);
 
 impl Removed {
-    /// Takes a segment that has no name any more, even after a crash.
+    /// Adds a removed segment. The removal must be durable, and the file must have no other hard link.
     pub(super) fn add(&mut self, file: Box<dyn File>, now: Instant) {
         if self.0.len() < WAITING_MAX {
             self.0.push_back((now + GRACE, file));
