@@ -1,4 +1,4 @@
-//! The ids of members and clusters.
+//! The ids of members, clusters and groups.
 //!
 //! They are displayed like in etcd: as lower-case hex without prefix or padding.
 
@@ -73,6 +73,11 @@ id! {
 id! {
     /// The id of a cluster. Members of different clusters do not connect.
     ClusterId
+}
+
+id! {
+    /// The id of one of many raft groups that share their connections. Without groups, it is 0.
+    GroupId
 }
 
 #[cfg(test)]

@@ -90,4 +90,4 @@ pub mod tls;
 #[cfg(feature = "net")]
 pub mod transport;
 
-pub use id::{ClusterId, IdError, MemberId};
+pub use id::{ClusterId, GroupId, IdError, MemberId};

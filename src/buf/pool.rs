@@ -88,6 +88,12 @@ struct Pinned {
     live_bytes: usize,
 }
 
+/// A charge that lasts as long as `keeper` has clones.
+struct Token {
+    keeper: Bytes,
+    charged_bytes: usize,
+}
+
 #[derive(Default)]
 struct State {
     free: Vec<Block>,
@@ -97,6 +103,8 @@ struct State {
     stragglers: VecDeque<Pinned>,
     /// The position in `pinned` that was checked last, beyond the first few.
     probed: usize,
+    /// The charges that are [kept by](Charge::kept_by) an empty `Bytes`, oldest first.
+    tokens: VecDeque<Token>,
     /// All blocks and charged lists.
     allocated_bytes: usize,
     free_bytes: usize,
@@ -176,6 +184,26 @@ impl State {
         });
         self.pinned = pinned;
         self.reclaim_stragglers(self.stragglers.len());
+        for token in self.tokens.iter_mut().filter(|token| token.keeper.is_unique()) {
+            self.allocated_bytes -= std::mem::take(&mut token.charged_bytes);
+        }
+    }
+
+    /// Returns an empty `Bytes` that keeps `charged_bytes` in the budget until it is dropped.
+    fn issue_token(&mut self, charged_bytes: usize) -> Bytes {
+        let unused = self.tokens.iter().position(|token| token.keeper.is_unique());
+        let keeper = match unused.and_then(|position| self.tokens.remove(position)) {
+            Some(token) => {
+                self.allocated_bytes -= token.charged_bytes;
+                token.keeper
+            }
+            None => Bytes::from(vec![0]),
+        };
+        // An empty slice would not share the reference count. A truncated clone does.
+        let mut clone = keeper.clone();
+        clone.truncate(0);
+        self.tokens.push_back(Token { keeper, charged_bytes });
+        clone
     }
 
     /// Grows every queue for one more block.
@@ -332,10 +360,7 @@ impl Pool {
 /// Decoders charge each list of entries above
 /// [`POOLED_VEC_BYTES_MAX`](super::POOLED_VEC_BYTES_MAX). The owner of the list keeps the charge.
 #[derive(Debug)]
-pub struct Charge(Box<Charged>);
-
-#[derive(Debug)]
-struct Charged {
+pub struct Charge {
     pool: Pool,
     bytes: usize,
 }
@@ -345,33 +370,47 @@ impl Charge {
     pub(crate) fn new(pool: &Pool, bytes: usize) -> Option<Self> {
         let budget = pool.inner.config.budget_bytes;
         let fits = pool.state().charge(bytes, budget);
-        fits.then(|| Self(Box::new(Charged { pool: pool.clone(), bytes })))
+        fits.then(|| Self { pool: pool.clone(), bytes })
     }
 
     /// Returns how many bytes are charged.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.0.bytes
+        self.bytes
     }
 
     /// Increases the charge to `bytes`, or returns `false` if the budget has no room now.
     ///
     /// While a list is reallocated, its old memory is not counted.
     pub(crate) fn grow(&mut self, bytes: usize) -> bool {
-        let more = bytes.saturating_sub(self.0.bytes);
-        let budget = self.0.pool.inner.config.budget_bytes;
-        let fits = self.0.pool.state().charge(more, budget);
+        let more = bytes.saturating_sub(self.bytes);
+        let budget = self.pool.inner.config.budget_bytes;
+        let fits = self.pool.state().charge(more, budget);
         if fits {
-            self.0.bytes += more;
+            self.bytes += more;
         }
         fits
     }
 
+    /// Also charges the room that a reused `list` has beyond `count` items. Shrinks the list if the
+    /// budget has no room for that.
+    pub(crate) fn cover<T>(&mut self, list: &mut Vec<T>, count: usize) {
+        let more = list.capacity().saturating_sub(count) * size_of::<T>();
+        if more > 0 && !self.grow(self.bytes + more) {
+            list.shrink_to(count);
+        }
+    }
+
     /// Attaches the charge to `bytes`, until their last clone is dropped.
     ///
-    /// This is for message types that have a `Bytes` field and no field for a charge.
+    /// This is for message types that have a `Bytes` field and no field for a charge. If `bytes` is
+    /// empty, nothing is allocated in steady state.
     #[must_use]
-    pub fn kept_by(self, bytes: Bytes) -> Bytes {
+    pub fn kept_by(mut self, bytes: Bytes) -> Bytes {
+        if bytes.is_empty() {
+            let charged = std::mem::take(&mut self.bytes);
+            return self.pool.state().issue_token(charged);
+        }
         struct Keeper(Bytes, #[expect(dead_code, reason = "dropping it ends the charge")] Charge);
         impl AsRef<[u8]> for Keeper {
             fn as_ref(&self) -> &[u8] {
@@ -382,7 +421,7 @@ impl Charge {
     }
 }
 
-impl Drop for Charged {
+impl Drop for Charge {
     fn drop(&mut self) {
         self.pool.state().allocated_bytes -= self.bytes;
     }
@@ -497,6 +536,18 @@ mod tests {
         assert!(pool.block(0, 0).is_none());
         drop(list);
         assert!(pool.block(0, 0).is_some());
+    }
+
+    #[test]
+    fn an_empty_keeper_holds_its_charge_until_it_is_dropped() {
+        let pool = pool(2);
+        for _ in 0..100 {
+            let keeper = Charge::new(&pool, 8192).unwrap().kept_by(Bytes::new());
+            let clone = keeper.clone();
+            drop(keeper);
+            assert!(clone.is_empty() && Charge::new(&pool, 1).is_none());
+        }
+        assert_eq!((pool.stats().allocated_bytes, pool.state().tokens.len()), (0, 1));
     }
 
     #[test]

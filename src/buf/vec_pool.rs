@@ -2,26 +2,30 @@
 //!
 //! Each thread keeps some `Vec`s. It reuses the one that it dropped last, because this one is
 //! probably still in its cache. Threads exchange `Vec`s in batches of eight, with one atomic
-//! operation.
+//! operation. Large `Vec`s are few, and all threads share them under a lock.
 
 use crossbeam_queue::ArrayQueue;
 use std::any::Any;
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::fmt;
 use std::mem::ManuallyDrop;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// How many `Vec`s a [`VecPool`] keeps. Each thread keeps up to 16 more.
+/// How many small `Vec`s a [`VecPool`] keeps. Each thread keeps up to 16 more.
 ///
 /// If a process holds more messages than this at a time, its decoders allocate new lists.
 pub const POOLED_VECS_MAX: usize = 4096;
 
-/// The size of the largest `Vec` that is kept, in bytes. It has room for about 290 entries.
+/// The size up to which a `Vec` is small, in bytes. It has room for about 290 entries.
 ///
 /// Together with [`POOLED_VECS_MAX`] it limits the kept memory to 64 MiB, and 256 KiB for each
-/// thread.
+/// thread. A pool keeps another 64 MiB of larger `Vec`s.
 pub const POOLED_VEC_BYTES_MAX: usize = 16 << 10;
+
+/// How much memory the large `Vec`s of a pool may have. The longest list of the default limits fits.
+const LARGE_BYTES_MAX: usize = 64 << 20;
 
 /// How many `Vec`s threads exchange at once. A thread keeps at most twice as many.
 const BATCH: usize = 8;
@@ -40,25 +44,34 @@ impl<T> Default for Local<T> {
     }
 }
 
+/// The `Vec`s above [`POOLED_VEC_BYTES_MAX`], oldest first.
+struct Large<T> {
+    vecs: VecDeque<Vec<T>>,
+    /// The sum of their capacities.
+    items: usize,
+}
+
 thread_local! {
     /// The [`Local`] of each pool, at the pool's [`number`](VecPool::number).
     static LOCALS: RefCell<Vec<Box<dyn Any>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A bounded, lock-free pool of empty `Vec`s.
+/// A bounded pool of empty `Vec`s.
 ///
 /// It is a `static`, one for each type of entry. So a message can return its list without a
 /// reference to its decoder, which would cost two atomic operations a message.
 pub struct VecPool<T: 'static> {
     batches: OnceLock<ArrayQueue<Batch<T>>>,
     number: OnceLock<usize>,
+    large: Mutex<Large<T>>,
 }
 
 impl<T: 'static> VecPool<T> {
     /// Creates an empty pool. It allocates 100 KiB when it is first used.
     #[must_use]
     pub const fn new() -> Self {
-        Self { batches: OnceLock::new(), number: OnceLock::new() }
+        let large = Mutex::new(Large { vecs: VecDeque::new(), items: 0 });
+        Self { batches: OnceLock::new(), number: OnceLock::new(), large }
     }
 
     fn batches(&self) -> &ArrayQueue<Batch<T>> {
@@ -88,6 +101,9 @@ impl<T: 'static> VecPool<T> {
     #[inline]
     #[must_use]
     pub fn take(&self, count: usize) -> Vec<T> {
+        if count.saturating_mul(size_of::<T>()) > POOLED_VEC_BYTES_MAX {
+            return self.take_large(count);
+        }
         let taken = self.with_local(|local| {
             local.len = local.len.checked_sub(1)?;
             local.vecs.get_mut(local.len).map(std::mem::take)
@@ -108,7 +124,7 @@ impl<T: 'static> VecPool<T> {
         list.clear();
         let bytes = list.capacity() * size_of::<T>();
         if bytes == 0 || bytes > POOLED_VEC_BYTES_MAX {
-            return;
+            return self.put_large(list);
         }
         let mut list = ManuallyDrop::new(list);
         let put = self.with_local(|local| {
@@ -120,6 +136,41 @@ impl<T: 'static> VecPool<T> {
         });
         if put != Some(true) {
             self.spill(ManuallyDrop::into_inner(list));
+        }
+    }
+
+    fn large(&self) -> MutexGuard<'_, Large<T>> {
+        self.large.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the newest large `Vec` that is at most twice as long as needed.
+    #[cold]
+    fn take_large(&self, count: usize) -> Vec<T> {
+        let mut large = self.large();
+        let fits = |list: &Vec<T>| (count..=count.saturating_mul(2)).contains(&list.capacity());
+        let position = large.vecs.iter().rposition(fits);
+        let Some(list) = position.and_then(|position| large.vecs.remove(position)) else {
+            drop(large);
+            return Vec::with_capacity(count);
+        };
+        large.items -= list.capacity();
+        list
+    }
+
+    /// Keeps a large `Vec`. If there is no room, it replaces the oldest ones.
+    #[cold]
+    fn put_large(&self, list: Vec<T>) {
+        let items_max = LARGE_BYTES_MAX.checked_div(size_of::<T>()).unwrap_or(0);
+        if !(1..=items_max).contains(&list.capacity()) {
+            return;
+        }
+        let mut large = self.large();
+        large.items += list.capacity();
+        large.vecs.push_back(list);
+        while large.items > items_max
+            && let Some(oldest) = large.vecs.pop_front()
+        {
+            large.items -= oldest.capacity();
         }
     }
 
@@ -173,7 +224,7 @@ impl<T: 'static> VecPool<T> {
         });
     }
 
-    /// Returns how many `Vec`s this thread can take without an allocation.
+    /// Returns how many small `Vec`s this thread can take without an allocation.
     #[must_use]
     pub fn ready(&self) -> usize {
         let local = self.with_local(|local| local.len).unwrap_or_default();
@@ -210,7 +261,20 @@ mod tests {
     }
 
     #[test]
-    fn does_not_keep_large_or_unallocated_vecs() {
+    fn reuses_a_large_vec_only_for_a_similar_length() {
+        let lists = VecPool::<u8>::new();
+        lists.put(Vec::with_capacity(1 << 20));
+        assert_eq!(lists.take((1 << 19) - 1).capacity(), (1 << 19) - 1);
+        assert_eq!(lists.take(1 << 19).capacity(), 1 << 20);
+        for _ in 0..100 {
+            lists.put(Vec::with_capacity(1 << 20));
+        }
+        lists.put(Vec::with_capacity(LARGE_BYTES_MAX + 1));
+        assert_eq!(lists.large().items, LARGE_BYTES_MAX);
+    }
+
+    #[test]
+    fn keeps_a_limited_number_of_small_vecs() {
         let lists = VecPool::<u8>::new();
         lists.put(Vec::new());
         lists.put(Vec::with_capacity(POOLED_VEC_BYTES_MAX + 1));

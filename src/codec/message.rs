@@ -92,6 +92,11 @@ impl<M: RaftMessage> Decoder<M> {
         self.offset - self.waiting_frame.as_ref().map_or(0, Bytes::len) as u64
     }
 
+    /// Lets the next frame begin at `offset` of the stream.
+    pub(super) fn begin(&mut self, offset: u64) {
+        self.offset = offset;
+    }
+
     /// Decodes the next frame.
     ///
     /// Returns `None` if it needs more bytes or more memory; see [`needed`](Self::needed).

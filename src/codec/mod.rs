@@ -3,6 +3,7 @@
 //! - [`msgappv2`]: carries `MsgApp`s. In steady state a leader sends compressed `AppEntries`
 //!   frames.
 //! - [`message`]: carries all other messages.
+//! - [`groups`]: carries the messages of many raft groups. etcd does not know it.
 //! - `msgapp`: carried the `MsgApp`s of etcd 2 (feature `etcd-2`).
 //! - [`framed`]: both streams as `tokio_util::codec` traits (feature `framed`, on by default).
 //!
@@ -37,6 +38,7 @@
 mod config;
 #[cfg(feature = "framed")]
 pub mod framed;
+pub mod groups;
 pub mod message;
 #[cfg(feature = "etcd-2")]
 pub mod msgapp;

@@ -213,7 +213,7 @@ fn decode_nested<M: RaftMessage>(
     let mut head = Head::default();
     let mut extras = Extras::default();
     let mut entries = Vec::new();
-    let mut charge = None;
+    let mut charge: Option<Charge> = None;
     let mut context = None;
     let mut snapshot: Option<Box<Snapshot>> = None;
     let mut no_snapshot = false;
@@ -239,6 +239,9 @@ fn decode_nested<M: RaftMessage>(
                     let bytes = count.saturating_mul(size_of::<M::Entry>());
                     charge = payloads.charge_list(count, bytes, span.start)?;
                     entries = M::vec_pool().take(count);
+                    if let Some(charge) = &mut charge {
+                        charge.cover(&mut entries, count);
+                    }
                 }
                 let inner = reader.enter(span, "Message.entries")?;
                 let raw = read_entry(inner, dialect)?.check_type::<M>(span.start)?;

@@ -50,6 +50,9 @@ pub use types::{
     ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Entries, Entry, HardState, Message,
     Snapshot, SnapshotMetadata,
 };
+pub(crate) use varint::{VARINT_BYTES_MAX, put_varint};
+#[cfg(feature = "net")]
+pub(crate) use wire::Packed;
 pub use wire::Wire;
 
 /// How deeply messages and groups may be nested. prost has the same limit.

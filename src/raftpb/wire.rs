@@ -49,6 +49,34 @@ impl Wire for Message {
     }
 }
 
+/// A message of any type in one allocation of its own. It keeps no receive block alive.
+#[cfg(feature = "net")]
+pub(crate) struct Packed {
+    bytes: Bytes,
+    dialect: Dialect,
+}
+
+#[cfg(feature = "net")]
+impl Packed {
+    /// Copies a message that was received in `dialect`.
+    pub(crate) fn new<M: RaftMessage>(message: &M, dialect: Dialect) -> Option<Self> {
+        // The dialect of 3.6 has all fields that etcd's dialects have.
+        let dialect = if dialect.has_extras() { dialect } else { Dialect::V3_6 };
+        let mut out = Vec::new();
+        encode_message(message, dialect, NewFields::LeaveOut, &mut out).ok()?;
+        Some(Self { bytes: out.into_boxed_slice().into(), dialect })
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(crate) fn unpack<M: RaftMessage>(&self) -> Option<M> {
+        let Self { bytes, dialect } = self;
+        decode_message(ProtoReader::new(bytes), *dialect, &mut SharedPayloads::new(bytes)).ok()
+    }
+}
+
 impl Entry {
     /// Returns the size of the entry in a `MsgApp` of this dialect, without its length.
     #[must_use]

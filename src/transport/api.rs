@@ -1,23 +1,24 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
 
 use super::accept::{Listener, accept_connections, serve_connection};
-use super::context::TaskContext;
+use super::context::{Spawn, TaskContext};
 use super::peer::Peer;
 use super::peers::Peers;
 use super::probe::Prober;
 use super::receive::StreamReader;
 use super::remotes::keep_remotes;
-use super::send::{Close, PipelineLane, PipelineWriter, SnapshotRequest};
+use super::send::{Close, PipelineLane, PipelineWriter, Sending, SnapshotRequest};
 use super::stats::PeerStats;
 use super::{
-    BoxSocket, MessageHandler, PeerUrl, SendError, SnapshotBody, StreamKind, TransportConfig,
-    TransportError,
+    BoxSocket, Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody, StreamKind,
+    TransportConfig, TransportError,
 };
-use crate::MemberId;
 use crate::raftpb::RaftMessage;
-use std::collections::HashMap;
+use crate::{GroupId, MemberId};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
+use std::marker::PhantomData;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -86,7 +87,32 @@ impl<M: RaftMessage> Transport<M> {
     /// and for a writer that was woken by `send` on another thread.
     #[inline]
     pub fn send(&self, message: &M) -> Result<(), SendError> {
-        self.peers.send(message)
+        self.send_in(GroupId(0), message.head().to, message)
+    }
+
+    /// Queues a message of `group` for `peer`. Any group but 0 needs [`TransportConfig::has_groups`].
+    ///
+    /// A group needs no registration, and costs the transport nothing while it has no queued message. Each group keeps
+    /// its order and gets [a share of the queue](super::QueueLimits). With groups, `from` and `to` in the message may be
+    /// any ids but 0, such as those of replicas. All else is as for [`send`](Self::send).
+    ///
+    /// # Errors
+    ///
+    /// The message was not queued.
+    #[inline]
+    pub fn send_in(&self, group: GroupId, peer: MemberId, message: &M) -> Result<(), SendError> {
+        self.peers.send(peer, message, Sending::of(group))
+    }
+
+    /// Begins to send many messages that should leave in one write, such as the heartbeats of all groups.
+    ///
+    /// The writers are woken when the burst is dropped. It holds no lock, and delays no other message. If another
+    /// message wakes a writer earlier, the messages so far leave with it.
+    ///
+    /// A task on a runtime with one thread needs no burst, because the writers run only once it yields.
+    #[must_use]
+    pub fn burst(&self) -> Burst<'_, M> {
+        Burst { peers: &self.peers, messages: PhantomData }
     }
 }
 
@@ -119,11 +145,15 @@ impl<M: TransportMessage> Transport<M> {
             Phase::Started { .. } => return Err(TransportError::Started),
             Phase::Stopped => return Err(TransportError::Stopped),
         }
-        let context = TaskContext::new(self.config.clone(), self.peers.clone(), handler);
+        // No task must keep the transport alive.
+        let tasks = Arc::downgrade(&self.tasks);
+        let spawn: Spawn = Box::new(move |task| {
+            let _ = tasks.upgrade().map(|tasks| tasks.state().spawn(|_| task));
+        });
+        let context = TaskContext::new(self.config.clone(), self.peers.clone(), handler, spawn);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
         self.peers.remotes().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
-        // The task must not keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
         let start = move |remote: &Arc<Peer>| {
             tasks.upgrade().ok_or(TransportError::Stopped)?.state().spawn_pipeline(remote)
@@ -214,8 +244,8 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Sends a `MsgSnap` and then `body`, the database that belongs to it.
     ///
-    /// This never blocks. The body is read while it is sent, and never held in memory. Each accepted snapshot
-    /// has exactly one outcome:
+    /// This never blocks. The body is read while it is sent, and never held in memory as a whole. Each accepted
+    /// snapshot has exactly one outcome:
     ///
     /// - [`SnapshotWritten`](super::Event::SnapshotWritten): the peer has saved it, and its raft has the
     ///   message.
@@ -226,8 +256,26 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// The snapshot is not sent, and the handler receives no event for it.
     pub fn send_snapshot(&self, message: &M, body: SnapshotBody) -> Result<(), SendError> {
-        let peer = self.peers.receiver(message.head().to).ok_or(SendError::UnknownPeer)?;
-        let request = SnapshotRequest::new(peer, message, body, &self.config)?;
+        self.send_snapshot_in(GroupId(0), message.head().to, message, body).map(drop)
+    }
+
+    /// Sends a snapshot of `group` to `peer`, as [`send_snapshot`](Self::send_snapshot) does. Without groups, pass
+    /// group 0.
+    ///
+    /// The result can cancel this snapshot, and wait for its outcome. Dropping the result cancels nothing.
+    ///
+    /// # Errors
+    ///
+    /// The snapshot is not sent, and the handler receives no event for it.
+    pub fn send_snapshot_in(
+        &self,
+        group: GroupId,
+        peer: MemberId,
+        message: &M,
+        body: SnapshotBody,
+    ) -> Result<SentSnapshot, SendError> {
+        let peer = self.peers.receiver(peer).ok_or(SendError::UnknownPeer)?;
+        let (request, sent) = SnapshotRequest::new(peer, group, message, body, &self.config)?;
         // If the runtime has ended, the request is dropped at once, which calls the handler. So the lock must be free.
         let (hand_over, handed_over) = oneshot::channel();
         let mut context = None;
@@ -243,7 +291,7 @@ impl<M: TransportMessage> Transport<M> {
             (Ok(_), Some(context)) => {
                 let sending: Box<dyn Future<Output = ()> + Send> = Box::new(request.run(context));
                 drop(hand_over.send(sending));
-                Ok(())
+                Ok(sent)
             }
             (Err(TransportError::NotStarted), _) => Err(SendError::NoStream),
             _ => Err(SendError::Stopped),
@@ -270,6 +318,19 @@ impl<M: TransportMessage> Transport<M> {
             (Some(receiver), Phase::Started { .. }) => state.spawn_pipeline(&receiver),
             _ => Ok(()),
         }
+    }
+
+    /// Makes a peer of a member that the transport knows only from its requests, with the addresses in them.
+    ///
+    /// Use this for a member that raft has accepted as its leader before it knows the cluster. Nothing changes if the
+    /// member is a peer.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no such peer or remote, or if the transport was stopped.
+    pub fn adopt_remote(&self, remote: MemberId) -> Result<(), TransportError> {
+        let urls = self.peers.receiver(remote).ok_or(TransportError::UnknownPeer)?.urls().all();
+        self.add_peer(remote, &urls)
     }
 
     fn state_to_add(&self, id: MemberId) -> Result<MutexGuard<'_, TaskState<M>>, TransportError> {
@@ -317,7 +378,7 @@ impl<M: TransportMessage> Transport<M> {
     pub fn remove_all_peers(&self) {
         let mut state = self.tasks.state();
         let removed = self.peers.remove_all();
-        state.readers.drain().flat_map(|(_, readers)| readers).for_each(|task| task.abort());
+        std::mem::take(&mut state.readers).into_values().flatten().for_each(|task| task.abort());
         drop(state);
         for peer in removed {
             peer.close(Close::AtOnce);
@@ -382,6 +443,7 @@ impl<M: TransportMessage> Transport<M> {
         };
         if let Phase::Started { context, .. } = &phase {
             context.slots.clear();
+            context.parted_snapshots.clear();
         }
         // Drop the context outside of the lock. This may drop the handler, which may hold this transport.
         drop(phase);
@@ -446,7 +508,7 @@ struct TaskState<M> {
     /// The tasks that accept connections, and the one that keeps the remotes.
     services: Vec<AbortHandle>,
     /// The tasks that dial the peers, to receive their streams and to probe them.
-    readers: HashMap<MemberId, [AbortHandle; 3]>,
+    readers: BTreeMap<MemberId, [AbortHandle; 3]>,
 }
 
 enum Phase<M> {
@@ -461,7 +523,7 @@ impl<M> Default for Tasks<M> {
             phase: Phase::New,
             tasks: JoinSet::new(),
             services: Vec::new(),
-            readers: HashMap::new(),
+            readers: BTreeMap::new(),
         };
         Self { state: Mutex::new(state), stopping: tokio::sync::Mutex::default() }
     }

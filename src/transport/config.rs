@@ -37,6 +37,11 @@ pub struct TransportConfig {
     /// The mode, limits and dialect of both streams. By default the mode is strict, the limits are 512 MiB,
     /// and the dialect is that of etcd 3.6. The member ids in it are ignored.
     pub codec: codec::CodecConfig,
+    /// Whether the connections carry many raft groups. False by default.
+    ///
+    /// All members need the same setting, and etcd cannot be one of them. See
+    /// [`send_in`](super::Transport::send_in).
+    pub has_groups: bool,
     /// The memory for received messages. The process-wide pool by default.
     pub pool: Pool,
     /// The limits of the send queues.
@@ -44,7 +49,7 @@ pub struct TransportConfig {
     /// A proposal with this many bytes of data is sent as a request of its own. 64 KiB by default.
     ///
     /// On the `message` stream it would delay heartbeats. But it may overtake a smaller proposal, which is still on
-    /// its way there. With `usize::MAX`, proposals keep their order.
+    /// its way there. With `usize::MAX`, and with groups, proposals keep their order.
     pub large_bytes: usize,
     /// The limits for snapshot requests.
     pub snapshot_limits: SnapshotLimits,
@@ -87,6 +92,7 @@ impl TransportConfig {
             version_min: Version::new(3, 0, 0),
             urls: Vec::new(),
             codec: codec::CodecConfig { dialect: Dialect::V3_6, ..codec::CodecConfig::default() },
+            has_groups: false,
             pool: Pool::default(),
             queue: QueueLimits::default(),
             large_bytes: 64 << 10,
@@ -133,6 +139,7 @@ impl TransportConfig {
             ),
             (timeouts.read > DAY, "the read timeout is more than a day"),
             (timeouts.heartbeat > DAY, "the heartbeat period is more than a day"),
+            (timeouts.resume > DAY, "the time to resume a snapshot is more than a day"),
             (timeouts.probe > DAY, "the probe period is more than a day"),
             (
                 socket.keepalive.is_some_and(|idle| !keepalive.contains(&idle)),
@@ -162,6 +169,10 @@ impl TransportConfig {
                 [snapshots.sending_max, snapshots.receiving_max].contains(&0),
                 "a limit for snapshots is 0",
             ),
+            (
+                snapshots.bytes_per_second.is_some_and(|rate| rate < SNAPSHOT_RATE_MIN),
+                "snapshot_limits.bytes_per_second is below 64 KiB",
+            ),
         ];
         match faults.into_iter().find(|(is_fault, _)| *is_fault) {
             Some((_, what)) => Err(TransportError::Config(what)),
@@ -169,6 +180,9 @@ impl TransportConfig {
         }
     }
 }
+
+/// A receiver gives up a snapshot that arrives at a fifth of this rate.
+const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
 /// The highest limit for messages.
 ///
@@ -228,6 +242,15 @@ pub struct SnapshotLimits {
     ///
     /// A faulty peer may send a database that never ends. Without a limit it fills the disk.
     pub database_bytes_max: u64,
+    /// How many bytes all snapshots together send in a second, at most. No limit by default.
+    ///
+    /// The lowest limit is 64 KiB. A receiver gives up a snapshot that gets less than 13 KiB a second.
+    pub bytes_per_second: Option<u64>,
+    /// Whether snapshots are sent in parts if the peer is raftwire. True by default.
+    ///
+    /// Each part has a checksum, and a snapshot [continues](Timeouts::resume) after a broken connection. The sender
+    /// keeps up to 8 MiB of it in memory. Otherwise a snapshot is one request, as it always is to etcd.
+    pub sends_parts: bool,
 }
 
 impl Default for SnapshotLimits {
@@ -237,6 +260,8 @@ impl Default for SnapshotLimits {
             receiving_max: 4,
             message_bytes_max: 128 << 20,
             database_bytes_max: u64::MAX,
+            bytes_per_second: None,
+            sends_parts: true,
         }
     }
 }
@@ -249,6 +274,9 @@ impl Default for SnapshotLimits {
 ///
 /// `send` refuses a message that would exceed either limit. A message that is larger than `bytes_max`
 /// by itself is accepted if the queue is empty.
+///
+/// With [groups](TransportConfig::has_groups), `messages_max` of a stream holds for each group. A group also gets no
+/// further message queued once it has as many bytes as are still free. So the others always find room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueLimits {
@@ -306,6 +334,9 @@ pub struct Timeouts {
     pub probe: Duration,
     /// How long a peer may take to save a snapshot after it has received all of it. 2 minutes by default.
     pub snapshot: Duration,
+    /// How long both sides try to continue a snapshot [in parts](SnapshotLimits::sends_parts) after its connection
+    /// has broken. 15 s by default. With 0 the snapshot is lost at once.
+    pub resume: Duration,
     /// How long [`stop`](super::Transport::stop) may take to write all queued messages. 1 s by default. Streams
     /// that are still open then end at once.
     pub stop: Duration,
@@ -322,6 +353,7 @@ impl Default for Timeouts {
             heartbeat: Duration::from_millis(1666),
             probe: Duration::from_secs(4),
             snapshot: Duration::from_secs(120),
+            resume: Duration::from_secs(15),
             stop: Duration::from_secs(1),
         }
     }
@@ -331,7 +363,8 @@ impl Default for Timeouts {
 ///
 /// The first attempt after a stream has ended follows at once. Further waits double from `wait_min` to
 /// `wait_max`. Each is shortened by a random part of up to half, so that members do not dial at the same
-/// moment. A stream that was open for `wait_max` resets the waits.
+/// moment. The ids of the two members seed these parts, so a simulation repeats exactly. A stream that was
+/// open for `wait_max` resets the waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Redial {

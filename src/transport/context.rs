@@ -1,23 +1,29 @@
 //! The context that all tasks of a running transport share, and the events of an open stream.
 
+use super::accept::PartedSnapshots;
 use super::connection_slots::ConnectionSlots;
 use super::drops::DropReason;
 use super::identity::Identity;
 use super::peer::Peer;
 use super::peers::Peers;
-use super::send::SendQueue;
+use super::send::{Pacer, SendQueue};
 use super::stats::StreamCounters;
 use super::{
     ConnectionError, Dial, Direction, Event, MessageHandler, StreamKind, TcpDial, TransportConfig,
 };
 use crate::buf::Pool;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// How often a reader asks for memory while the pool has none.
 pub(crate) const MEMORY_RETRY: Duration = Duration::from_millis(1);
+
+/// Runs a future as a task of the transport. Drops it if the transport has stopped.
+pub(crate) type Spawn = Box<dyn Fn(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + Sync>;
 
 /// The context that all tasks of a running transport share.
 pub(crate) struct TaskContext<M> {
@@ -32,7 +38,13 @@ pub(crate) struct TaskContext<M> {
     /// Anyone can announce a large message and send most of it. This must not stop the streams of peers.
     pub(crate) unknown_pool: Pool,
     /// Limits how many snapshots are received at once: from unknown addresses, and from those of peers.
-    pub(crate) snapshot_permits: [Semaphore; 2],
+    pub(crate) snapshot_permits: [Arc<Semaphore>; 2],
+    pub(crate) parted_snapshots: PartedSnapshots,
+    /// Limits the rate of the snapshots that are sent.
+    pub(crate) pacer: Pacer,
+    /// How many snapshots this member has begun to send.
+    pub(crate) snapshots_begun: AtomicU64,
+    pub(crate) spawn: Spawn,
     /// The time for TLS handshakes with unknown addresses.
     #[cfg(feature = "tls")]
     pub(crate) strangers_share: super::accept::CpuShare,
@@ -53,6 +65,7 @@ impl<M: 'static> TaskContext<M> {
         config: Arc<TransportConfig>,
         peers: Arc<Peers>,
         handler: Arc<dyn MessageHandler<M>>,
+        spawn: Spawn,
     ) -> Self {
         let dial = config.dial.clone().unwrap_or_else(|| {
             let dial = TcpDial::new(config.socket, config.timeouts.connect);
@@ -66,7 +79,11 @@ impl<M: 'static> TaskContext<M> {
             unknown_pool: unknown_pool(&config.pool),
             slots: Arc::new(ConnectionSlots::new(config.connections_max)),
             snapshot_permits: [(); 2]
-                .map(|()| Semaphore::new(config.snapshot_limits.receiving_max)),
+                .map(|()| Arc::new(Semaphore::new(config.snapshot_limits.receiving_max))),
+            parted_snapshots: PartedSnapshots::default(),
+            pacer: Pacer::new(config.snapshot_limits.bytes_per_second),
+            snapshots_begun: AtomicU64::new(0),
+            spawn,
             config,
             peers,
             handler,
@@ -75,6 +92,11 @@ impl<M: 'static> TaskContext<M> {
             #[cfg(feature = "tracing")]
             log: super::log::EventLog::new(),
         }
+    }
+
+    /// Returns the memory for the messages of a connection.
+    pub(crate) fn pool_for(&self, is_peer: bool) -> Pool {
+        if is_peer { self.config.pool.clone() } else { self.unknown_pool.clone() }
     }
 
     /// Logs an event and reports it to the handler. A panic there does not end the calling task.

@@ -34,7 +34,7 @@ impl DropReason {
         match error {
             SendError::NoStream | SendError::UnknownPeer => Self::NoConnection,
             SendError::QueueFull => Self::QueueFull,
-            SendError::WrongMethod | SendError::Encode(_) => Self::Refused,
+            SendError::WrongMethod | SendError::Encode(_) | SendError::NoGroups => Self::Refused,
             SendError::Stopped => Self::Stopped,
         }
     }

@@ -42,8 +42,8 @@ pub enum ConnectionError {
     ClusterMismatch,
     /// 412: another member listens at this address.
     MemberMismatch,
-    /// Only one of the two members uses [`Dialect::RaftRs`](crate::raftpb::Dialect::RaftRs). They would
-    /// misread each other.
+    /// Only one of the two members uses [`Dialect::RaftRs`](crate::raftpb::Dialect::RaftRs), or has
+    /// [groups](super::TransportConfig::has_groups). They would misread each other.
     DialectMismatch,
     /// The peer sent another HTTP status. The text is the first line of the response's body.
     Status(u16, String),
@@ -77,6 +77,8 @@ pub enum ConnectionError {
     Panicked,
     /// The [body of a snapshot](super::SnapshotBody) could not be read, or has another length than announced.
     Snapshot(io::Error),
+    /// The embedder has [canceled](super::SentSnapshot::cancel) the snapshot.
+    Canceled,
 }
 
 impl fmt::Display for ConnectionError {
@@ -97,7 +99,9 @@ impl fmt::Display for ConnectionError {
             }
             Self::ClusterMismatch => f.write_str("the peer belongs to another cluster"),
             Self::MemberMismatch => f.write_str("another member listens at this address"),
-            Self::DialectMismatch => f.write_str("the peer uses another dialect"),
+            Self::DialectMismatch => {
+                f.write_str("the peer uses another dialect, or differs in has_groups")
+            }
             Self::Status(status, text) if text.is_empty() => {
                 write!(f, "the peer answered with status {status}")
             }
@@ -124,6 +128,7 @@ impl fmt::Display for ConnectionError {
             Self::Replaced => f.write_str("replaced by a newer connection"),
             Self::Aborted => f.write_str("the stream cannot carry the next message"),
             Self::Stopped => f.write_str("stopped"),
+            Self::Canceled => f.write_str("the snapshot was canceled"),
             Self::Panicked => f.write_str("the handler panicked"),
             Self::Snapshot(error) => write!(f, "cannot read the snapshot: {error}"),
         }
@@ -189,6 +194,8 @@ pub enum SendError {
     Encode(EncodeError),
     /// The transport was stopped.
     Stopped,
+    /// The group is not 0, and [`has_groups`](super::TransportConfig::has_groups) is false.
+    NoGroups,
 }
 
 impl fmt::Display for SendError {
@@ -200,6 +207,7 @@ impl fmt::Display for SendError {
             Self::WrongMethod => "use send_snapshot for a MsgSnap, and send for other messages",
             Self::Encode(error) => return write!(f, "cannot encode the message: {error}"),
             Self::Stopped => "the transport was stopped",
+            Self::NoGroups => "set TransportConfig::has_groups to send in a group",
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The events that the transport reports to its handler.
 
 use super::{ConnectionError, MessageClass};
-use crate::MemberId;
+use crate::{GroupId, MemberId};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -137,7 +137,9 @@ pub enum Event<'a> {
     },
     /// Received messages were dropped, because the handler was not ready for them.
     ///
-    /// See [`poll_proposal_ready`](super::MessageHandler::poll_proposal_ready).
+    /// See [`poll_proposal_ready`](super::MessageHandler::poll_proposal_ready),
+    /// [`poll_append_ready`](super::MessageHandler::poll_append_ready) and
+    /// [`poll_group_ready`](super::MessageHandler::poll_group_ready).
     #[non_exhaustive]
     Dropped {
         /// The sender of the messages.
@@ -152,12 +154,16 @@ pub enum Event<'a> {
     SnapshotWritten {
         /// The receiver of the snapshot.
         peer: MemberId,
+        /// The group of the snapshot.
+        group: GroupId,
     },
     /// A [snapshot](super::Transport::send_snapshot) was lost. Reported once for each.
     #[non_exhaustive]
     SnapshotLost {
         /// The receiver of the snapshot.
         peer: MemberId,
+        /// The group of the snapshot.
+        group: GroupId,
     },
     /// Bytes were received and are not decoded yet.
     ///
@@ -267,8 +273,8 @@ impl fmt::Display for Event<'_> {
             Self::Dropped { peer, class, messages } => {
                 write!(f, "dropped {messages} {class} messages from {peer}")
             }
-            Self::SnapshotWritten { peer } => write!(f, "wrote a snapshot to {peer}"),
-            Self::SnapshotLost { peer } => write!(f, "lost a snapshot to {peer}"),
+            Self::SnapshotWritten { peer, .. } => write!(f, "wrote a snapshot to {peer}"),
+            Self::SnapshotLost { peer, .. } => write!(f, "lost a snapshot to {peer}"),
             Self::Read { peer, kind } => write!(f, "received bytes from {peer} on {kind}"),
             Self::Delivered { peer } => write!(f, "delivered messages from {peer}"),
             Self::Written { peer, kind, messages } => {

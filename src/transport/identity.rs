@@ -2,7 +2,8 @@
 //!
 //! Source: etcd 3.4 to 3.7, `rafthttp/{http,stream,util}.go`. Names are spelled as Go canonicalises them.
 
-use super::{TransportConfig, Version};
+use super::stream_codec::StreamCodec;
+use super::{StreamKind, TransportConfig, Version};
 use crate::http::Headers;
 
 pub(crate) const CLUSTER_ID: &str = "X-Etcd-Cluster-Id";
@@ -20,6 +21,9 @@ pub(crate) const SERVER_VERSION: &str = "X-Server-Version";
 /// Members with different dialects would misread each other's messages, and lose fields without an error.
 pub(crate) const DIALECT: &str = "X-Raftwire-Dialect";
 
+/// Names the group of a posted message or snapshot, in hex. Without it, the group is 0.
+pub(crate) const GROUP: &str = "X-Raftwire-Group";
+
 /// The values that this member sends in its headers, and compares with those of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -31,6 +35,7 @@ pub(crate) struct Identity {
     pub(crate) version_min: Version,
     /// `None` for etcd's dialects, which all members can read.
     pub(crate) dialect: Option<&'static str>,
+    has_groups: bool,
     /// The value of [`PEER_URLS`]. Empty if this member has no addresses.
     pub(crate) urls_text: String,
 }
@@ -45,9 +50,20 @@ impl Identity {
             version: config.version.clone(),
             version_text: config.version.to_string(),
             version_min: config.version_min.clone(),
-            dialect: config.codec.dialect.has_extras().then_some("raft-rs"),
+            dialect: match (config.codec.dialect.has_extras(), config.has_groups) {
+                (false, false) => None,
+                (true, false) => Some("raft-rs"),
+                (false, true) => Some("groups"),
+                (true, true) => Some("raft-rs, groups"),
+            },
+            has_groups: config.has_groups,
             urls_text: urls.join(","),
         }
+    }
+
+    /// Returns the codec that this member uses on a stream.
+    pub(crate) fn codec(&self, kind: StreamKind) -> StreamCodec {
+        if self.has_groups { StreamCodec::Groups(kind) } else { kind.into() }
     }
 
     /// Whether the headers of a peer name the same dialect.

@@ -74,8 +74,8 @@ fn write(event: &Event<'_>) {
         Event::Dropped { peer, class, messages } => {
             debug!(%peer, %class, messages, "dropped received messages");
         }
-        Event::SnapshotWritten { peer } => info!(%peer, "sent a snapshot"),
-        Event::SnapshotLost { peer } => warn!(%peer, "lost a snapshot"),
+        Event::SnapshotWritten { peer, .. } => info!(%peer, "sent a snapshot"),
+        Event::SnapshotLost { peer, .. } => warn!(%peer, "lost a snapshot"),
         Event::Unhealthy { peer, error } => warn!(%peer, %error, "a probe failed"),
         Event::Healthy { peer } => info!(%peer, "a probe succeeded again"),
         Event::ClocksDiffer { peer, ahead_us } => {

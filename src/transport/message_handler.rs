@@ -1,7 +1,7 @@
 //! The trait that the embedder implements to receive messages and events.
 
-use super::{Event, SnapshotReader};
-use crate::MemberId;
+use super::{Event, MessageClass, SnapshotReader};
+use crate::{GroupId, MemberId};
 use std::io;
 use std::task::{Context, Poll};
 
@@ -30,6 +30,18 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     /// own `from` field is not checked. It differs from `from` in a forwarded proposal. On a runtime with
     /// several threads, a few messages may arrive after the peer was removed.
     fn message(&self, from: MemberId, message: M);
+
+    /// Handles a message of `group`, if the transport [has groups](super::TransportConfig::has_groups).
+    ///
+    /// By default the messages of group 0 go to [`message`](Self::message), and the others are ignored.
+    /// [`GroupRouter`](super::GroupRouter) passes each message to a handler for its group.
+    ///
+    /// Neither `from` nor `to` in the message is checked, because a group may have ids of its own.
+    fn group_message(&self, from: MemberId, group: GroupId, message: M) {
+        if group == GroupId(0) {
+            self.message(from, message);
+        }
+    }
 
     /// Saves the database of a received snapshot. By default, snapshots are refused.
     ///
@@ -86,13 +98,50 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     ///
     /// The transport calls this before each message. After `Pending` it stops reading the stream until the
     /// task is woken. The peer can then write until the sockets' buffers are full, and ends the stream after
-    /// its [write timeout](super::Timeouts::write).
+    /// its [write timeout](super::Timeouts::write). This also holds back heartbeats and votes. To slow a leader
+    /// down, use [`poll_append_ready`](Self::poll_append_ready).
     ///
     /// Several tasks may wait for the same peer: one for each stream, and one for each posted message. So the handler
     /// must keep every waker.
     fn poll_ready(&self, from: MemberId, cx: &mut Context<'_>) -> Poll<()> {
         let _ = (from, cx);
         Poll::Ready(())
+    }
+
+    /// Returns `Ready` if the handler can accept an append from `from`. Always ready by default.
+    ///
+    /// Use this if appends may wait, for example for a slow disk. After `Pending` the transport stops reading the
+    /// `msgapp` stream, and still delivers heartbeats and all other messages. Appends keep their order.
+    ///
+    /// While its `msgapp` stream is closed, etcd sends appends on the `message` stream. Those are dropped after
+    /// `Pending`, and [`Event::Dropped`] reports them.
+    fn poll_append_ready(&self, from: MemberId, cx: &mut Context<'_>) -> Poll<()> {
+        let _ = (from, cx);
+        Poll::Ready(())
+    }
+
+    /// Returns `Ready` if `group` can accept an append or a proposal, as `class` says. Only a transport with
+    /// [groups](super::TransportConfig::has_groups) calls this.
+    ///
+    /// By default it asks [`poll_append_ready`](Self::poll_append_ready) or
+    /// [`poll_proposal_ready`](Self::poll_proposal_ready).
+    ///
+    /// After `Pending` the transport copies the appends or proposals of this group and holds them back, in order. It
+    /// goes on reading, so other groups and all heartbeats pass. Each stream holds about 4 MiB for a group, and 64 MiB
+    /// for all. Further messages are dropped, and so are posted ones and those that wait when the stream ends.
+    /// [`Event::Dropped`] reports them.
+    fn poll_group_ready(
+        &self,
+        from: MemberId,
+        group: GroupId,
+        class: MessageClass,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        let _ = group;
+        match class {
+            MessageClass::Proposal => self.poll_proposal_ready(from, cx),
+            _ => self.poll_append_ready(from, cx),
+        }
     }
 
     /// Returns `Ready` if the handler can accept a proposal from `from`. Always ready by default.

@@ -16,6 +16,7 @@
 //! - [`MessageHandler`] is the trait that you implement to receive messages and [events](Event).
 //! - [`TransportConfig`] contains the settings, with their defaults and reasons.
 //! - [`HttpHandler`] answers other requests on the same port, such as `/version` and `/metrics`.
+//! - [`GroupRouter`] and [`Transport::send_in`] let many raft groups share the connections.
 //! - [`Driver`] provides a thread and a runtime, for programs without tokio.
 //!
 //! # What happens to a message
@@ -24,23 +25,13 @@
 //! a [`SendError`]. If a queued message is lost with its stream, the handler receives [`Event::Lost`]. A written
 //! message may still be lost on the network. Only the missing response of the peer shows that.
 //!
-//! # With raft-rs
+//! The crates `raftwire-raft-rs` and `raftwire-openraft` connect these two libraries. Any other raft needs to know this:
 //!
-//! If all members are raft-rs nodes, set [`TransportConfig::codec`]`.dialect` to
-//! [`Dialect::RaftRs`](crate::raftpb::Dialect::RaftRs) on each of them. A `MsgSnapshot` is sent with
-//! [`send_snapshot`](Transport::send_snapshot). If it contains the whole snapshot, the [body](SnapshotBody) is empty.
-//! Report the fate of messages to raft-rs:
-//!
-//! | what happened | call |
+//! | what happened | tell the raft |
 //! |---|---|
-//! | `send` returned an error, or [`Event::Lost`] | `report_unreachable` |
-//! | `send_snapshot` returned an error, or [`Event::SnapshotLost`] | `report_snapshot` with `Failure` |
-//! | [`Event::SnapshotWritten`] | `report_snapshot` with `Finish` |
-//!
-//! `examples/raft_rs.rs` in the repository runs a whole cluster.
-//!
-//! raft-rs 0.7 panics with "term should be set" if a node at term 0 refuses a pre-vote. That happens
-//! in a new cluster with `pre_vote` and different `priority`s. Start with term 1 in its hard state.
+//! | `send` returned an error, or [`Event::Lost`] | the peer is unreachable |
+//! | [`send_snapshot`](Transport::send_snapshot) returned an error, or [`Event::SnapshotLost`] | the snapshot has failed |
+//! | [`Event::SnapshotWritten`] | the snapshot has arrived |
 //!
 //! # Example
 //!
@@ -114,6 +105,7 @@
 
 mod accept;
 mod api;
+mod burst;
 mod client;
 mod config;
 mod connection_slots;
@@ -123,6 +115,7 @@ mod drops;
 mod error;
 mod event;
 mod failures;
+mod group_router;
 mod histogram;
 mod http_handler;
 mod identity;
@@ -144,6 +137,7 @@ mod remotes;
 mod send;
 mod snapshot_body;
 mod snapshot_counters;
+mod snapshot_part;
 mod socket;
 mod stats;
 mod stream_codec;
@@ -152,10 +146,12 @@ mod version;
 
 pub use accept::{HttpResponse, Listener, SnapshotReader};
 pub use api::{Transport, TransportMessage};
+pub use burst::Burst;
 pub use config::{Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
 pub use driver::Driver;
 pub use error::{ConnectionError, SendError, TransportError};
 pub use event::{Direction, Event, StreamKind};
+pub use group_router::GroupRouter;
 pub use http_handler::{HttpHandler, HttpRequest, ResponseFuture};
 #[cfg(feature = "serde")]
 pub use json_stats::{
@@ -166,6 +162,7 @@ pub use message_handler::MessageHandler;
 #[cfg(feature = "prometheus")]
 pub use metrics::Metrics;
 pub use probe::ProbeStats;
+pub use send::SentSnapshot;
 pub use snapshot_body::SnapshotBody;
 pub use snapshot_counters::SnapshotStats;
 pub use socket::{BoxSocket, Dial, DialFuture, Socket, SocketOptions, TcpDial};

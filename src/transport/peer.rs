@@ -3,15 +3,15 @@
 use super::drops::Drops;
 use super::peer_status::PeerStatus;
 use super::probe::Measurements;
-use super::send::{Close, PipelineLane, SendQueue};
+use super::send::{Close, PipelineLane, SendQueue, Sending};
 use super::snapshot_counters::SnapshotCounters;
 use super::stats::{PeerStats, StreamCounters};
 use super::url::UrlPicker;
 use super::{
     ConnectionError, MessageClass, PeerUrl, QueueLevel, SendError, StreamKind, TransportConfig,
 };
-use crate::MemberId;
 use crate::raftpb::RaftMessage;
+use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::net::IpAddr;
 use std::ops::Add;
@@ -32,6 +32,7 @@ pub(crate) struct Peer {
     urls_updated: Notify,
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
+    has_groups: bool,
     /// Limits how many snapshot requests are sent to the peer at once.
     pub(crate) snapshot_permits: Arc<Semaphore>,
     /// In the order of [`StreamKind::ALL`].
@@ -92,13 +93,18 @@ impl Peer {
     pub(super) fn new(id: MemberId, urls: &[PeerUrl], config: &TransportConfig) -> Self {
         let stream = |kind| {
             let has_bulk_lane = kind == StreamKind::Message;
-            (SendQueue::new(has_bulk_lane, config.queue), StreamCounters::default())
+            (
+                SendQueue::new(has_bulk_lane, config.queue).with_groups(config.has_groups),
+                StreamCounters::default(),
+            )
         };
         Self {
             id,
             urls: Mutex::new(UrlPicker::new(urls)),
             urls_updated: Notify::new(),
-            large_bytes: config.large_bytes,
+            // Only the streams give each group its share.
+            large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
+            has_groups: config.has_groups,
             snapshot_permits: Arc::new(Semaphore::new(config.snapshot_limits.sending_max)),
             streams: StreamKind::ALL.map(stream),
             readers: Mutex::default(),
@@ -129,7 +135,11 @@ impl Peer {
         &self,
         message: &M,
         class: MessageClass,
+        sending: Sending,
     ) -> Result<(), SendError> {
+        if sending.group != GroupId(0) && !self.has_groups {
+            return Err(SendError::NoGroups);
+        }
         #[cfg(feature = "etcd-2")]
         if class == MessageClass::AppendResponse {
             self.answered_in(message.head().term);
@@ -140,10 +150,10 @@ impl Peer {
             _ => false,
         };
         if has_own_way || self.route(class).is_changed.load(Ordering::Relaxed) {
-            return self.send_otherwise(message, class);
+            return self.send_otherwise(message, class, sending.group);
         }
-        match self.queue(StreamKind::of(class)).send(message, class) {
-            Err(SendError::NoStream) => self.send_otherwise(message, class),
+        match self.queue(StreamKind::of(class)).send(message, class, sending) {
+            Err(SendError::NoStream) => self.send_otherwise(message, class, sending.group),
             result => result,
         }
     }
@@ -153,6 +163,7 @@ impl Peer {
         &self,
         message: &M,
         class: MessageClass,
+        group: GroupId,
     ) -> Result<(), SendError> {
         let route = self.route(class);
         let mut last = route.last_way();
@@ -178,7 +189,7 @@ impl Peer {
                 continue;
             }
             let earlier = if way == *last { None } else { queue(*last).flush() };
-            match queue(way).send_after(message, class, earlier) {
+            match queue(way).send_after(message, class, Sending::of(group), earlier) {
                 Err(SendError::NoStream) => {}
                 Err(error) => return Err(error),
                 Ok(()) => {

@@ -1,10 +1,10 @@
 //! The peers and remotes of this member, and the members that were removed from the cluster.
 
 use super::peer::Peer;
-use super::send::Close;
+use super::send::{Close, Sending};
 use super::snapshot_counters::SnapshotCounters;
 use super::stats::StreamCounters;
-use super::{MessageClass, PeerUrl, SendError, TransportConfig};
+use super::{MessageClass, PeerUrl, SendError, StreamKind, TransportConfig};
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
 use std::collections::HashSet;
@@ -67,14 +67,25 @@ impl Peers {
         self.members.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a message for the peer or remote in its `to` field.
+    /// Queues a message for the peer or remote `to`.
     #[inline]
-    pub(crate) fn send<M: RaftMessage>(&self, message: &M) -> Result<(), SendError> {
-        let head = message.head();
+    pub(crate) fn send<M: RaftMessage>(
+        &self,
+        to: MemberId,
+        message: &M,
+        sending: Sending,
+    ) -> Result<(), SendError> {
         let members = self.read();
-        let peer = members.receiver(head.to).ok_or(SendError::UnknownPeer)?;
-        let class = MessageClass::of(head.message_type);
-        peer.send(message, class).inspect_err(|error| peer.drops.refused(class, *error))
+        let peer = members.receiver(to).ok_or(SendError::UnknownPeer)?;
+        let class = MessageClass::of(message.head().message_type);
+        peer.send(message, class, sending).inspect_err(|error| peer.drops.refused(class, *error))
+    }
+
+    /// Wakes the writers of all streams that have messages.
+    pub(crate) fn wake_writers(&self) {
+        for peer in &self.read().peers {
+            StreamKind::ALL.into_iter().for_each(|kind| peer.queue(kind).wake_writer());
+        }
     }
 
     /// Returns all peers, without the remotes.

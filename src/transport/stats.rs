@@ -177,7 +177,7 @@ pub struct StreamStats {
     pub received_messages: u64,
     /// Received messages that were dropped because they were invalid, for another member, or of a local type.
     pub rejected_messages: u64,
-    /// Received proposals that were dropped because the handler was not ready for them.
+    /// Received proposals and appends that were dropped because the handler was not ready for them.
     pub dropped_messages: u64,
     /// Messages that strict mode would have refused. Always 0 in strict mode.
     pub deviating_messages: u64,

@@ -9,6 +9,8 @@ use super::StreamKind;
 pub(crate) enum StreamCodec {
     MsgAppV2,
     Message,
+    /// Carries the messages of many groups, on either stream.
+    Groups(StreamKind),
     /// Carries only the `MsgApp`s of one term.
     #[cfg(feature = "etcd-2")]
     MsgApp {
@@ -21,6 +23,7 @@ impl StreamCodec {
         match self {
             Self::MsgAppV2 => StreamKind::MsgApp,
             Self::Message => StreamKind::Message,
+            Self::Groups(kind) => kind,
             #[cfg(feature = "etcd-2")]
             Self::MsgApp { .. } => StreamKind::MsgApp,
         }

@@ -190,6 +190,10 @@ impl UrlPicker {
         self.urls.get(self.current).cloned()
     }
 
+    pub(crate) fn all(&self) -> Vec<PeerUrl> {
+        self.urls.clone()
+    }
+
     /// Switches to the next address if `url` is the current one.
     ///
     /// If both streams fail at the same address, the second call changes nothing. So no address is skipped.

@@ -11,6 +11,7 @@
 
 use super::partial_frame::PartialFrame;
 use super::{APP_ENTRIES, LINK_HEARTBEAT, MSG_APP, PREFIX_BYTES, State};
+use crate::MemberId;
 use crate::buf::{Charge, Need, PayloadSlicer, ReceiveBuffer, Span};
 use crate::codec::whole_message::{self, LENGTH_BYTES, check_length, peek_length};
 use crate::codec::{CodecConfig, Deviations, Frame, FrameKind, Limits};
@@ -79,6 +80,18 @@ impl<M: RaftMessage> Decoder<M> {
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.offset
+    }
+
+    /// Lets the next frame follow `state`, between these members. It begins at `offset` of the stream.
+    pub(in crate::codec) fn begin(
+        &mut self,
+        state: State,
+        from: MemberId,
+        to: MemberId,
+        offset: u64,
+    ) {
+        (self.config.remote, self.config.local) = (from, to);
+        (self.state, self.position) = (state, offset);
     }
 
     /// Returns whether part of an AppEntries frame was decoded.

@@ -30,7 +30,6 @@ impl Encoder {
     }
 
     /// Restores an earlier state, after the frames queued since then were removed.
-    #[cfg(any(feature = "net", feature = "etcd-2"))]
     pub(crate) fn restore(&mut self, state: State) {
         self.state = state;
     }

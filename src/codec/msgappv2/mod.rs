@@ -59,7 +59,7 @@ pub struct State {
 }
 
 const LINK_HEARTBEAT: u8 = 0;
-const APP_ENTRIES: u8 = 1;
+pub(super) const APP_ENTRIES: u8 = 1;
 const MSG_APP: u8 = 2;
 
 /// The size of a frame's kind and its count or length.

@@ -120,10 +120,21 @@ impl<E> PartialFrame<E> {
         if self.entries.capacity() == 0 {
             self.entries = vecs.take(wanted);
         } else {
-            self.entries.reserve_exact(wanted - self.entries.len());
+            self.move_to(vecs.take(wanted), vecs);
+        }
+        if let Some(charge) = &mut self.charge {
+            charge.cover(&mut self.entries, wanted);
         }
         Ok(())
     }
+
+    /// Moves the entries to a `longer` list, and returns the old list to the pool.
+    #[cold]
+    fn move_to(&mut self, mut longer: Vec<E>, vecs: &VecPool<E>) {
+        longer.append(&mut self.entries);
+        vecs.put(std::mem::replace(&mut self.entries, longer));
+    }
+
     /// Checks whether an entry has the next index, and the term of the stream.
     #[cold]
     pub(in crate::codec) fn check_entry(

@@ -63,7 +63,12 @@ impl BodyReader<'_> {
                 Some(Step::Payload(len)) => return Ok(Some(self.unparsed.split_to(len))),
                 Some(Step::End) => return Ok(None),
                 None => {
-                    self.unparsed.reserve(READ_BYTES);
+                    let left = self.body.bytes_left().and_then(|left| usize::try_from(left).ok());
+                    // If the rest of the body fits, do not move to a new buffer.
+                    if left.is_none_or(|left| left > self.unparsed.capacity() - self.unparsed.len())
+                    {
+                        self.unparsed.reserve(READ_BYTES);
+                    }
                     if self.timeout.read(self.socket, self.unparsed).await? == 0 {
                         self.body.finish()?;
                     }

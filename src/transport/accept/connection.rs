@@ -4,21 +4,19 @@
 use super::body::{BodyReader, BodyTimeout};
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::message_request::MessageReceiver;
+use super::posted::Origin;
 use super::response::HttpResponse;
 use super::route::Endpoint;
-use super::snapshot_request::{receive_envelope, save_database};
+use super::snapshot_parts;
+use super::snapshot_request::{self, Incoming};
 use crate::MemberId;
-use crate::buf::Pool;
 use crate::error::Fault;
 use crate::http::{Body, Headers};
-use crate::raftpb::MessageType;
 use crate::transport::connection_slots::{Evicted, Slot};
 use crate::transport::context::{OpenStream, TaskContext};
-use crate::transport::message_class::is_peer_message;
 use crate::transport::peers::Membership;
-use crate::transport::remotes::sender;
 use crate::transport::send::{Encoder, StreamWriter};
-use crate::transport::snapshot_counters::SnapshotCounters;
+use crate::transport::snapshot_part::{PartHead, SNAPSHOT};
 use crate::transport::socket::{limit_unsent, write_all};
 use crate::transport::stream_codec::StreamCodec;
 use crate::transport::{
@@ -27,13 +25,11 @@ use crate::transport::{
 use jiff::Timestamp;
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Poll, ready};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
@@ -114,7 +110,7 @@ const RESPONSES_BYTES_MAX: usize = 16 << 10;
 
 /// An accepted connection that has not opened a stream.
 struct Connection<'a, M: TransportMessage> {
-    context: &'a TaskContext<M>,
+    context: &'a Arc<TaskContext<M>>,
     socket: BoxSocket,
     from: Option<SocketAddr>,
     /// See [`Slot::is_peer`].
@@ -128,9 +124,6 @@ struct Connection<'a, M: TransportMessage> {
     opened: Instant,
     /// The number of the slot.
     slot: u64,
-    /// The memory for received messages.
-    pool: Pool,
-    snapshot_permits: &'a Semaphore,
     server: HttpServer,
     body_timeout: BodyTimeout,
     messages: Option<MessageReceiver<M>>,
@@ -141,7 +134,7 @@ struct Connection<'a, M: TransportMessage> {
 }
 
 impl<'a, M: TransportMessage> Connection<'a, M> {
-    fn new(context: &'a TaskContext<M>, socket: BoxSocket, slot: &Slot) -> Self {
+    fn new(context: &'a Arc<TaskContext<M>>, socket: BoxSocket, slot: &Slot) -> Self {
         let config = &context.config;
         Self {
             context,
@@ -151,8 +144,6 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             is_member: slot.is_peer,
             opened: Instant::now(),
             slot: slot.number,
-            pool: if slot.is_peer { config.pool.clone() } else { context.unknown_pool.clone() },
-            snapshot_permits: &context.snapshot_permits[usize::from(slot.is_peer)],
             server: HttpServer::new(config.head, config.http_handler.is_some()),
             body_timeout: BodyTimeout::new(config.timeouts.read),
             messages: None,
@@ -261,10 +252,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
 
     /// Reads the body of a request and answers it. Returns `None` if the connection must end.
     async fn answer(&mut self, mut request: Request) -> Option<()> {
-        let from = sender(&request.head.headers);
+        let origin = self.context.origin(&request.head.headers, self.is_peer);
         if request.endpoint != Endpoint::Other {
             self.is_member = true;
-            if let Some(from) = from {
+            if let Ok(Origin { named: Some(from), .. }) = origin {
                 self.context.learn_sender(from, &request.head.headers);
             }
         }
@@ -272,20 +263,20 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             self.responses.extend_from_slice(b"HTTP/1.1 100 Continue\r\n\r\n");
             self.write_responses().await?;
         }
-        let response = match request.endpoint {
-            Endpoint::Message => self.answer_message(&mut request, from).await,
-            Endpoint::Snapshot => {
-                let counters = self.context.peers.snapshots_from(from);
-                let transfer = counters.start();
-                let received = self.receive_until_removed(&mut request, from, &counters).await;
-                let response = match received? {
-                    Ok(()) => {
-                        transfer.succeeded();
-                        HttpResponse::new(204, "")
-                    }
-                    Err(response) => response,
-                };
-                response.with_cluster(&self.context.identity)
+        let context = self.context;
+        let response = match (request.endpoint, origin) {
+            (Endpoint::Message, Ok(origin)) => self.answer_message(&mut request, origin).await,
+            (Endpoint::Snapshot, Ok(origin)) => {
+                self.answer_snapshot(&mut request, origin).await?.with_cluster(&context.identity)
+            }
+            (Endpoint::SnapshotPart(kind), Ok(origin)) => {
+                let (head, body) = (PartHead::read(&request.head.headers), &mut request.body);
+                let answer = snapshot_parts::answer(context, origin, kind, head, self.body(body));
+                let response = answer.await.err().unwrap_or_else(|| HttpResponse::new(204, ""));
+                response.with(SNAPSHOT, "1")
+            }
+            (Endpoint::Message | Endpoint::Snapshot | Endpoint::SnapshotPart(_), Err(refused)) => {
+                refused
             }
             _ => self.answer_other(&mut request).await,
         };
@@ -307,6 +298,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             self.close().await;
             return None;
         }
+        // The sender keeps each part until it is answered, and the next part may already be here.
+        if let Endpoint::SnapshotPart(_) = request.endpoint {
+            self.write_responses().await?;
+        }
         Some(())
     }
 
@@ -314,7 +309,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     async fn answer_message(
         &mut self,
         request: &mut Request,
-        named: Option<MemberId>,
+        Origin { named, group, .. }: Origin,
     ) -> HttpResponse {
         let context = self.context;
         let peer = named.and_then(|id| context.peers.find(id));
@@ -322,15 +317,18 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let counters = counters.unwrap_or(&context.peers.unknown_requests);
         let length = request.body.bytes_left().unwrap_or_default();
         let mut receiver = self.messages.take().unwrap_or_else(|| {
-            MessageReceiver::new(context.config.codec.clone(), self.pool.clone())
+            MessageReceiver::new(context.config.codec.clone(), context.pool_for(self.is_peer))
         });
         let received = receiver.receive(self.body(&mut request.body)).await;
         let response = match received {
             Ok(message) => {
                 self.messages = Some(receiver);
                 let from = named.unwrap_or_else(|| message.head().from);
-                match self.deliver(from, message).await {
-                    Ok(()) => HttpResponse::new(204, ""),
+                match context.deliver(from, group, message).await {
+                    Ok(is_delivered) => {
+                        self.delivered = is_delivered.then_some(from).or(self.delivered);
+                        HttpResponse::new(204, "")
+                    }
                     Err((403, reason)) => HttpResponse::error(403, reason),
                     Err((status, _)) => {
                         HttpResponse::error(status, "error processing raft message")
@@ -354,104 +352,25 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         response.with_cluster(&context.identity)
     }
 
-    /// Receives a snapshot. Returns `None` if its sender is removed meanwhile.
-    async fn receive_until_removed(
+    /// Receives a snapshot in one request. Returns the response, or `None` if its sender is removed meanwhile.
+    async fn answer_snapshot(
         &mut self,
         request: &mut Request,
-        named: Option<MemberId>,
-        counters: &Arc<SnapshotCounters>,
-    ) -> Option<Result<(), HttpResponse>> {
-        let peer = named.and_then(|id| self.context.peers.find(id));
-        let mut closed = pin!(async {
-            match &peer {
-                Some(peer) => peer.closed().await,
-                None => std::future::pending().await,
-            }
-        });
-        let mut receiving = pin!(self.receive_snapshot(request, named, counters));
-        poll_fn(|cx| match closed.as_mut().poll(cx) {
-            Poll::Ready(()) => Poll::Ready(None),
-            Poll::Pending => receiving.as_mut().poll(cx).map(Some),
-        })
-        .await
-    }
-
-    /// Receives a snapshot, and passes it to the handler. The error is the response.
-    async fn receive_snapshot(
-        &mut self,
-        request: &mut Request,
-        named: Option<MemberId>,
-        counters: &Arc<SnapshotCounters>,
-    ) -> Result<(), HttpResponse> {
+        origin: Origin,
+    ) -> Option<HttpResponse> {
         let context = self.context;
-        let permit = self.snapshot_permits.try_acquire();
-        let _permit = permit.map_err(|_| HttpResponse::error(503, "too many snapshots"))?;
-        let _protected = context.slots.protect(self.slot);
-        let pool = self.pool.clone();
-        let body = self.body(&mut request.body);
-        let (message, piece) = receive_envelope(context, pool, body).await?;
-        let from = named.unwrap_or_else(|| message.head().from);
-        let refused = |(status, reason)| {
-            HttpResponse::error(status, &format!("failed to process raft message ({reason})"))
+        let _permit = match snapshot_request::admit(context, origin) {
+            Ok(permit) => permit,
+            Err(refused) => return Some(refused),
         };
-        // etcd checks this only after it has saved the database.
-        self.check(from, &message).map_err(refused)?;
-        let (socket, unparsed) = (&mut self.socket, &mut self.server.unparsed);
-        let message =
-            save_database(context, from, message, piece, socket, unparsed, request, counters)
-                .await?;
-        self.deliver(from, message).await.map_err(refused)
-    }
-
-    /// Checks whether raft may process a message. The error is a status and its reason.
-    fn check(&self, from: MemberId, message: &M) -> Result<(), (u16, &'static str)> {
-        let (context, head) = (self.context, message.head());
-        let removed = "cannot process message from removed member";
-        // 403 ends the member that sent the request. It may only forward a message of a removed one.
-        if context.peers.membership(from) == Membership::Removed {
-            return Err((403, removed));
-        }
-        if head.message_type == MessageType::SNAP && self.is_of_removed(message) {
-            return Err((500, removed));
-        }
-        if head.to != context.config.id {
-            return Err((500, "cannot process message to mismatch member"));
-        }
-        if !is_peer_message(head.message_type) {
-            return Err((500, "members do not send this type of message"));
-        }
-        Ok(())
-    }
-
-    fn is_of_removed(&self, message: &M) -> bool {
-        self.context.peers.membership(message.head().from) == Membership::Removed
-    }
-
-    /// Passes a message to the handler as soon as the handler is ready. The error is a status and its reason.
-    async fn deliver(&mut self, from: MemberId, message: M) -> Result<(), (u16, &'static str)> {
-        let context = self.context;
-        if context.peers.receiver(from).is_some_and(|sender| sender.is_cut()) {
-            return Ok(());
-        }
-        self.check(from, &message)?;
-        if self.is_of_removed(&message) {
-            return Ok(());
-        }
-        let message_type = message.head().message_type;
-        let ready = poll_fn(|cx| {
-            ready!(context.handler.poll_ready(from, cx));
-            match message_type {
-                MessageType::PROP => context.handler.poll_proposal_ready(from, cx),
-                _ => Poll::Ready(()),
-            }
-        });
-        // The client waits for `head`. If it got no response, it would take this member for dead.
-        let ready = timeout(context.config.timeouts.head / 2, ready).await;
-        ready.map_err(|_| (500, "the handler is busy"))?;
-        catch_unwind(AssertUnwindSafe(|| context.handler.message(from, message)))
-            .map_err(|_| (500, "the handler panicked"))?;
-        self.delivered = Some(from);
-        Ok(())
+        let _protected = context.slots.protect(self.slot);
+        let incoming = Incoming {
+            socket: &mut self.socket,
+            unparsed: &mut self.server.unparsed,
+            body: &mut request.body,
+            timeout: context.config.timeouts.read,
+        };
+        snapshot_request::receive(context, origin, incoming).await
     }
 
     /// Passes a request to the embedder.

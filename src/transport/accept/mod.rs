@@ -16,10 +16,12 @@ mod etcd_2;
 mod http_server;
 mod listener;
 mod message_request;
+mod posted;
 mod response;
 mod route;
 #[cfg(feature = "tls")]
 mod secure;
+mod snapshot_parts;
 mod snapshot_reader;
 mod snapshot_request;
 
@@ -29,4 +31,5 @@ pub(crate) use cpu_share::CpuShare;
 pub use listener::Listener;
 pub(crate) use listener::accept_connections;
 pub use response::HttpResponse;
+pub(crate) use snapshot_parts::PartedSnapshots;
 pub use snapshot_reader::SnapshotReader;

@@ -17,6 +17,7 @@ use crate::transport::identity::{
     CLUSTER_ID, Identity, MIN_CLUSTER_VERSION, RAFT_TO, SERVER_VERSION, read_version,
 };
 use crate::transport::peers::Membership;
+use crate::transport::snapshot_part::PartKind;
 use crate::transport::stream_codec::StreamCodec;
 
 const STREAM_PREFIX: &str = "/raft/stream/";
@@ -30,6 +31,8 @@ pub(super) enum Endpoint {
     Message,
     /// `POST /raft/snapshot`: the body is a `MsgSnap` and a database.
     Snapshot,
+    /// `POST /raftwire/snapshot/KIND`: a request of a snapshot in parts.
+    SnapshotPart(PartKind),
     /// `/raft/probing`.
     Probe,
     /// Everything else, which the embedder may answer.
@@ -50,14 +53,15 @@ pub(super) fn route(
         "/raft" => Endpoint::Message,
         "/raft/snapshot" => Endpoint::Snapshot,
         "/raft/probing" => return Ok(Endpoint::Probe),
-        _ => {
-            let Some(stream) = path.strip_prefix(STREAM_PREFIX) else {
-                return Ok(Endpoint::Other);
-            };
-            check_method(request, "GET")?;
-            return check_stream(request, stream, identity, membership)
-                .map_err(|refused| refused.with_cluster(identity).with_version(identity));
-        }
+        _ => match (path.strip_prefix(STREAM_PREFIX), PartKind::of_path(path)) {
+            (Some(stream), _) => {
+                check_method(request, "GET")?;
+                return check_stream(request, stream, identity, membership)
+                    .map_err(|refused| refused.with_cluster(identity).with_version(identity));
+            }
+            (None, Some(kind)) => Endpoint::SnapshotPart(kind),
+            (None, None) => return Ok(Endpoint::Other),
+        },
     };
     check_method(request, "POST")?;
     check_sender(request, identity)
@@ -75,7 +79,7 @@ fn check_stream(
     check_sender(request, identity)?;
     let (name, from) = stream.rsplit_once('/').unwrap_or(("", stream));
     let kind = StreamKind::ALL.into_iter().find(|kind| kind.name() == name);
-    let codec = kind.map(|kind| Ok(StreamCodec::from(kind)));
+    let codec = kind.map(|kind| Ok(identity.codec(kind)));
     #[cfg(feature = "etcd-2")]
     let codec = codec.or_else(|| etcd_2::codec(name, request, identity));
     let Some(codec) = codec else {

@@ -1,6 +1,7 @@
 //! Reads the database that follows a received `MsgSnap`.
 
 use super::body::{BYTES_PER_TIMEOUT_MIN, BodyReader, BodyTimeout};
+use crate::GroupId;
 use crate::http::{Body, BodyError, BodyErrorKind};
 use crate::transport::snapshot_counters::SnapshotCounters;
 use crate::transport::socket::set_read_threshold;
@@ -29,6 +30,7 @@ const READ_THRESHOLD: usize = BYTES_PER_TIMEOUT_MIN as usize;
 /// returns the end of the file only if the database is complete. If the peer fails, stalls or is removed, or
 /// if the transport stops, it returns an error.
 pub struct SnapshotReader {
+    pub(super) group: GroupId,
     pub(super) socket: BoxSocket,
     /// Bytes that were received and not parsed.
     pub(super) unparsed: BytesMut,
@@ -47,6 +49,12 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
+    /// Returns the group of the snapshot. Without [groups](crate::transport::TransportConfig::has_groups) it is 0.
+    #[must_use]
+    pub const fn group(&self) -> GroupId {
+        self.group
+    }
+
     /// Saves the database as the file `path`, and returns its length.
     ///
     /// After an error or a crash there is no such file, or still the old one. The file and its directory are

@@ -3,28 +3,110 @@
 //! Source: etcd 3.4 to 3.7, `rafthttp/http.go` (`snapshotHandler`).
 
 use super::body::{BodyReader, BodyTimeout};
-use super::http_server::Request;
 use super::message_request::MessageReceiver;
+use super::posted::Origin;
 use super::response::HttpResponse;
 use super::snapshot_reader::SnapshotReader;
-use crate::MemberId;
 use crate::buf::Pool;
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::http::{Body, BodyError, BodyErrorKind};
 use crate::raftpb::MessageType;
 use crate::transport::context::TaskContext;
 use crate::transport::snapshot_counters::SnapshotCounters;
-use crate::transport::{BoxSocket, ConnectionError, TransportMessage};
+use crate::transport::{BoxSocket, ConnectionError, Event, TransportMessage};
+use crate::{GroupId, MemberId};
 use bytes::BytesMut;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
 
+/// The body of a snapshot request, and the socket that it arrives on.
+pub(super) struct Incoming<'a> {
+    pub(super) socket: &'a mut BoxSocket,
+    /// Bytes that were received and not parsed.
+    pub(super) unparsed: &'a mut BytesMut,
+    pub(super) body: &'a mut Body,
+    /// How long the sender may pause.
+    pub(super) timeout: Duration,
+}
+
+/// Takes one of the places for snapshots. The error is the response.
+pub(super) fn admit<M>(
+    context: &TaskContext<M>,
+    origin: Origin,
+) -> Result<OwnedSemaphorePermit, HttpResponse> {
+    let permits = context.snapshot_permits[usize::from(origin.is_peer)].clone();
+    permits.try_acquire_owned().map_err(|_| {
+        // A transfer that is dropped counts as failed.
+        drop(context.peers.snapshots_from(origin.named).start());
+        HttpResponse::error(503, "too many snapshots")
+    })
+}
+
+/// Receives a snapshot, and returns the response. Returns `None` if its sender is removed meanwhile.
+pub(super) async fn receive<M: TransportMessage>(
+    context: &TaskContext<M>,
+    origin: Origin,
+    incoming: Incoming<'_>,
+) -> Option<HttpResponse> {
+    let counters = context.peers.snapshots_from(origin.named);
+    let transfer = counters.start();
+    let peer = origin.named.and_then(|id| context.peers.find(id));
+    let mut closed = pin!(async {
+        match &peer {
+            Some(peer) => peer.closed().await,
+            None => std::future::pending().await,
+        }
+    });
+    let mut receiving = pin!(save_and_deliver(context, origin, incoming, &counters));
+    let received = poll_fn(|cx| match closed.as_mut().poll(cx) {
+        Poll::Ready(()) => Poll::Ready(None),
+        Poll::Pending => receiving.as_mut().poll(cx).map(Some),
+    });
+    Some(received.await?.err().unwrap_or_else(|| {
+        transfer.succeeded();
+        HttpResponse::new(204, "")
+    }))
+}
+
+/// Passes the database and then the message to the handler. The error is the response.
+async fn save_and_deliver<M: TransportMessage>(
+    context: &TaskContext<M>,
+    origin: Origin,
+    incoming: Incoming<'_>,
+    counters: &Arc<SnapshotCounters>,
+) -> Result<(), HttpResponse> {
+    let body = BodyReader {
+        socket: incoming.socket,
+        unparsed: incoming.unparsed,
+        body: incoming.body,
+        timeout: &mut BodyTimeout::new(incoming.timeout),
+    };
+    let (message, piece) =
+        receive_envelope(context, context.pool_for(origin.is_peer), body).await?;
+    let from = origin.named.unwrap_or_else(|| message.head().from);
+    let refused = |(status, reason)| {
+        HttpResponse::error(status, &format!("failed to process raft message ({reason})"))
+    };
+    // etcd checks this only after it has saved the database.
+    context.check(from, &message).map_err(refused)?;
+    let message =
+        save_database(context, from, origin.group, message, piece, incoming, counters).await?;
+    if context.deliver(from, origin.group, message).await.map_err(refused)? {
+        context.emit(&Event::Delivered { peer: from });
+    }
+    Ok(())
+}
+
 /// Reads the `MsgSnap`. Also returns the first bytes of the database. The error is the response.
-pub(super) async fn receive_envelope<M: TransportMessage>(
+async fn receive_envelope<M: TransportMessage>(
     context: &TaskContext<M>,
     pool: Pool,
     mut body: BodyReader<'_>,
@@ -63,27 +145,27 @@ fn undecodable(text: &str) -> HttpResponse {
 }
 
 /// Passes the database to the handler, on a thread that may block. The error is the response.
-pub(super) async fn save_database<M: TransportMessage>(
+async fn save_database<M: TransportMessage>(
     context: &TaskContext<M>,
     from: MemberId,
+    group: GroupId,
     message: M,
     piece: BytesMut,
-    socket: &mut BoxSocket,
-    unparsed: &mut BytesMut,
-    request: &mut Request,
+    Incoming { socket, unparsed, body, timeout }: Incoming<'_>,
     counters: &Arc<SnapshotCounters>,
 ) -> Result<M, HttpResponse> {
     // Dropped when this task ends, so that the reader returns an error.
     let (_waiting, canceled) = oneshot::channel();
     let mut reader = SnapshotReader {
+        group,
         socket: std::mem::replace(socket, Box::new(tokio::io::empty())),
         unparsed: std::mem::take(unparsed),
-        body: std::mem::replace(&mut request.body, Body::until_close()),
+        body: std::mem::replace(body, Body::until_close()),
         piece,
         bytes_left_max: context.config.snapshot_limits.database_bytes_max,
         reads_are_large: false,
         counters: counters.clone(),
-        timeout: BodyTimeout::new(context.config.timeouts.read),
+        timeout: BodyTimeout::new(timeout),
         runtime: Handle::current(),
         canceled,
     };
@@ -98,7 +180,7 @@ pub(super) async fn save_database<M: TransportMessage>(
         HttpResponse::error(500, &format!("failed to save KV snapshot ({error})"))
     };
     let (saved, message, reader) = saving.await.map_err(|error| failed(error.into()))?;
-    (*socket, *unparsed, request.body) = (reader.socket, reader.unparsed, reader.body);
+    (*socket, *unparsed, *body) = (reader.socket, reader.unparsed, reader.body);
     saved.map_err(failed)?;
     Ok(message)
 }

@@ -4,16 +4,17 @@
 //! `checkPostResponse`). Differences: an invalid version header is an error, where etcd panics. There is no
 //! `Accept-Encoding`, because this crate does not decompress.
 
-use crate::MemberId;
 use crate::http::ResponseHead;
 #[cfg(feature = "etcd-2")]
 use crate::transport::identity::RAFT_TERM;
 use crate::transport::identity::{
-    CLUSTER_ID, DIALECT, Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM,
+    CLUSTER_ID, DIALECT, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM,
     SERVER_VERSION, read_version,
 };
+use crate::transport::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use crate::transport::stream_codec::StreamCodec;
 use crate::transport::{ConnectionError, PeerUrl};
+use crate::{GroupId, MemberId};
 use jiff::Timestamp;
 use std::fmt::Write;
 
@@ -52,9 +53,34 @@ pub(crate) fn probe_request(url: &PeerUrl) -> Vec<u8> {
 }
 
 /// Returns the head of a request that carries a snapshot.
-pub(crate) fn snapshot_head(identity: &Identity, url: &PeerUrl) -> Vec<u8> {
+pub(crate) fn snapshot_head(identity: &Identity, group: GroupId, url: &PeerUrl) -> Vec<u8> {
     let headers = [("Transfer-Encoding", "chunked"), ("Content-Type", "application/octet-stream")];
-    request_head(identity, "POST /raft/snapshot", &headers, None, url).into_bytes()
+    post_head(identity, "/raft/snapshot", &headers, group, url)
+}
+
+/// Returns the head of a request that carries a part of a snapshot, with `bytes` in its body.
+pub(crate) fn part_head(
+    identity: &Identity,
+    kind: PartKind,
+    part: PartHead,
+    bytes: usize,
+    group: GroupId,
+    url: &PeerUrl,
+) -> Vec<u8> {
+    let headers = [("Content-Length", &*bytes.to_string()), (SNAPSHOT, &part.to_string())];
+    post_head(identity, kind.path(), &headers, group, url)
+}
+
+fn post_head(
+    identity: &Identity,
+    path: &str,
+    headers: &[(&str, &str)],
+    group: GroupId,
+    url: &PeerUrl,
+) -> Vec<u8> {
+    let (mut headers, group_text) = (headers.to_vec(), group.to_string());
+    headers.extend((group != GroupId(0)).then_some((GROUP, &*group_text)));
+    request_head(identity, &format!("POST {path}"), &headers, None, url).into_bytes()
 }
 
 /// Returns the head of a request, in the order in which Go writes the headers.
@@ -98,7 +124,9 @@ pub(crate) fn check_stream_response(
 ) -> Result<(), ConnectionError> {
     let server = read_version(&response.headers, SERVER_VERSION).ok_or(ConnectionError::Version)?;
     let is_served = match codec {
-        StreamCodec::MsgAppV2 | StreamCodec::Message => server.serves_streams(&identity.version),
+        StreamCodec::MsgAppV2 | StreamCodec::Message | StreamCodec::Groups(_) => {
+            server.serves_streams(&identity.version)
+        }
         #[cfg(feature = "etcd-2")]
         StreamCodec::MsgApp { .. } => true,
     };
@@ -189,7 +217,7 @@ mod tests {
             let line = format!("GET /raft/stream/{kind}/");
             (line, stream_request(&member, kind.into(), MemberId(2), &url))
         };
-        let snapshot = ("POST /raft/snapshot".to_owned(), snapshot_head(&member, &url));
+        let snapshot = ("POST /raft/snapshot".to_owned(), snapshot_head(&member, GroupId(0), &url));
         for (line, request) in StreamKind::ALL.map(stream).into_iter().chain([snapshot]) {
             let ours = format!("User-Agent: raftwire/{}\r\n", env!("CARGO_PKG_VERSION"));
             let expected = captured(&line)

@@ -12,10 +12,11 @@
 //! The decoder closes a gap by moving the shorter side: the beginning of the frame up, or the next chunk
 //! down. So at most one byte is moved for each byte received, however the peer splits its chunks.
 
+use crate::GroupId;
 use crate::buf::{Need, ReceiveBuffer, Space};
 #[cfg(feature = "etcd-2")]
 use crate::codec::msgapp;
-use crate::codec::{self, Frame, message, msgappv2};
+use crate::codec::{self, Frame, groups, message, msgappv2};
 use crate::error::DecodeError;
 use crate::http::{Body, Step};
 use crate::raftpb::RaftMessage;
@@ -48,6 +49,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
         let frames = match codec {
             StreamCodec::MsgAppV2 => FrameDecoder::MsgAppV2(msgappv2::Decoder::new(config)),
             StreamCodec::Message => FrameDecoder::Message(message::Decoder::new(config)),
+            StreamCodec::Groups(_) => FrameDecoder::Groups(Box::new(groups::Decoder::new(config))),
             #[cfg(feature = "etcd-2")]
             StreamCodec::MsgApp { term } => {
                 FrameDecoder::MsgApp(msgapp::Decoder::new(config, term))
@@ -68,6 +70,15 @@ impl<M: RaftMessage> StreamDecoder<M> {
     #[inline]
     pub(super) fn decode(&mut self) -> Result<Option<Frame<M>>, DecodeError> {
         if self.is_decoding { self.frames.decode(&mut self.buffer) } else { Ok(None) }
+    }
+
+    /// Returns the group of the last message, if the stream has groups.
+    #[inline]
+    pub(super) fn group(&self) -> Option<GroupId> {
+        match &self.frames {
+            FrameDecoder::Groups(decoder) => Some(decoder.group()),
+            _ => None,
+        }
     }
 
     /// Goes on to the next payload. Returns `false` if more bytes or more memory are needed.
@@ -183,6 +194,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
         let is_within_entries = match &self.frames {
             FrameDecoder::MsgAppV2(decoder) => decoder.is_within_entries(),
             FrameDecoder::Message(_) => false,
+            FrameDecoder::Groups(decoder) => decoder.is_within_frame(),
             #[cfg(feature = "etcd-2")]
             FrameDecoder::MsgApp(decoder) => decoder.is_within_entries(),
         };
@@ -209,6 +221,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
 enum FrameDecoder<M: RaftMessage> {
     MsgAppV2(msgappv2::Decoder<M>),
     Message(message::Decoder<M>),
+    Groups(Box<groups::Decoder<M>>),
     #[cfg(feature = "etcd-2")]
     MsgApp(msgapp::Decoder<M>),
 }
@@ -218,6 +231,7 @@ impl<M: RaftMessage> FrameDecoder<M> {
         match self {
             Self::MsgAppV2(decoder) => decoder.needed(),
             Self::Message(decoder) => decoder.needed(),
+            Self::Groups(decoder) => decoder.needed(),
             #[cfg(feature = "etcd-2")]
             Self::MsgApp(decoder) => decoder.needed(),
         }
@@ -228,6 +242,7 @@ impl<M: RaftMessage> FrameDecoder<M> {
         match self {
             Self::MsgAppV2(decoder) => decoder.decode(buffer),
             Self::Message(decoder) => decoder.decode(buffer),
+            Self::Groups(decoder) => decoder.decode(buffer),
             #[cfg(feature = "etcd-2")]
             Self::MsgApp(decoder) => decoder.decode(buffer),
         }
@@ -237,6 +252,7 @@ impl<M: RaftMessage> FrameDecoder<M> {
         match self {
             Self::MsgAppV2(decoder) => decoder.finish(buffer).map(drop),
             Self::Message(decoder) => decoder.finish(buffer).map(drop),
+            Self::Groups(decoder) => decoder.finish(buffer),
             #[cfg(feature = "etcd-2")]
             Self::MsgApp(decoder) => decoder.finish(buffer).map(drop),
         }

@@ -3,13 +3,12 @@
 use super::busy_poll::BusyPoll;
 use super::connect::Connected;
 use super::decoder::StreamDecoder;
+use super::held_groups::HeldGroups;
 use super::held_proposals::HeldProposals;
 use super::read_threshold::ReadThreshold;
 use crate::buf::{ReceiveBuffer, Space};
-use crate::codec;
-use crate::raftpb::MessageType;
 use crate::transport::context::{MEMORY_RETRY, TaskContext};
-use crate::transport::message_class::is_peer_message;
+use crate::transport::message_class::ClassCounts;
 use crate::transport::peer::Peer;
 use crate::transport::progress::ProgressTimeout;
 use crate::transport::socket::delay_acks;
@@ -17,6 +16,7 @@ use crate::transport::stats::StreamCounters;
 use crate::transport::{
     BoxSocket, ConnectionError, Event, MessageClass, StreamKind, TransportMessage,
 };
+use crate::{GroupId, codec};
 use bytes::{BufMut, Bytes};
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -52,6 +52,9 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     early: Bytes,
     decoder: StreamDecoder<M>,
     held: HeldProposals<M>,
+    held_groups: HeldGroups,
+    /// The messages that were dropped and are not reported yet.
+    dropped: Option<ClassCounts>,
     timeout: ProgressTimeout,
     busy_poll: BusyPoll,
     threshold: ReadThreshold,
@@ -99,6 +102,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             early: received,
             decoder: StreamDecoder::new(codec, codec_config, body, buffer),
             held: HeldProposals::new(),
+            held_groups: HeldGroups::new(),
+            dropped: None,
             timeout: ProgressTimeout::new(config.timeouts.read),
             busy_poll: BusyPoll::new(config.polling),
             threshold: ReadThreshold::new(),
@@ -218,13 +223,18 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         let from = self.peer.id;
         let is_cut = self.peer.is_cut();
         let mut delivered = if self.held.len() > 0 { self.deliver_held(cx) } else { 0 };
-        let mut dropped = 0;
+        if !self.held_groups.is_empty() {
+            delivered += self.deliver_held_groups(cx);
+        }
+        let waits_for_appends = self.kind == StreamKind::MsgApp && !context.config.has_groups;
         let mut frames = 0;
         let result = loop {
             if frames == MESSAGES_PER_TURN {
                 break Ok(Delivered::Progress);
             }
-            if context.handler.poll_ready(from, cx).is_pending() {
+            if context.handler.poll_ready(from, cx).is_pending()
+                || (waits_for_appends && context.handler.poll_append_ready(from, cx).is_pending())
+            {
                 break Ok(Delivered::NotReady);
             }
             match self.decoder.decode() {
@@ -237,16 +247,42 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                     if head.is_link_heartbeat() || is_cut {
                         continue;
                     }
-                    if head.to != context.config.id || !is_peer_message(head.message_type) {
+                    let (class, group) =
+                        (MessageClass::of(head.message_type), self.decoder.group());
+                    if class == MessageClass::Other
+                        || (group.is_none() && head.to != context.config.id)
+                    {
                         self.counters.rejected();
                         continue;
                     }
-                    if head.message_type == MessageType::PROP && !self.is_ready_for_proposal(cx) {
-                        dropped += usize::from(!self.held.push(frame.message, frame.len));
-                        continue;
+                    match (group, class) {
+                        (Some(group), _) if self.is_group_ready(group, class, cx) => {
+                            delivered += 1;
+                            context.handler.group_message(from, group, frame.message);
+                        }
+                        (Some(group), _) => {
+                            let dialect = context.config.codec.dialect;
+                            if !self.held_groups.push(group, &frame.message, dialect, cx.waker()) {
+                                self.count_dropped(class);
+                            }
+                        }
+                        (None, MessageClass::Proposal) if !self.is_ready_for_proposal(cx) => {
+                            if !self.held.push(frame.message, frame.len) {
+                                self.count_dropped(class);
+                            }
+                        }
+                        // To wait here would hold back the heartbeats behind this append.
+                        (None, MessageClass::Append)
+                            if !waits_for_appends
+                                && context.handler.poll_append_ready(from, cx).is_pending() =>
+                        {
+                            self.count_dropped(class);
+                        }
+                        (None, _) => {
+                            delivered += 1;
+                            context.handler.message(from, frame.message);
+                        }
                     }
-                    delivered += 1;
-                    context.handler.message(from, frame.message);
                 }
                 Ok(None) => match self.decoder.advance() {
                     Ok(true) => {}
@@ -262,10 +298,31 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             self.counters.received_messages(delivered);
             context.emit(&Event::Delivered { peer: from });
         }
-        if dropped > 0 {
-            self.report_dropped(dropped);
+        if let Some(dropped) = self.dropped.take() {
+            self.report_dropped(&dropped);
         }
         result
+    }
+
+    /// Whether a message of `group` can be delivered now. Only appends and proposals ever wait.
+    #[inline]
+    fn is_group_ready(&self, group: GroupId, class: MessageClass, cx: &mut Context<'_>) -> bool {
+        !class.is_bulk()
+            || (!self.held_groups.holds(group)
+                && self.context.handler.poll_group_ready(self.peer.id, group, class, cx).is_ready())
+    }
+
+    /// Passes held messages to the groups that have become ready. Returns how many.
+    fn deliver_held_groups(&mut self, cx: &mut Context<'_>) -> u32 {
+        let (handler, from) = (&self.context.handler, self.peer.id);
+        self.held_groups.release(
+            cx,
+            |group, class, cx| {
+                ready!(handler.poll_ready(from, cx));
+                handler.poll_group_ready(from, group, class, cx)
+            },
+            |group, message| handler.group_message(from, group, message),
+        )
     }
 
     /// Whether the handler is ready for a proposal, and no earlier one waits.
@@ -290,18 +347,24 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         delivered
     }
 
-    fn report_dropped(&self, messages: usize) {
-        self.counters.dropped_messages(messages);
-        let (peer, class) = (self.peer.id, MessageClass::Proposal);
-        self.context.emit(&Event::Dropped { peer, class, messages });
+    #[cold]
+    fn count_dropped(&mut self, class: MessageClass) {
+        self.dropped.get_or_insert_default().add(class);
+    }
+
+    fn report_dropped(&self, dropped: &ClassCounts) {
+        for (class, messages) in dropped.iter() {
+            self.counters.dropped_messages(messages);
+            self.context.emit(&Event::Dropped { peer: self.peer.id, class, messages });
+        }
     }
 }
 
 impl<M: TransportMessage> Drop for Delivery<'_, M> {
     fn drop(&mut self) {
-        // The stream has ended. The next one may open much later, so the waiting proposals are dropped.
-        if self.held.len() > 0 {
-            self.report_dropped(self.held.len());
-        }
+        // The stream has ended. The next one may open much later, so the waiting messages are dropped.
+        let mut dropped = self.held_groups.counts();
+        (0..self.held.len()).for_each(|_| dropped.add(MessageClass::Proposal));
+        self.report_dropped(&dropped);
     }
 }

@@ -10,6 +10,7 @@ mod decoder;
 mod delivery;
 #[cfg(feature = "etcd-2")]
 mod etcd_2;
+mod held_groups;
 mod held_proposals;
 mod read_threshold;
 mod reader;

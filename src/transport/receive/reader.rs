@@ -10,6 +10,8 @@ use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::failures::Failures;
 use crate::transport::peer::Peer;
 use crate::transport::{ConnectionError, Direction, Event, StreamKind, TransportMessage};
+use rustc_hash::FxBuildHasher;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -27,10 +29,13 @@ impl<M: TransportMessage> StreamReader<M> {
         let redial = self.context.config.redial;
         let mut wait = Duration::ZERO;
         let mut failures = Failures::default();
+        let codec = self.context.identity.codec(self.kind);
+        let seed = (self.context.config.id, self.peer.id, self.kind);
+        let mut jitter = fastrand::Rng::with_seed(FxBuildHasher.hash_one(seed));
         loop {
             let url = self.peer.urls().current();
             let connected = match &url {
-                Some(url) => connect(&self.context, &self.peer, self.kind.into(), url).await,
+                Some(url) => connect(&self.context, &self.peer, codec, url).await,
                 None => Err(ConnectionError::NoUrl),
             };
             match connected {
@@ -54,7 +59,7 @@ impl<M: TransportMessage> StreamReader<M> {
                 }
             }
             if !wait.is_zero() {
-                let wait = wait.mul_f64(0.5 + 0.5 * fastrand::f64());
+                let wait = wait.mul_f64(0.5 + 0.5 * jitter.f64());
                 // A new address ends the wait.
                 let _ = timeout(wait, self.peer.urls_updated()).await;
             }

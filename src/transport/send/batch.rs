@@ -7,6 +7,7 @@
 //! A batch is one HTTP chunk. Its size is known only when the batch is complete. It is then written directly
 //! before the first frame, at the end of the room.
 
+use crate::GroupId;
 use crate::buf::{Later, Mark, SHARE_BYTES_MIN, WriteQueue};
 use crate::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX, chunk_head};
 use crate::transport::MessageClass;
@@ -76,6 +77,10 @@ pub(crate) struct Batch {
     refer_bytes_min: [usize; 2],
     /// Earlier messages that must leave on another way first.
     pub(super) after: Option<After>,
+    /// With groups: the group and the bytes of each message.
+    pub(super) groups: Vec<(GroupId, usize)>,
+    /// How many batches of the urgent lane must be written first. They may have earlier messages of the same groups.
+    pub(super) urgent_before: u64,
 }
 
 /// A batch that waits for earlier messages.
@@ -95,6 +100,8 @@ impl Batch {
         self.bytes = 0;
         self.bytes_max = bytes_max;
         self.after = None;
+        self.groups.clear();
+        self.urgent_before = 0;
         // Reserve the usual size at once. Otherwise each of the reused batches would grow step by step.
         self.buffer.reserve(BEHIND_BYTES.min(bytes_max), 0);
         self.chunk_size = format.is_chunked.then(|| self.buffer.put_later(CHUNK_HEAD_BYTES_MAX));

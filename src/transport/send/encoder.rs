@@ -1,11 +1,13 @@
 //! Encodes messages for a connection: as frames of a stream, or as HTTP requests.
 
+use crate::GroupId;
 use crate::buf::WriteQueue;
 #[cfg(feature = "etcd-2")]
 use crate::codec::msgapp;
-use crate::codec::{CodecConfig, message, msgappv2};
+use crate::codec::{CodecConfig, groups, message, msgappv2};
 use crate::error::EncodeError;
 use crate::raftpb::RaftMessage;
+use crate::transport::identity::GROUP;
 use crate::transport::stream_codec::StreamCodec;
 
 /// The encoder of a connection.
@@ -13,6 +15,7 @@ use crate::transport::stream_codec::StreamCodec;
 pub(crate) enum Encoder {
     MsgAppV2(msgappv2::Encoder),
     Message(message::Encoder),
+    Groups(groups::Encoder),
     #[cfg(feature = "etcd-2")]
     MsgApp(msgapp::Encoder),
     Request(RequestEncoder),
@@ -23,6 +26,7 @@ impl Encoder {
         match codec {
             StreamCodec::MsgAppV2 => Self::MsgAppV2(msgappv2::Encoder::new(config)),
             StreamCodec::Message => Self::Message(message::Encoder::new(config)),
+            StreamCodec::Groups(_) => Self::Groups(groups::Encoder::new(config)),
             #[cfg(feature = "etcd-2")]
             StreamCodec::MsgApp { term } => Self::MsgApp(msgapp::Encoder::new(config, term)),
         }
@@ -46,6 +50,7 @@ impl Encoder {
     #[inline]
     pub(super) fn encode<M: RaftMessage>(
         &mut self,
+        group: GroupId,
         message: &M,
         queue: &mut WriteQueue,
     ) -> Result<(), EncodeError> {
@@ -54,7 +59,8 @@ impl Encoder {
             Self::Message(encoder) => encoder.encode(message, queue).map(drop),
             #[cfg(feature = "etcd-2")]
             Self::MsgApp(encoder) => encoder.encode(message, queue).map(drop),
-            Self::Request(encoder) => encoder.encode(message, queue),
+            Self::Groups(encoder) => encoder.encode(group, message, queue).map(drop),
+            Self::Request(encoder) => encoder.encode(group, message, queue),
         }
     }
 }
@@ -78,6 +84,7 @@ impl RequestEncoder {
     #[inline(never)]
     fn encode<M: RaftMessage>(
         &self,
+        group: GroupId,
         message: &M,
         queue: &mut WriteQueue,
     ) -> Result<(), EncodeError> {
@@ -85,6 +92,9 @@ impl RequestEncoder {
         queue.put_framing(&self.head.0);
         // The length is known once the message is written. Spaces before it have no meaning.
         let length = queue.put_later(LENGTH_DIGITS);
+        if group != GroupId(0) {
+            queue.put_framing(format!("\r\n{GROUP}: {group}").as_bytes());
+        }
         queue.put_framing(&self.head.1);
         match message::encode_bare(message, &self.codec, queue) {
             Ok(len) => {

@@ -12,11 +12,13 @@ mod encoder;
 mod joined;
 mod pipeline;
 mod queue;
+mod shares;
 mod snapshot;
 mod writer;
 
 pub(crate) use encoder::Encoder;
 pub(crate) use pipeline::{PipelineLane, PipelineWriter};
-pub(crate) use queue::{Close, SendQueue};
-pub(crate) use snapshot::SnapshotRequest;
+pub(crate) use queue::{Close, SendQueue, Sending};
+pub use snapshot::SentSnapshot;
+pub(crate) use snapshot::{Pacer, SnapshotRequest};
 pub(crate) use writer::StreamWriter;

@@ -4,7 +4,8 @@
 //! the calling thread, the caller can drop it afterwards, and the queue knows its exact size.
 //!
 //! The `message` stream has two lanes, so that a proposal of megabytes does not delay heartbeats. Each
-//! lane keeps its order.
+//! lane keeps its order. With groups the `msgapp` stream has two lanes too. A busy group moves to the second one, so
+//! that the others pass it.
 //!
 //! Each connection has its own encoder, and `msgappv2` frames depend on the frames before them. So a queued
 //! frame cannot be written to another connection. When a connection ends, its queued frames are dropped and
@@ -12,6 +13,8 @@
 
 use super::batch::{After, BATCH_BYTES_MAX, BULK_BYTES_MAX, Batch, BatchFormat};
 use super::encoder::Encoder;
+use super::shares::Shares;
+use crate::GroupId;
 #[cfg(feature = "etcd-2")]
 use crate::error::EncodeErrorKind;
 use crate::raftpb::{Message, MessageType, RaftMessage};
@@ -43,15 +46,19 @@ const URGENT_IN_A_ROW_MAX: u32 = 8;
 /// This keeps the order if both ways work. If the other way hangs, heartbeats must not hang too.
 const AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// The lane of small messages, and of all messages on `msgapp`.
+/// A group is busy once it has this many bytes of appends in the urgent lane.
+const BUSY_BYTES: usize = BULK_BYTES_MAX;
+
+/// The lane of small messages, and of the messages on `msgapp`.
 const URGENT: usize = 0;
-/// The lane of messages that may be large.
+/// The lane of messages that may be large, and of the appends of busy groups.
 const BULK: usize = 1;
 
 /// The send queue of one stream to one peer, or of one lane of its pipeline.
 #[derive(Debug)]
 pub(crate) struct SendQueue {
     has_bulk_lane: bool,
+    has_groups: bool,
     limits: QueueLimits,
     /// The number of the attached connection, or 0. Readers do not need the lock.
     attached: AtomicU64,
@@ -96,6 +103,8 @@ struct Lane {
     batches: VecDeque<Batch>,
     /// The messages that wait or are being written.
     level: QueueLevel,
+    /// With groups: how these messages divide among them.
+    shares: Shares,
     /// How many batches were ever started, and how many of them were written or lost.
     started: u64,
     finished: u64,
@@ -107,6 +116,20 @@ struct Flush {
     finished: [u64; 2],
     /// Dropping the sender notifies the caller.
     _notify: oneshot::Sender<()>,
+}
+
+/// How a message is queued.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sending {
+    pub(crate) group: GroupId,
+    /// If this is false, the caller wakes the writer later.
+    pub(crate) wakes: bool,
+}
+
+impl Sending {
+    pub(crate) const fn of(group: GroupId) -> Self {
+        Self { group, wakes: true }
+    }
 }
 
 /// When the connection of a closed stream ends.
@@ -138,7 +161,13 @@ pub(crate) enum Next {
 
 impl SendQueue {
     pub(crate) fn new(has_bulk_lane: bool, limits: QueueLimits) -> Self {
-        Self { has_bulk_lane, limits, attached: AtomicU64::new(0), state: Mutex::default() }
+        let (attached, state) = (AtomicU64::new(0), Mutex::default());
+        Self { has_bulk_lane, has_groups: false, limits, attached, state }
+    }
+
+    /// Returns a queue that gives each group a share, if `has_groups` is true.
+    pub(crate) fn with_groups(self, has_groups: bool) -> Self {
+        Self { has_groups, ..self }
     }
 
     #[inline]
@@ -159,8 +188,9 @@ impl SendQueue {
         &self,
         message: &M,
         class: MessageClass,
+        sending: Sending,
     ) -> Result<(), SendError> {
-        self.send_after(message, class, None)
+        self.send_after(message, class, sending, None)
     }
 
     /// Queues a message that is not written before `flushed` resolves.
@@ -169,6 +199,7 @@ impl SendQueue {
         &self,
         message: &M,
         class: MessageClass,
+        Sending { group, wakes }: Sending,
         flushed: Option<oneshot::Receiver<()>>,
     ) -> Result<(), SendError> {
         let mut guard = self.state();
@@ -179,12 +210,10 @@ impl SendQueue {
         let Some(connection) = &mut state.connection else {
             return Err(SendError::NoStream);
         };
-        let lane_index = if self.has_bulk_lane && class.is_bulk() { BULK } else { URGENT };
+        let lane_index = self.lane_for(&state.lanes, class, group).ok_or(SendError::QueueFull)?;
+        let urgent_started = state.lanes[URGENT].started;
         let lane = &mut state.lanes[lane_index];
         let level = lane.level;
-        if level.messages >= self.limits.messages_max || level.bytes >= self.limits.bytes_max {
-            return Err(SendError::QueueFull);
-        }
         let is_behind = lane.batches.len() > 1;
         if flushed.is_some() || lane.batches.back().is_none_or(Batch::is_full) {
             let mut batch = state.spare.pop().unwrap_or_default();
@@ -206,7 +235,7 @@ impl SendQueue {
         };
         let encoder = &mut connection.encoder;
         let (mark, encoder_state) = (batch.mark(), encoder.state());
-        let result = match batch.put(is_behind, |queue| encoder.encode(message, queue)) {
+        let result = match batch.put(is_behind, |queue| encoder.encode(group, message, queue)) {
             // A message that exceeds the limit by itself is accepted if the lane is empty.
             Ok(bytes) if level.messages > 0 && level.bytes + bytes > self.limits.bytes_max => {
                 batch.rollback(mark);
@@ -217,6 +246,13 @@ impl SendQueue {
                 batch.commit(class, bytes);
                 lane.level.messages += 1;
                 lane.level.bytes += bytes;
+                if self.has_groups {
+                    batch.groups.push((group, bytes));
+                    lane.shares.add(group, bytes);
+                    if lane_index == BULK && !self.has_bulk_lane {
+                        batch.urgent_before = urgent_started;
+                    }
+                }
                 Ok(())
             }
             Err(error) => Err(SendError::Encode(error)),
@@ -242,11 +278,40 @@ impl SendQueue {
             }
             return result;
         }
-        let waker = if connection.is_idle { connection.waker.clone() } else { None };
-        connection.is_idle = false;
+        let waker = if wakes { connection.end_idling() } else { None };
         drop(guard);
         wake(waker);
         Ok(())
+    }
+
+    /// Returns the lane of a message, or `None` if that lane has no room.
+    #[inline]
+    fn lane_for(&self, lanes: &[Lane; 2], class: MessageClass, group: GroupId) -> Option<usize> {
+        let limits = &self.limits;
+        let mut lane = if self.has_bulk_lane && class.is_bulk() { BULK } else { URGENT };
+        if !self.has_groups {
+            let QueueLevel { messages, bytes } = lanes[lane].level;
+            return (messages < limits.messages_max && bytes < limits.bytes_max).then_some(lane);
+        }
+        let mut share = lanes[lane].shares.of(group);
+        if !self.has_bulk_lane {
+            // A group keeps its order, so it returns to the urgent lane only after the other one has none of it.
+            let bulk_share = lanes[BULK].shares.of(group);
+            if share.bytes >= BUSY_BYTES || bulk_share.messages > 0 {
+                (lane, share) = (BULK, bulk_share);
+            }
+        }
+        share.has_room(lanes[lane].level, limits).then_some(lane)
+    }
+
+    /// Wakes the writer if it is idle and messages wait.
+    pub(crate) fn wake_writer(&self) {
+        let mut state = self.state();
+        let has_batches = state.lanes.iter().any(|lane| !lane.batches.is_empty());
+        let connection = state.connection.as_mut().filter(|_| has_batches);
+        let waker = connection.and_then(Connection::end_idling);
+        drop(state);
+        wake(waker);
     }
 
     /// Attaches a new connection. The current connection ends.
@@ -283,6 +348,7 @@ impl SendQueue {
                 let level = &mut state.lanes[lane].level;
                 level.messages -= batch.counts().total();
                 level.bytes -= batch.bytes();
+                state.lanes[lane].shares.subtract(&batch.groups);
                 recycle(&mut state.spare, batch);
             }
         }
@@ -297,7 +363,10 @@ impl SendQueue {
             _ => URGENT,
         };
         for lane in [first, 1 - first] {
-            if state.lanes[lane].is_blocked(waker) {
+            let urgent_before = state.lanes[lane].batches.front().map(|batch| batch.urgent_before);
+            if urgent_before > Some(state.lanes[URGENT].finished)
+                || state.lanes[lane].is_blocked(waker)
+            {
                 continue;
             }
             if let Some(mut batch) = state.lanes[lane].batches.pop_front() {
@@ -326,6 +395,9 @@ impl SendQueue {
         let state = &mut *guard;
         let is_idle = state.spare_min == state.spare.len();
         let kept = if is_idle { SPARE_IDLE } else { SPARE_BUSY };
+        if is_idle {
+            state.lanes.iter_mut().for_each(|lane| lane.shares.shrink());
+        }
         // Free half of the surplus at each tick.
         let unused = state.spare_min.saturating_sub(kept).div_ceil(2);
         state.spare.drain(..unused.min(state.spare.len()));
@@ -342,7 +414,7 @@ impl SendQueue {
         batch.put_heartbeat(|queue| {
             let heartbeat = Message { message_type: MessageType::HEARTBEAT, ..Message::default() };
             // `TransportConfig::check` refuses limits that are too low for a heartbeat.
-            let _ = encoder.encode(&heartbeat, queue);
+            let _ = encoder.encode(GroupId(0), &heartbeat, queue);
         });
         if batch.bytes() == 0 {
             recycle(&mut state.spare, batch);
@@ -424,6 +496,7 @@ impl SendQueue {
         self.attached.store(0, Ordering::Release);
         for lane in [URGENT, BULK] {
             state.lanes[lane].level = QueueLevel::default();
+            state.lanes[lane].shares = Shares::default();
             while let Some(batch) = state.lanes[lane].batches.pop_front() {
                 state.lost.add_all(batch.counts());
                 state.finish_batch(lane, &batch);
@@ -474,6 +547,14 @@ impl SendQueue {
     /// Whether connection `number` is attached.
     pub(crate) fn is_attached(&self, number: u64) -> bool {
         self.attached.load(Ordering::Acquire) == number
+    }
+}
+
+impl Connection {
+    /// Returns the waker of the writer if it is idle. It no longer counts as idle then.
+    #[inline]
+    fn end_idling(&mut self) -> Option<Waker> {
+        if std::mem::take(&mut self.is_idle) { self.waker.clone() } else { None }
     }
 }
 

@@ -5,6 +5,7 @@ use crate::transport::stream_codec::StreamCodec;
 use bytes::Bytes;
 
 const FORMAT: BatchFormat = BatchFormat { is_chunked: true, is_vectored: true };
+const PLAIN: Sending = Sending::of(GroupId(0));
 
 fn queue() -> SendQueue {
     SendQueue::new(false, QueueLimits::default())
@@ -46,7 +47,7 @@ fn frees_the_memory_of_a_huge_message() {
     let number = queue.attach(FORMAT, encoder()).unwrap();
     for _ in 0..3 {
         for _ in 0..10 {
-            queue.send(&append(4000, 900), MessageClass::Append).unwrap();
+            queue.send(&append(4000, 900), MessageClass::Append, PLAIN).unwrap();
         }
         write_all(&queue, number);
         assert_eq!(queue.level(), QueueLevel::default());
@@ -59,7 +60,7 @@ fn frees_unused_batches_of_an_idle_stream() {
     let queue = queue();
     let number = queue.attach(FORMAT, encoder()).unwrap();
     for _ in 0..40 {
-        queue.send(&append(1, 1 << 20), MessageClass::Append).unwrap();
+        queue.send(&append(1, 1 << 20), MessageClass::Append, PLAIN).unwrap();
     }
     write_all(&queue, number);
     assert!(queue.state().spare.len() >= 40);
@@ -77,11 +78,11 @@ fn a_refused_message_does_not_change_the_queue() {
     let mut queue = queue();
     queue.limits.bytes_max = 1000;
     queue.attach(FORMAT, encoder()).unwrap();
-    queue.send(&append(1, 500), MessageClass::Append).unwrap();
+    queue.send(&append(1, 500), MessageClass::Append, PLAIN).unwrap();
     let level = queue.level();
-    assert_eq!(queue.send(&append(1, 600), MessageClass::Append), Err(SendError::QueueFull));
+    assert_eq!(queue.send(&append(1, 600), MessageClass::Append, PLAIN), Err(SendError::QueueFull));
     let vote = Message { message_type: MessageType::VOTE, ..Message::default() };
-    let refused = queue.send(&vote, MessageClass::Election);
+    let refused = queue.send(&vote, MessageClass::Election, PLAIN);
     assert!(matches!(refused, Err(SendError::Encode(_))), "{refused:?}");
     assert_eq!(queue.level(), level);
 }

@@ -1,0 +1,67 @@
+//! Encodes the stream of groups.
+
+use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config};
+use crate::GroupId;
+use crate::buf::WriteQueue;
+use crate::codec::msgappv2::{self, State};
+use crate::codec::{CodecConfig, FrameKind, message};
+use crate::error::EncodeError;
+use crate::raftpb::{MessageType, RaftMessage, VARINT_BYTES_MAX, put_varint};
+
+/// Encodes the messages of many groups. No frame depends on an earlier one.
+#[derive(Clone, Debug)]
+pub struct Encoder {
+    appends: msgappv2::Encoder,
+    messages: message::Encoder,
+}
+
+impl Encoder {
+    /// Creates an encoder. It ignores the mode and the member ids of `config`.
+    #[must_use]
+    pub fn new(config: CodecConfig) -> Self {
+        let config = inner_config(config);
+        let appends = msgappv2::Encoder::new(config.clone());
+        Self { appends, messages: message::Encoder::new(config) }
+    }
+
+    /// Queues a message of `group`, and returns the kind of its frame.
+    ///
+    /// # Errors
+    ///
+    /// The message is above a limit, has a field that the dialect lacks, or is a `MsgApp` whose
+    /// entries do not follow its index and term. Then nothing is queued.
+    pub fn encode<M: RaftMessage>(
+        &mut self,
+        group: GroupId,
+        message: &M,
+        queue: &mut WriteQueue,
+    ) -> Result<FrameKind, EncodeError> {
+        let head = message.head();
+        if head.is_link_heartbeat() {
+            queue.put_byte(LINK_HEARTBEAT);
+            return Ok(FrameKind::LinkHeartbeat);
+        }
+        let mark = queue.mark();
+        let is_compact = head.message_type == MessageType::APP
+            && head.log_term == head.term
+            && self.appends.fits_app_entries(message, &head);
+        let encoded = if is_compact {
+            let numbers = [group.0, head.from.0, head.to.0, head.term, head.index];
+            put_prefix(APP_ENTRIES, numbers, queue);
+            self.appends.restore(State { term: head.term, index: head.index });
+            self.appends.encode(message, queue)
+        } else {
+            put_prefix(MESSAGE, [group.0], queue);
+            self.messages.encode(message, queue)
+        };
+        encoded.inspect_err(|_| queue.rollback(mark))
+    }
+}
+
+#[inline]
+fn put_prefix<const COUNT: usize>(kind: u8, numbers: [u64; COUNT], queue: &mut WriteQueue) {
+    let tail = queue.tail(1 + COUNT * VARINT_BYTES_MAX);
+    tail[0] = kind;
+    let len = numbers.into_iter().fold(1, |at, number| at + put_varint(&mut tail[at..], number));
+    queue.commit(len);
+}

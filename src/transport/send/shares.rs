@@ -1,0 +1,61 @@
+//! Counts what each group has in a send queue, so that no group takes it all.
+//!
+//! A group is known here only while it has queued messages.
+
+use crate::GroupId;
+use crate::transport::{QueueLevel, QueueLimits};
+use rustc_hash::FxHashMap;
+use std::collections::hash_map::Entry;
+
+/// The queued messages of one group.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Share {
+    pub(super) messages: usize,
+    pub(super) bytes: usize,
+}
+
+impl Share {
+    /// Whether the group may queue another message in a lane with this `level`.
+    ///
+    /// One busy group gets half of the lane, two get a third each, and so on. As much stays free for the others.
+    pub(super) fn has_room(self, level: QueueLevel, limits: &QueueLimits) -> bool {
+        self.messages < limits.messages_max
+            && self.bytes < limits.bytes_max.saturating_sub(level.bytes)
+    }
+}
+
+/// The shares of all groups in one lane.
+#[derive(Debug, Default)]
+pub(super) struct Shares(FxHashMap<GroupId, Share>);
+
+impl Shares {
+    #[inline]
+    pub(super) fn of(&self, group: GroupId) -> Share {
+        self.0.get(&group).copied().unwrap_or_default()
+    }
+
+    #[inline]
+    pub(super) fn add(&mut self, group: GroupId, bytes: usize) {
+        let share = self.0.entry(group).or_default();
+        share.messages += 1;
+        share.bytes += bytes;
+    }
+
+    /// Subtracts the messages of a written batch, each with its group and its bytes.
+    pub(super) fn subtract(&mut self, messages: &[(GroupId, usize)]) {
+        for &(group, bytes) in messages {
+            let Entry::Occupied(mut entry) = self.0.entry(group) else { continue };
+            let share = entry.get_mut();
+            share.messages -= 1;
+            share.bytes -= bytes;
+            if share.messages == 0 {
+                entry.remove();
+            }
+        }
+    }
+
+    /// Frees the memory that an earlier burst has needed.
+    pub(super) fn shrink(&mut self) {
+        self.0.shrink_to_fit();
+    }
+}

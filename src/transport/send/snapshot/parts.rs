@@ -1,0 +1,193 @@
+//! Sends a snapshot in parts, each with a checksum, and continues after a broken connection.
+//!
+//! The sender keeps each part until the peer has answered it. On a new connection it sends those parts again. So the
+//! body is read once, and need not be able to seek.
+
+use super::Target;
+use super::pieces::{Pieces, Unread};
+use crate::buf::WriteQueue;
+use crate::transport::client::{HttpClient, check_post_response, part_head};
+use crate::transport::snapshot_part::{DAMAGED, PartHead, PartKind, SNAPSHOT};
+use crate::transport::{ConnectionError, PeerUrl, SnapshotBody, TransportMessage};
+use bytes::Buf;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::Read;
+use tokio::io::AsyncWriteExt;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How many parts may be unanswered. Together they have 8 MiB, which fills 1 Gbit/s at a round trip of 60 ms.
+const WINDOW_PARTS: usize = 32;
+
+/// Announces a snapshot. Returns the connection, or `None` if the peer does not know parts.
+pub(super) async fn open<M: TransportMessage>(
+    target: &Target<'_, M>,
+    id: u64,
+    url: &PeerUrl,
+) -> Result<Option<HttpClient>, ConnectionError> {
+    let Target { context, peer, group } = *target;
+    let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
+    let request = part_head(&context.identity, PartKind::Open, head, 0, group, url);
+    let mut client = HttpClient::dial(context, peer, url).await?;
+    let response = client.get(&request, &config.head, config.timeouts.head).await?;
+    if response.headers.get(SNAPSHOT).is_none() {
+        return Ok(None);
+    }
+    let (text, _) = client.text(&response, config.timeouts.head).await;
+    check_post_response(response.status, &text).map(|()| Some(client))
+}
+
+/// Tells the peer that no more parts follow. If that fails, the peer gives up by itself.
+pub(super) async fn cancel<M: TransportMessage>(target: &Target<'_, M>, id: u64) {
+    let Target { context, peer, group } = *target;
+    let Some(url) = peer.urls().current() else { return };
+    let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
+    let request = part_head(&context.identity, PartKind::Cancel, head, 0, group, &url);
+    if let Ok(mut client) = HttpClient::dial(context, peer, &url).await {
+        let _ = client.get(&request, &config.head, config.timeouts.head).await;
+    }
+}
+
+/// Sends a snapshot that the peer expects. Returns the length of the database.
+pub(super) async fn send<M: TransportMessage>(
+    target: &Target<'_, M>,
+    id: u64,
+    (client, mut url): (HttpClient, PeerUrl),
+    envelope: WriteQueue,
+    body: SnapshotBody,
+) -> Result<u64, ConnectionError> {
+    let Target { context, peer, .. } = *target;
+    let envelope_bytes = envelope.len() as u64;
+    let pieces = Pieces::new(Unread {
+        reader: Box::new(envelope.reader().chain(body.source.into_reader())),
+        left: body.bytes.map(|bytes| bytes.saturating_add(envelope_bytes)),
+        checksum: Some(0),
+        piece_bytes: context.pacer.piece_bytes(),
+    });
+    let unanswered = VecDeque::new();
+    let mut sender = Sender { target, id, pieces, offset: 0, unanswered, broken_since: None };
+    let mut client = Ok(client);
+    loop {
+        let failure = match client {
+            Ok(client) => sender.send_on(client, &url).await,
+            Err(error) => Err(Failure::Broken(error)),
+        };
+        let error = match failure {
+            Ok(()) => return Ok(sender.offset.saturating_sub(envelope_bytes)),
+            Err(Failure::Final(error)) => return Err(error),
+            Err(Failure::Broken(error)) => error,
+        };
+        let broken_since = sender.broken_since.get_or_insert_with(Instant::now);
+        if broken_since.elapsed() >= context.config.timeouts.resume {
+            return Err(error);
+        }
+        peer.urls().failed(&url);
+        sleep(context.config.redial.wait_min).await;
+        url = peer.urls().current().ok_or(ConnectionError::NoUrl)?;
+        client = HttpClient::dial(context, peer, &url).await;
+    }
+}
+
+/// Why a connection carries no more parts.
+enum Failure {
+    /// Another connection may continue.
+    Broken(ConnectionError),
+    /// The snapshot is lost.
+    Final(ConnectionError),
+}
+
+/// A part that was read from the body. One without bytes is the end.
+struct Part {
+    head: PartHead,
+    bytes: Vec<u8>,
+}
+
+struct Sender<'a, M> {
+    target: &'a Target<'a, M>,
+    id: u64,
+    pieces: Pieces,
+    /// How many bytes were read from the body.
+    offset: u64,
+    unanswered: VecDeque<Part>,
+    /// When the first connection broke since the peer last accepted a part.
+    broken_since: Option<Instant>,
+}
+
+impl<M: TransportMessage> Sender<'_, M> {
+    /// Sends the unanswered parts and all further ones, until the peer has accepted the end.
+    async fn send_on(&mut self, mut client: HttpClient, url: &PeerUrl) -> Result<(), Failure> {
+        // The first part is answered before the second leaves. So a peer that refuses the snapshot gets little of it.
+        let (mut written, mut window) = (0, 1);
+        loop {
+            let has_end = self.unanswered.back().is_some_and(|part| part.bytes.is_empty());
+            if written < window && written < self.unanswered.len() {
+                self.write(&mut client, written, url).await.map_err(Failure::Broken)?;
+                written += 1;
+            } else if written < window && !has_end {
+                self.read_part().await.map_err(Failure::Final)?;
+            } else {
+                let is_end = has_end && self.unanswered.len() == 1;
+                self.await_answer(&mut client, is_end).await?;
+                if is_end {
+                    return Ok(());
+                }
+                self.pieces.spare = self.unanswered.pop_front().map_or(Vec::new(), |it| it.bytes);
+                (written, window, self.broken_since) = (written - 1, WINDOW_PARTS, None);
+            }
+        }
+    }
+
+    async fn read_part(&mut self) -> Result<(), ConnectionError> {
+        let within = self.target.context.config.timeouts.write;
+        let piece = timeout(within, poll_fn(|cx| self.pieces.poll_next(cx))).await;
+        let piece = piece.map_err(|_| ConnectionError::WriteTimeout(within))??;
+        let checksum = piece.checksum.unwrap_or_default();
+        let head = PartHead { id: self.id, offset: self.offset, checksum };
+        self.offset += piece.bytes.len() as u64;
+        self.unanswered.push_back(Part { head, bytes: piece.bytes });
+        Ok(())
+    }
+
+    /// Writes the unanswered part at `position`.
+    async fn write(
+        &self,
+        client: &mut HttpClient,
+        position: usize,
+        url: &PeerUrl,
+    ) -> Result<(), ConnectionError> {
+        let Target { context, group, .. } = *self.target;
+        let Part { head, bytes } = &self.unanswered[position];
+        let kind = if bytes.is_empty() { PartKind::End } else { PartKind::Part };
+        let head = part_head(&context.identity, kind, *head, bytes.len(), group, url);
+        context.pacer.admit(bytes.len()).await;
+        let within = context.config.timeouts.write;
+        let stalled = |_| ConnectionError::WriteTimeout(within);
+        let mut request = Buf::chain(&head[..], &bytes[..]);
+        while request.has_remaining() {
+            let written = timeout(within, client.socket.write_buf(&mut request)).await;
+            if written.map_err(stalled)?.map_err(ConnectionError::Io)? == 0 {
+                return Err(ConnectionError::HeadTruncated);
+            }
+        }
+        timeout(within, client.socket.flush()).await.map_err(stalled)?.map_err(ConnectionError::Io)
+    }
+
+    /// Waits until the peer has accepted the oldest part. It answers the end once it has saved the snapshot.
+    async fn await_answer(&self, client: &mut HttpClient, is_end: bool) -> Result<(), Failure> {
+        let config = &self.target.context.config;
+        // The slowest link that a receiver accepts needs four read timeouts for a part.
+        let within = if is_end { config.timeouts.snapshot } else { config.timeouts.read * 4 };
+        let response = match timeout(within, client.response(&config.head)).await {
+            Ok(response) => response.map_err(Failure::Broken)?,
+            Err(_) if is_end => return Err(Failure::Final(ConnectionError::ReadTimeout(within))),
+            Err(_) => return Err(Failure::Broken(ConnectionError::ReadTimeout(within))),
+        };
+        let (text, _) = client.text(&response, config.timeouts.head).await;
+        let is_from_peer = response.headers.get(SNAPSHOT).is_some();
+        match (is_from_peer, check_post_response(response.status, &text)) {
+            (true, Ok(())) => Ok(()),
+            (true, Err(error)) if response.status != DAMAGED => Err(Failure::Final(error)),
+            _ => Err(Failure::Broken(ConnectionError::status(response.status, &text))),
+        }
+    }
+}

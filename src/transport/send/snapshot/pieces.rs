@@ -1,0 +1,76 @@
+//! Reads the body of a snapshot on a thread that may block, one piece ahead of the socket.
+
+use crate::transport::ConnectionError;
+use std::future::Future;
+use std::io::{self, Read};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+
+/// The next bytes of a body. An empty piece is its end.
+pub(super) struct Piece {
+    pub(super) bytes: Vec<u8>,
+    /// The CRC-32C of the body up to the end of this piece, if it is computed.
+    pub(super) checksum: Option<u32>,
+}
+
+/// The rest of a body.
+pub(super) struct Unread {
+    pub(super) reader: Box<dyn Read + Send>,
+    /// How many bytes the reader must still return, if that is known.
+    pub(super) left: Option<u64>,
+    /// The checksum so far, or `None` if nobody needs one.
+    pub(super) checksum: Option<u32>,
+    pub(super) piece_bytes: usize,
+}
+
+impl Unread {
+    /// Reads the next piece into `bytes`. If no bytes are left, this checks that the reader has ended.
+    fn read(mut self, mut bytes: Vec<u8>) -> io::Result<(Self, Piece)> {
+        let len = self.left.unwrap_or(u64::MAX).min(self.piece_bytes as u64);
+        bytes.clear();
+        bytes.reserve_exact(usize::try_from(len).unwrap_or(self.piece_bytes));
+        // At the end, try to read another byte.
+        let read = (&mut self.reader).take(len.max(1)).read_to_end(&mut bytes)? as u64;
+        if self.left.is_some() && read != len {
+            let what = if read < len { "fewer" } else { "more" };
+            let text = format!("the reader returned {what} bytes than announced");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        self.left = self.left.map(|left| left - read);
+        self.checksum = self.checksum.map(|checksum| crc32c::crc32c_append(checksum, &bytes));
+        let piece = Piece { bytes, checksum: self.checksum };
+        Ok((self, piece))
+    }
+}
+
+/// The pieces of a body.
+pub(super) struct Pieces {
+    reading: JoinHandle<io::Result<(Unread, Piece)>>,
+    /// The memory of a written piece, to read the next one into.
+    pub(super) spare: Vec<u8>,
+}
+
+impl Pieces {
+    pub(super) fn new(unread: Unread) -> Self {
+        Self { reading: spawn_blocking(|| unread.read(Vec::new())), spare: Vec::new() }
+    }
+
+    /// Returns the next piece. Do not call this again after the end or an error.
+    pub(super) fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Piece, ConnectionError>> {
+        let read = ready!(Pin::new(&mut self.reading).poll(cx)).map_err(failed_task)?;
+        let (unread, piece) = read.map_err(ConnectionError::Snapshot)?;
+        if !piece.bytes.is_empty() {
+            let spare = std::mem::take(&mut self.spare);
+            self.reading = spawn_blocking(|| unread.read(spare));
+        }
+        Poll::Ready(Ok(piece))
+    }
+}
+
+pub(super) fn failed_task(error: JoinError) -> ConnectionError {
+    ConnectionError::Snapshot(io::Error::other(error))
+}

@@ -1,0 +1,66 @@
+//! The requests of a snapshot in parts, as both sides know them. `docs/wire.md` describes the protocol.
+//!
+//! The parts together are the body of etcd's snapshot request: the `MsgSnap` with its length, and the database.
+
+use crate::http::Headers;
+use std::fmt;
+
+/// A request has a [`PartHead`] in this header. A response has it to show that the server knows the protocol.
+pub(crate) const SNAPSHOT: &str = "X-Raftwire-Snapshot";
+
+/// The longest body of a part.
+pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
+
+/// The status for a part whose checksum is wrong. The sender repeats the part.
+pub(crate) const DAMAGED: u16 = 422;
+
+/// What a request does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PartKind {
+    Open,
+    Part,
+    End,
+    Cancel,
+}
+
+impl PartKind {
+    pub(crate) const fn path(self) -> &'static str {
+        match self {
+            Self::Open => "/raftwire/snapshot/open",
+            Self::Part => "/raftwire/snapshot/part",
+            Self::End => "/raftwire/snapshot/end",
+            Self::Cancel => "/raftwire/snapshot/cancel",
+        }
+    }
+
+    pub(crate) fn of_path(path: &str) -> Option<Self> {
+        [Self::Open, Self::Part, Self::End, Self::Cancel].into_iter().find(|it| it.path() == path)
+    }
+}
+
+/// The place of a part in its snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PartHead {
+    /// The sender's number for the snapshot.
+    pub(crate) id: u64,
+    /// How many bytes precede the part.
+    pub(crate) offset: u64,
+    /// The CRC-32C of all bytes up to the end of the part.
+    pub(crate) checksum: u32,
+}
+
+impl PartHead {
+    pub(crate) fn read(headers: &Headers) -> Option<Self> {
+        let text = std::str::from_utf8(headers.get(SNAPSHOT)?).ok()?;
+        let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
+        let (id, offset) = (numbers.next()??, numbers.next()??);
+        let checksum = numbers.next()??.try_into().ok()?;
+        numbers.next().is_none().then_some(Self { id, offset, checksum })
+    }
+}
+
+impl fmt::Display for PartHead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x} {:x} {:x}", self.id, self.offset, self.checksum)
+    }
+}
