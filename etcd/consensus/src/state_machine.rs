@@ -31,7 +31,7 @@ use std::path::Path;
 /// }
 /// ```
 ///
-/// `etcd/server/src/member/applier.rs` is a complete example. The member ends after any error of these
+/// `examples/counter.rs` of this crate is a complete example. The member ends after any error of these
 /// methods, except for most errors of [`load`](Self::load).
 pub trait StateMachine: Send + Sync + 'static {
     /// The result of a request, for the client that waits for it.
@@ -104,6 +104,8 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// Another thread calls this method in each tick while entries are applied. The member drops
     /// only entries of its log that are durable here.
+    ///
+    /// A call never overlaps another one, or [`install`](Self::install). But [`apply`](Self::apply) may run meanwhile.
     ///
     /// # Errors
     ///

@@ -228,7 +228,7 @@ impl<S: StateMachine> Member<S> {
     pub fn finish_job(&mut self, finished: FinishedJob<S>) -> Result<(), NodeError> {
         match finished.0 {
             JobResult::Applied(batch) => self.finish_apply_job(batch),
-            JobResult::Committed => self.is_committing = false,
+            JobResult::Committed => self.finish_commit_job(),
             JobResult::Saved { metadata } => self.finish_save_job(&metadata)?,
             JobResult::Loaded { message, state } => self.finish_load_job(message, state),
             JobResult::NotLoaded { message, error } => self.refuse_snapshot(&message, &error),

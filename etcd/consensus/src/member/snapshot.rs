@@ -17,7 +17,7 @@ use super::{Member, NodeError, PeerChange};
 use crate::membership::Members;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
-use raftwire::raftpb::{Message, Snapshot, SnapshotMetadata};
+use raftwire::raftpb::{Entry, Message, Snapshot, SnapshotMetadata};
 use raftwire_raft::Position;
 use raftwire_storage::snap::ReceivedState;
 use raftwire_storage::wal::{SEGMENT_BYTES, SnapshotRecord};
@@ -34,6 +34,8 @@ const SENT_TICKS_MAX: u32 = 300;
 pub(super) struct SnapshotSchedule {
     /// The bytes of the entries that were applied since the last snapshot.
     pub(super) log_bytes: u64,
+    /// The bytes of the entries that were applied from the start until the last snapshot.
+    earlier_log_bytes: u64,
     /// Whether a job is writing a snapshot.
     is_writing: bool,
     /// Whether the caller has asked for a snapshot.
@@ -45,6 +47,10 @@ pub(super) struct SnapshotSchedule {
 const LARGE_LOG_BYTES: u64 = 2 * SEGMENT_BYTES;
 
 impl SnapshotSchedule {
+    fn applied_bytes(&self) -> u64 {
+        self.earlier_log_bytes + self.log_bytes
+    }
+
     /// Returns whether a snapshot is due `entries` after the last one.
     fn is_due(&self, entries: u64, entries_min: u64) -> bool {
         let entries_min = if self.is_requested { 1 } else { entries_min.max(1) };
@@ -137,19 +143,46 @@ impl<S: StateMachine> Member<S> {
         (current.index == index).then(|| current.state.clone())
     }
 
+    /// Returns a count that grows by the memory that each applied entry takes.
+    pub(crate) fn applied_bytes(&self) -> u64 {
+        let headers = self.applied.index.saturating_mul(size_of::<Entry>() as u64);
+        headers.saturating_add(self.snapshot_schedule.applied_bytes())
+    }
+
+    /// Returns to how many followers a snapshot is on its way.
+    pub(crate) fn snapshot_receivers(&self) -> usize {
+        self.sent_snapshots.receivers.len()
+    }
+
     fn applied_metadata(&self) -> SnapshotMetadata {
         let Position { index, term } = self.applied;
         SnapshotMetadata { conf_state: self.raft.conf_state().clone(), index, term }
     }
 
+    /// Returns whether a job may commit the state: no other one does, and no leader's state waits to replace it.
+    fn may_commit(&self) -> bool {
+        !self.is_committing && !matches!(self.incoming_snapshot, IncomingSnapshot::Loaded { .. })
+    }
+
+    fn is_save_due(&self) -> bool {
+        let entries = self.applied.index.saturating_sub(self.snapshot.index);
+        self.snapshot_schedule.is_due(entries, self.config.snapshot_entries)
+    }
+
+    pub(super) fn finish_commit_job(&mut self) {
+        self.is_committing = false;
+        self.step_snapshot();
+    }
+
     /// Returns a job that writes a snapshot file, if one is due.
     pub(super) fn save_job(&mut self) -> Option<JobKind<S>> {
-        let entries = self.applied.index.saturating_sub(self.snapshot.index);
-        let is_due = self.snapshot_schedule.is_due(entries, self.config.snapshot_entries);
-        if !is_due || !self.is_state_exact() {
+        if !self.may_commit() || !self.is_save_due() || !self.is_state_exact() {
             return None;
         }
-        self.snapshot_schedule = SnapshotSchedule { is_writing: true, ..Default::default() };
+        self.is_committing = true;
+        let earlier_log_bytes = self.snapshot_schedule.applied_bytes();
+        self.snapshot_schedule =
+            SnapshotSchedule { earlier_log_bytes, is_writing: true, ..Default::default() };
         let data = Some(self.machine.encode_members(&self.members));
         let snapshot = Snapshot { data, metadata: self.applied_metadata() };
         let (machine, dir) = (self.machine.clone(), self.snapshot_dir.clone());
@@ -158,7 +191,9 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns a job that commits the state, once in a tick.
     pub(super) fn commit_job(&mut self) -> Option<JobKind<S>> {
-        if self.is_committing || !std::mem::take(&mut self.commit_is_due) {
+        // A snapshot that waits for the applying job commits too. Under load, it would never find a gap between commits.
+        let snapshot_follows = self.is_applying && self.is_save_due();
+        if !self.may_commit() || snapshot_follows || !std::mem::take(&mut self.commit_is_due) {
             return None;
         }
         self.is_committing = true;
@@ -173,6 +208,7 @@ impl<S: StateMachine> Member<S> {
             self.record_snapshot(metadata)?;
             info!("snapshot-index" = metadata.index, "saved snapshot");
         }
+        self.finish_commit_job();
         Ok(())
     }
 
@@ -301,9 +337,9 @@ impl<S: StateMachine> Member<S> {
 
     /// Passes the message with a leader's snapshot to raft, once a job has loaded the state.
     ///
-    /// The message waits while a job applies a request, because the state cannot be replaced then.
+    /// The message waits while a job applies a request or commits, because the state cannot be replaced then.
     pub(super) fn step_snapshot(&mut self) {
-        if self.is_applying {
+        if self.is_applying || self.is_committing {
             return;
         }
         match std::mem::replace(&mut self.incoming_snapshot, IncomingSnapshot::None) {

@@ -397,3 +397,31 @@ fn refuses_a_snapshot_that_lacks_a_member() {
     turns(&mut member);
     assert_eq!(member.applied.index, 100);
 }
+
+#[test]
+fn a_commit_overlaps_neither_another_one_nor_an_install() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = open(&config(1, 3, dir.path()));
+    member.receive(append(2, (3, 1), 20, 20)).unwrap();
+    turns(&mut member);
+    member.tick();
+    let commit = member.take_job().unwrap();
+    member.snapshot_now();
+    assert!(!commit.is_save() && member.take_job().is_none());
+    member.finish_job(commit.run().unwrap()).unwrap();
+
+    let save = member.take_job().unwrap();
+    member.receive(append(2, (20, 2), 21, 21)).unwrap();
+    turns(&mut member);
+    member.tick();
+    assert!(save.is_save() && member.take_job().is_none());
+
+    receive_snapshot(&mut member, snapshot(100, 2));
+    let load = member.take_job().unwrap();
+    member.finish_job(load.run().unwrap()).unwrap();
+    turns(&mut member);
+    assert_eq!(member.applied.index, 21);
+    member.finish_job(save.run().unwrap()).unwrap();
+    turns(&mut member);
+    assert_eq!(member.applied.index, 100);
+}
