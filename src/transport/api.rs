@@ -1,14 +1,16 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
 
 use super::accept::{Listener, accept_connections, serve_connection};
+use super::config::SNAPSHOT_RATE_MIN;
 use super::context::{Spawn, TaskContext};
 use super::peer::Peer;
 use super::peers::Peers;
 use super::probe::Prober;
 use super::receive::StreamReader;
 use super::remotes::keep_remotes;
-use super::send::{Close, PipelineLane, PipelineWriter, Sending, SnapshotRequest};
+use super::send::{Close, Pacer, PipelineLane, PipelineWriter, Sending, SnapshotRequest};
 use super::stats::PeerStats;
+use super::url::UrlPicker;
 use super::{
     BoxSocket, Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody, StreamKind,
     TransportConfig, TransportError,
@@ -44,13 +46,19 @@ impl<M: RaftMessage<Entry: Send> + Send + 'static> TransportMessage for M {}
 pub struct Transport<M> {
     config: Arc<TransportConfig>,
     peers: Arc<Peers>,
+    pacer: Arc<Pacer>,
     tasks: Arc<Tasks<M>>,
 }
 
 impl<M> Clone for Transport<M> {
     fn clone(&self) -> Self {
-        let Self { config, peers, tasks } = self;
-        Self { config: config.clone(), peers: peers.clone(), tasks: tasks.clone() }
+        let Self { config, peers, pacer, tasks } = self;
+        Self {
+            config: config.clone(),
+            peers: peers.clone(),
+            pacer: pacer.clone(),
+            tasks: tasks.clone(),
+        }
     }
 }
 
@@ -124,7 +132,8 @@ impl<M: TransportMessage> Transport<M> {
     /// Returns [`TransportError::Config`] if a setting is invalid.
     pub fn new(config: TransportConfig) -> Result<Self, TransportError> {
         config.check()?;
-        Ok(Self { config: Arc::new(config), peers: Arc::default(), tasks: Arc::default() })
+        let pacer = Arc::new(Pacer::new(config.snapshot_limits.bytes_per_second));
+        Ok(Self { config: Arc::new(config), peers: Arc::default(), pacer, tasks: Arc::default() })
     }
 
     /// Starts to dial peers and to deliver their messages to `handler`.
@@ -150,7 +159,8 @@ impl<M: TransportMessage> Transport<M> {
         let spawn: Spawn = Box::new(move |task| {
             let _ = tasks.upgrade().map(|tasks| tasks.state().spawn(|_| task));
         });
-        let context = TaskContext::new(self.config.clone(), self.peers.clone(), handler, spawn);
+        let (peers, pacer) = (self.peers.clone(), self.pacer.clone());
+        let context = TaskContext::new(self.config.clone(), peers, pacer, handler, spawn);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
         self.peers.remotes().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
@@ -298,6 +308,20 @@ impl<M: TransportMessage> Transport<M> {
         }
     }
 
+    /// Returns how many bytes all snapshots together may send in a second, or `None` if there is no limit.
+    #[must_use]
+    pub fn snapshot_rate(&self) -> Option<u64> {
+        self.pacer.rate()
+    }
+
+    /// Replaces the limit of [`SnapshotLimits::bytes_per_second`](super::SnapshotLimits::bytes_per_second). A limit
+    /// below 64 KiB counts as 64 KiB.
+    ///
+    /// It also holds for the snapshots on their way, except for files that the kernel already copies to a socket.
+    pub fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
+        self.pacer.set_rate(bytes_per_second.map(|rate| rate.max(SNAPSHOT_RATE_MIN)));
+    }
+
     /// Adds a remote: a member that is not a peer yet. The transport sends it messages as requests of their own,
     /// and opens no streams.
     ///
@@ -329,6 +353,9 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if there is no such peer or remote, or if the transport was stopped.
     pub fn adopt_remote(&self, remote: MemberId) -> Result<(), TransportError> {
+        if self.peers.find(remote).is_some() {
+            return Ok(());
+        }
         let urls = self.peers.receiver(remote).ok_or(TransportError::UnknownPeer)?.urls().all();
         self.add_peer(remote, &urls)
     }
@@ -352,6 +379,19 @@ impl<M: TransportMessage> Transport<M> {
     pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         self.peers.find(peer).ok_or(TransportError::UnknownPeer)?.update_urls(urls);
         Ok(())
+    }
+
+    /// Adds a peer, or changes its addresses if they differ.
+    ///
+    /// # Errors
+    ///
+    /// As [`add_peer`](Self::add_peer).
+    pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        match self.peers.find(peer) {
+            Some(known) if known.urls().all() == UrlPicker::new(urls).all() => Ok(()),
+            Some(_) => self.update_peer(peer, urls),
+            None => self.add_peer(peer, urls),
+        }
     }
 
     /// Ends all streams with `member`, which was removed from the cluster.

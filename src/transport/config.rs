@@ -182,7 +182,7 @@ impl TransportConfig {
 }
 
 /// A receiver gives up a snapshot that arrives at a fifth of this rate.
-const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
+pub(super) const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
 /// The highest limit for messages.
 ///

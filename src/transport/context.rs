@@ -41,7 +41,7 @@ pub(crate) struct TaskContext<M> {
     pub(crate) snapshot_permits: [Arc<Semaphore>; 2],
     pub(crate) parted_snapshots: PartedSnapshots,
     /// Limits the rate of the snapshots that are sent.
-    pub(crate) pacer: Pacer,
+    pub(crate) pacer: Arc<Pacer>,
     /// How many snapshots this member has begun to send.
     pub(crate) snapshots_begun: AtomicU64,
     pub(crate) spawn: Spawn,
@@ -64,6 +64,7 @@ impl<M: 'static> TaskContext<M> {
     pub(crate) fn new(
         config: Arc<TransportConfig>,
         peers: Arc<Peers>,
+        pacer: Arc<Pacer>,
         handler: Arc<dyn MessageHandler<M>>,
         spawn: Spawn,
     ) -> Self {
@@ -81,7 +82,7 @@ impl<M: 'static> TaskContext<M> {
             snapshot_permits: [(); 2]
                 .map(|()| Arc::new(Semaphore::new(config.snapshot_limits.receiving_max))),
             parted_snapshots: PartedSnapshots::default(),
-            pacer: Pacer::new(config.snapshot_limits.bytes_per_second),
+            pacer,
             snapshots_begun: AtomicU64::new(0),
             spawn,
             config,

@@ -18,6 +18,7 @@ mod mailbox;
 mod panic;
 mod peer_handler;
 mod run;
+mod snapshot_rate;
 #[cfg(test)]
 mod tests;
 mod waiters;

@@ -3,6 +3,7 @@
 use super::apply_thread::{ApplyThread, BATCH_ENTRIES_MIN};
 use super::mailbox::{ClientRequest, Input, Mailbox, Proposal, Queues};
 use super::panic::catch_panic;
+use super::snapshot_rate::SnapshotRate;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
 use crate::member::{Member, NodeError, PeerChange, ProposeError, Status, Updates};
@@ -12,7 +13,7 @@ use raftwire::transport::{SendError, SnapshotBody, Transport};
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
@@ -38,6 +39,7 @@ pub(super) async fn run<S: StateMachine>(
         waiters,
         apply_thread,
         transport: transport.clone(),
+        snapshot_rate: transport.snapshot_rate().map(SnapshotRate::new),
         config,
         mailbox: mailbox.clone(),
         queues: Queues::default(),
@@ -90,6 +92,8 @@ struct NodeLoop<S: StateMachine> {
     waiters: SharedWaiters<S::Outcome>,
     apply_thread: Option<ApplyThread<S>>,
     transport: Transport<Message>,
+    /// `None` if snapshots have no limit.
+    snapshot_rate: Option<SnapshotRate>,
     config: NodeConfig,
     mailbox: Arc<Mailbox<S>>,
     queues: Queues<S>,
@@ -328,6 +332,15 @@ impl<S: StateMachine> NodeLoop<S> {
         // Under load the member is never idle, but some followers may get no entries.
         self.send_commit_notices();
         self.member.tick();
+        if let Some(rate) = &mut self.snapshot_rate {
+            let (applied_bytes, receivers) =
+                (self.member.applied_bytes(), self.member.snapshot_receivers());
+            self.transport.set_snapshot_rate(Some(rate.tick(
+                applied_bytes,
+                receivers,
+                &self.config,
+            )));
+        }
         Ok(())
     }
 
@@ -358,10 +371,14 @@ impl<S: StateMachine> NodeLoop<S> {
     fn send_snapshot(&mut self, message: Message) {
         let state = self.member.sent_state(&message);
         let (transport, mailbox) = (self.transport.clone(), self.mailbox.clone());
+        let state_bytes =
+            self.snapshot_rate.as_ref().map(|rate| rate.state_bytes.clone()).unwrap_or_default();
         let span = Span::current();
         self.jobs.spawn_blocking(move || {
             let _entered = span.enter();
-            let sent = catch_panic(|| send_snapshot::<S>(&transport, &message, state.as_deref()));
+            let sent = catch_panic(|| {
+                send_snapshot::<S>(&transport, &message, state.as_deref(), &state_bytes)
+            });
             if let Err(error) = sent.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
                 let peer = message.to;
                 warn!(%peer, "cannot send a snapshot: {error}");
@@ -372,7 +389,7 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 }
 
-/// Sends a `MsgSnap` and its state.
+/// Sends a `MsgSnap` and its state, and writes the size of the state to `state_bytes`.
 ///
 /// Returns an error if the transport has not accepted it. Otherwise the transport reports the
 /// outcome.
@@ -380,9 +397,11 @@ fn send_snapshot<S: StateMachine>(
     transport: &Transport<Message>,
     message: &Message,
     state: Option<&S::Snapshot>,
+    state_bytes: &AtomicU64,
 ) -> io::Result<()> {
     let state = state.ok_or_else(|| io::Error::other("there is a newer one"))?;
     let (reader, bytes) = S::read_snapshot(state)?;
+    state_bytes.store(bytes, Ordering::Relaxed);
     let body = SnapshotBody::new(reader, bytes);
     transport.send_snapshot(message, body).map_err(io::Error::other)
 }

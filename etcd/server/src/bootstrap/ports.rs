@@ -213,6 +213,7 @@ impl Ports {
         mut node: NodeConfig,
         options: &StartOptions,
         disk: Arc<dyn Disk>,
+        snapshot_rate: Option<u64>,
     ) -> Result<Server, NodeError> {
         node.tls.clone_from(&self.peer_tls);
         let PortsConfig { raft_read_timeout: read, raft_write_timeout: write, .. } = self.config;
@@ -220,6 +221,7 @@ impl Ports {
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
+            transport.snapshot_limits.bytes_per_second = snapshot_rate;
         })
     }
 

@@ -151,7 +151,9 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     options.kept_snapshots = kept(founding.max_snapshots);
     options.wal_dir.clone_from(&founding.wal_dir);
     options.force_new_cluster = founding.force_new_cluster;
-    let server = ports.start_server(node, &options, Arc::new(OsDisk::default())).map_err(failed)?;
+    let (disk, snapshot_rate) =
+        (Arc::new(OsDisk::default()), config.service.upkeep.snapshot_rate());
+    let server = ports.start_server(node, &options, disk, snapshot_rate).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&parts.member);

@@ -30,6 +30,11 @@ pub(super) const OWN: &[(&str, &str, &str)] = &[
         "1048576",
         "How fast the member reads its database to find damage. 0 turns that off",
     ),
+    (
+        "RAFTWIRE_SNAPSHOT_BYTES_PER_SECOND",
+        "104857600",
+        "How fast the member sends snapshots, unless the load needs more. 0 means no limit",
+    ),
 ];
 
 /// Returns the variable for a flag.

@@ -9,6 +9,9 @@ use std::sync::Arc;
 /// The size of a write.
 const BUFFER_BYTES: usize = 256 << 10;
 
+/// The file is synced after this many bytes. One large sync at the end would hold up the fsyncs of every log on the disk.
+const SYNC_BYTES: u64 = 8 << 20;
+
 /// A received state, in a file of its own. Dropping it removes the file.
 #[derive(Debug)]
 pub struct ReceivedState {
@@ -86,7 +89,11 @@ struct Appender<'a> {
 impl Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_at(bytes, self.offset).map_err(io::Error::from)?;
+        let start = self.offset;
         self.offset += bytes.len() as u64;
+        if start / SYNC_BYTES != self.offset / SYNC_BYTES {
+            self.file.sync().map_err(io::Error::from)?;
+        }
         Ok(bytes.len())
     }
 

@@ -109,7 +109,7 @@ impl RequestWriter<'_> {
             self.write(&mut format!("{bytes:x}\r\n").as_bytes()).await?;
         }
         let bytes = match (body.source, body.bytes) {
-            (Source::File(file), Some(bytes)) if !self.pacer.is_limited() => {
+            (Source::File(file), Some(bytes)) if self.pacer.rate().is_none() => {
                 self.write_file(file, bytes).await.map(|()| bytes)?
             }
             (source, bytes) => self.write_from(source.into_reader(), bytes).await?,

@@ -5,12 +5,18 @@ pub(crate) mod gates;
 use super::parsers::duration;
 use clap::{Args, ValueEnum};
 use gates::Gates;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
 /// The variable for the rate of the scrub. etcd would refuse a flag for it, but ignores a variable.
 const SCRUB_RATE: &str = "RAFTWIRE_SCRUB_BYTES_PER_SECOND";
 const SCRUB_RATE_DEFAULT: u64 = 1 << 20;
+
+/// The variable for the rate at which snapshots are sent.
+const SNAPSHOT_RATE: &str = "RAFTWIRE_SNAPSHOT_BYTES_PER_SECOND";
+const SNAPSHOT_RATE_DEFAULT: u64 = 100 << 20;
+/// The lowest rate that the transport takes.
+const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct UpkeepConfig {
@@ -40,6 +46,8 @@ pub(crate) struct UpkeepConfig {
     pub(crate) gates: Gates,
     #[arg(skip = std::env::var_os(SCRUB_RATE))]
     scrub_variable: Option<OsString>,
+    #[arg(skip = std::env::var_os(SNAPSHOT_RATE))]
+    snapshot_variable: Option<OsString>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -95,8 +103,17 @@ impl UpkeepConfig {
     }
 
     fn valid_scrub_rate(&self) -> Option<u64> {
-        let text = self.scrub_variable.as_deref().unwrap_or_default().to_str()?.trim();
-        if text.is_empty() { Some(SCRUB_RATE_DEFAULT) } else { text.parse().ok() }
+        parse_rate(self.scrub_variable.as_deref(), SCRUB_RATE_DEFAULT)
+    }
+
+    /// Returns how many bytes of snapshots the member sends in a second, or `None` if there is no limit.
+    pub(crate) fn snapshot_rate(&self) -> Option<u64> {
+        Some(self.valid_snapshot_rate().unwrap_or(SNAPSHOT_RATE_DEFAULT)).filter(|rate| *rate > 0)
+    }
+
+    fn valid_snapshot_rate(&self) -> Option<u64> {
+        let rate = parse_rate(self.snapshot_variable.as_deref(), SNAPSHOT_RATE_DEFAULT);
+        rate.filter(|rate| *rate == 0 || *rate >= SNAPSHOT_RATE_MIN)
     }
 
     /// Returns a line for each setting that does not have the effect which it suggests.
@@ -112,6 +129,11 @@ impl UpkeepConfig {
         }
         if self.valid_scrub_rate().is_none() {
             warnings.push(format!("ignored {SCRUB_RATE}: it must be a number of bytes, or 0"));
+        }
+        if self.valid_snapshot_rate().is_none() {
+            warnings.push(format!(
+                "ignored {SNAPSHOT_RATE}: it must be a number of bytes from {SNAPSHOT_RATE_MIN} up, or 0"
+            ));
         }
         warnings
     }
@@ -132,6 +154,12 @@ fn amount(text: &str) -> Result<Amount, &'static str> {
 /// Parses the period of a check that always has one. 0 is the default of a minute.
 fn check_period(text: &str) -> Result<Duration, jiff::Error> {
     duration(text).map(|period| if period.is_zero() { Duration::from_secs(60) } else { period })
+}
+
+/// Reads a variable that holds a number of bytes. Returns `None` if it holds something else.
+fn parse_rate(variable: Option<&OsStr>, default: u64) -> Option<u64> {
+    let text = variable.unwrap_or_default().to_str()?.trim();
+    if text.is_empty() { Some(default) } else { text.parse().ok() }
 }
 
 #[cfg(test)]
@@ -163,6 +191,27 @@ mod tests {
             let flags =
                 format!("--auto-compaction-mode={mode} --auto-compaction-retention={amount}");
             assert_eq!(parse(&flags).map(|config| config.retention()), expected, "{flags}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_rate_leaves_snapshots_at_the_default() {
+        let default = Some(100 << 20);
+        let cases = [
+            ("", default, 0),
+            ("0", None, 0),
+            ("65536", Some(65_536), 0),
+            ("100", default, 1),
+            ("1G", default, 1),
+        ];
+        for (text, rate, warnings) in cases {
+            let config =
+                UpkeepConfig { snapshot_variable: Some(text.into()), ..parse("").unwrap() };
+            assert_eq!(
+                (config.snapshot_rate(), config.warnings().len()),
+                (rate, warnings),
+                "{text}"
+            );
         }
     }
 

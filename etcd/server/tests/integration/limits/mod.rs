@@ -7,6 +7,7 @@ mod followers;
 mod frames;
 mod gzip;
 mod overload;
+mod snapshot_cost;
 
 use crate::support::cluster::{Cluster, Options};
 use crate::support::until;

@@ -1,0 +1,96 @@
+//! Measures how much a large snapshot delays puts. BENCHMARKING.md has the command.
+
+use crate::support::site::{Program, Site, call, initial_cluster, lead};
+use crate::support::until;
+use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest, MembersResponse};
+use raftwire_mvcc::messages::{PutRequest, PutResponse};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+const DATA_BYTES: usize = 2 << 30;
+const LARGE_VALUE_BYTES: usize = 512 << 10;
+const CLIENTS: u32 = 4;
+/// The time between two puts of a client.
+const PERIOD: Duration = Duration::from_millis(8);
+const ROUNDS: usize = 5;
+
+fn put(key: String, bytes: usize) -> PutRequest {
+    PutRequest { key: key.into(), value: vec![7; bytes].into(), ..Default::default() }
+}
+
+/// Sends puts while `work` runs, and returns their 99th percentile.
+fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
+    let is_done = &AtomicBool::new(false);
+    let client = |id: u32| {
+        let (client, mut latencies) = (leader.client(), Vec::new());
+        thread::sleep(PERIOD / CLIENTS * id);
+        while !is_done.load(Relaxed) {
+            let start = Instant::now();
+            call::<PutResponse>(&client, "KV/Put", put(format!("small/{id}"), 256)).unwrap();
+            latencies.push(start.elapsed());
+            thread::sleep(PERIOD.saturating_sub(start.elapsed()));
+        }
+        latencies
+    };
+    let mut latencies: Vec<_> = thread::scope(|scope| {
+        let clients: Vec<_> = (0..CLIENTS).map(|id| scope.spawn(move || client(id))).collect();
+        work();
+        is_done.store(true, Relaxed);
+        clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
+    });
+    latencies.sort_unstable();
+    latencies[latencies.len() * 99 / 100]
+}
+
+/// Adds a learner, and returns how much the 99th percentile rises while it gets its snapshot.
+fn round(voters: &[Site; 3], round: usize) -> f64 {
+    let (leader, mut learner) = (&voters[0], Site::new("learner"));
+    // A learner has a disk of its own in a real cluster.
+    let dir =
+        tempfile::tempdir_in(env::var_os("RAFTWIRE_LEARNER_DIR").unwrap_or("/dev/shm".into()));
+    let dir = dir.unwrap();
+    learner.flags.clone_from(&leader.flags);
+    learner.flags.extend([
+        initial_cluster(voters.iter().chain([&learner])),
+        "--initial-cluster-state=existing".to_owned(),
+        format!("--data-dir={}/data", dir.path().display()),
+    ]);
+    let before = p99_during(leader, || thread::sleep(Duration::from_secs(15)));
+
+    let add = MemberAddRequest { peer_urls: vec![learner.peer_url()], is_learner: true };
+    let id = leader.ask::<MembersResponse>("Cluster/MemberAdd", &add).members;
+    let id = id.iter().find(|member| member.is_learner).unwrap().id;
+    let start = Instant::now();
+    let during = p99_during(leader, || {
+        learner.start(Program::Raftwire);
+        until("the snapshot is sent", || {
+            thread::sleep(Duration::from_millis(200));
+            (leader.log().matches("sent database snapshot").count() > round).then_some(())
+        });
+    });
+    println!(
+        "p99 {before:.1?} before, and {during:.1?} in the {:.1?} of the snapshot",
+        start.elapsed()
+    );
+    drop(learner);
+    leader.ask::<()>("Cluster/MemberRemove", &MemberIdRequest { id });
+    during.div_duration_f64(before)
+}
+
+#[test]
+#[ignore = "needs a release build in RAFTWIRE_SERVER, and 8 GB of disk"]
+fn a_snapshot_of_2_gib_raises_the_p99_of_puts_by_at_most_a_fifth() {
+    let flags =
+        ["--quota-backend-bytes=8000000000", "--heartbeat-interval=100", "--election-timeout=5000"];
+    let mut voters = Site::founders(["a", "b", "c"], &flags);
+    voters.iter_mut().for_each(|site| site.start(Program::Raftwire));
+    lead(&voters, 0);
+    for key in 0..DATA_BYTES / LARGE_VALUE_BYTES {
+        voters[0].ask::<PutResponse>("KV/Put", &put(format!("large/{key}"), LARGE_VALUE_BYTES));
+    }
+    let mut rises: Vec<_> = (0..ROUNDS).map(|number| round(&voters, number)).collect();
+    rises.sort_by(f64::total_cmp);
+    println!("the p99 rises by the factors {rises:.2?}");
+    assert!(rises[ROUNDS / 2] <= 1.2);
+}
