@@ -24,6 +24,7 @@ struct Recorded {
     traffic: Vec<String>,
     is_paused: bool,
     holds_proposals: bool,
+    holds_appends: bool,
     on_message: Option<OnMessage>,
     on_traffic: Option<OnTraffic>,
     wakers: Vec<Waker>,
@@ -107,10 +108,16 @@ impl Recorder {
         self.recorded().holds_proposals = true;
     }
 
+    /// Accepts no appends until [`resume`](Self::resume).
+    pub(crate) fn pause_appends(&self) {
+        self.recorded().holds_appends = true;
+    }
+
     pub(crate) fn resume(&self) {
         let mut recorded = self.recorded();
         recorded.is_paused = false;
         recorded.holds_proposals = false;
+        recorded.holds_appends = false;
         let wakers = std::mem::take(&mut recorded.wakers);
         drop(recorded);
         wakers.into_iter().for_each(Waker::wake);
@@ -183,6 +190,15 @@ impl MessageHandler<Message> for Recorder {
     fn poll_ready(&self, _: MemberId, cx: &mut Context<'_>) -> Poll<()> {
         let mut recorded = self.recorded();
         if !recorded.is_paused {
+            return Poll::Ready(());
+        }
+        recorded.wakers.push(cx.waker().clone());
+        Poll::Pending
+    }
+
+    fn poll_append_ready(&self, _: MemberId, cx: &mut Context<'_>) -> Poll<()> {
+        let mut recorded = self.recorded();
+        if !recorded.holds_appends {
             return Poll::Ready(());
         }
         recorded.wakers.push(cx.waker().clone());

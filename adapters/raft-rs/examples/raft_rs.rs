@@ -1,56 +1,20 @@
 //! Runs three raft-rs nodes: they elect a leader, replicate entries, replace a dead leader, and catch up with a
 //! snapshot.
 //!
-//! Run it with `cargo run --example raft_rs`. To keep it short, the logs live in memory and one
+//! Run it with `cargo run -p raftwire-raft-rs --example raft_rs`. To keep it short, the logs live in memory and one
 //! thread runs all three nodes. Their messages still go over TCP, as between processes.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "an example")]
 
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
-use raft::{RawNode, SnapshotStatus, storage::MemStorage};
-use raftwire::raftpb::Dialect;
-use raftwire::transport::{
-    Driver, Event, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader, Transport,
-    TransportConfig,
-};
+use raft::{RawNode, storage::MemStorage};
+use raftwire::transport::{Driver, PeerUrl, Transport};
 use raftwire::{ClusterId, MemberId};
+use raftwire_raft_rs::Inbox;
 use std::collections::BTreeMap;
-use std::io;
 use std::net::TcpListener;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
-
-/// A call that the transport makes to a node's raft.
-type Call = Box<dyn FnOnce(&mut RawNode<MemStorage>) + Send>;
-
-/// Passes the messages and events of one node to the thread that runs all nodes. Contains the node's id.
-struct Inbox(u64, mpsc::Sender<(u64, Call)>);
-
-impl MessageHandler<Message> for Inbox {
-    fn message(&self, _from: MemberId, message: Message) {
-        // An error means that raft-rs ignores the message.
-        let _ = self.1.send((self.0, Box::new(|raft| drop(raft.step(message)))));
-    }
-
-    fn save_snapshot(&self, _: MemberId, _: &Message, _: &mut SnapshotReader) -> io::Result<()> {
-        // The message contains the whole snapshot.
-        Ok(())
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        let call: Call = match *event {
-            Event::Lost { peer, .. } => Box::new(move |raft| raft.report_unreachable(peer.0)),
-            Event::SnapshotWritten { peer, .. } => {
-                Box::new(move |raft| raft.report_snapshot(peer.0, SnapshotStatus::Finish))
-            }
-            Event::SnapshotLost { peer, .. } => {
-                Box::new(move |raft| raft.report_snapshot(peer.0, SnapshotStatus::Failure))
-            }
-            _ => return,
-        };
-        let _ = self.1.send((self.0, call));
-    }
-}
 
 /// The state that survives the death of a node: its log, and the text to which each entry adds a part.
 struct Disk {
@@ -107,35 +71,29 @@ impl Node {
         println!("node {} restored a snapshot of entry {applied}", self.raft.raft.id);
     }
 
-    fn send(&mut self, messages: Vec<Message>) {
-        for mut message in messages {
-            if message.msg_type == MessageType::MsgSnapshot {
-                // `MemStorage` does not fill in the data of a snapshot.
-                let data = format!("{} {}", self.disk.applied, self.disk.text);
-                message.mut_snapshot().data = data.into();
-                let body = SnapshotBody::new(io::empty(), 0);
-                if self.transport.send_snapshot(&message, body).is_err() {
-                    self.raft.report_snapshot(message.to, SnapshotStatus::Failure);
-                }
-            } else if self.transport.send(&message).is_err() {
-                self.raft.report_unreachable(message.to);
-            }
+    fn send(&mut self, mut messages: Vec<Message>) {
+        // `MemStorage` does not fill in the data of a snapshot.
+        for message in messages.iter_mut().filter(|it| it.msg_type == MessageType::MsgSnapshot) {
+            message.mut_snapshot().data =
+                format!("{} {}", self.disk.applied, self.disk.text).into();
         }
+        raftwire_raft_rs::send(&self.transport, &mut self.raft, messages);
     }
 }
 
 fn main() {
     let driver = Driver::start().unwrap();
-    let (sender, calls) = mpsc::channel();
+    let (sender, inputs) = mpsc::channel();
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
     let urls: [PeerUrl; 3] = addresses.map(|address| format!("http://{address}").parse().unwrap());
 
     let start = |id: u64, listener: TcpListener, disk: Disk| {
-        let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
-        config.codec.dialect = Dialect::RaftRs;
-        let transport = Transport::new(config).unwrap();
-        transport.start(Arc::new(Inbox(id, sender.clone())), driver.handle()).unwrap();
+        let transport =
+            Transport::new(raftwire_raft_rs::config(MemberId(id), ClusterId(7))).unwrap();
+        let sender = sender.clone();
+        let inbox = Inbox::new(move |input| drop(sender.send((id, input))));
+        transport.start(Arc::new(inbox), driver.handle()).unwrap();
         transport.serve(listener).unwrap();
         for (peer, url) in (1..).zip(&urls).filter(|(peer, _)| *peer != id) {
             transport.add_peer(MemberId(peer), std::slice::from_ref(url)).unwrap();
@@ -150,9 +108,9 @@ fn main() {
         let (started, mut next_tick) = (Instant::now(), Instant::now());
         while !nodes.values().all(condition) {
             assert!(started.elapsed() < Duration::from_secs(30), "timed out");
-            match calls.recv_timeout(next_tick.saturating_duration_since(Instant::now())) {
+            match inputs.recv_timeout(next_tick.saturating_duration_since(Instant::now())) {
                 // The node may have been stopped in the meantime.
-                Ok((id, call)) => _ = nodes.get_mut(&id).map(|node| call(&mut node.raft)),
+                Ok((id, input)) => _ = nodes.get_mut(&id).map(|node| input.apply(&mut node.raft)),
                 Err(_) => {
                     nodes.values_mut().for_each(|node| _ = node.raft.tick());
                     next_tick += Duration::from_millis(20);

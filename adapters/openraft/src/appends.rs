@@ -1,0 +1,165 @@
+//! The leader's side of a stream of appends.
+//!
+//! The stream has no task. It sends while openraft polls it for results, so dropping it stops everything.
+
+use crate::calls::{Call, REQUESTS_MAX};
+use crate::client::{Target, broken, read_answer};
+use crate::types::{LogId, TypeConfig};
+use crate::wire::append;
+use futures_util::{Stream, StreamExt, stream};
+use openraft::base::BoxStream;
+use openraft::errors::RPCError;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::{EntryPayload, RPCTypes};
+use raftwire::raftpb::MessageType;
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::{Instant, Sleep, sleep};
+
+/// A request is divided after this many bytes, so that the follower answers within the timeout.
+const REQUEST_BYTES: usize = 1 << 20;
+
+/// No further request is sent while this many bytes are unanswered.
+const UNANSWERED_BYTES_MAX: usize = 8 << 20;
+
+/// What an entry counts besides its payload.
+const ENTRY_BYTES: usize = 32;
+
+type Item<C> = Result<StreamAppendResult<C>, RPCError<C>>;
+
+/// A request that waits for its answer.
+struct Unanswered {
+    prev: Option<LogId>,
+    last: Option<LogId>,
+    bytes: usize,
+}
+
+pub(crate) struct Appends<'a, C: TypeConfig, S> {
+    target: &'a Target<C>,
+    message_type: MessageType,
+    /// `None` once it has ended.
+    input: Option<S>,
+    /// The rest of a request that was divided.
+    rest: Option<AppendEntriesRequest<C>>,
+    call: Call,
+    unanswered: VecDeque<Unanswered>,
+    unanswered_bytes: usize,
+    timeout: Duration,
+    /// When the next answer is due.
+    deadline: Pin<Box<Sleep>>,
+}
+
+impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
+    Appends<'a, C, S>
+{
+    pub(crate) fn new(
+        target: &'a Target<C>,
+        message_type: MessageType,
+        input: S,
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            target,
+            message_type,
+            input: Some(input),
+            rest: None,
+            call: target.open(),
+            unanswered: VecDeque::new(),
+            unanswered_bytes: 0,
+            timeout,
+            deadline: Box::pin(sleep(timeout)),
+        }
+    }
+
+    /// Returns the results. They end once all requests are answered, or after the first that is no success.
+    pub(crate) fn into_stream(self) -> BoxStream<'a, Item<C>> {
+        let mut open = Some(self);
+        Box::pin(stream::poll_fn(move |cx| {
+            let Some(appends) = &mut open else { return Poll::Ready(None) };
+            let next = ready!(appends.poll_next(cx));
+            if !matches!(next, Some(Ok(Ok(_)))) {
+                open = None;
+            }
+            Poll::Ready(next)
+        }))
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item<C>>> {
+        while self.unanswered.len() < REQUESTS_MAX
+            && self.unanswered_bytes < UNANSWERED_BYTES_MAX
+            && let Some(request) = self.next_request(cx)
+        {
+            self.send(request)?;
+        }
+        if self.unanswered.is_empty() {
+            return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
+        }
+        if let Poll::Ready(answer) = self.call.answers.poll_recv(cx) {
+            let (count, result) = read_answer(answer, append::read_answer)?;
+            return Poll::Ready(Some(self.answered(count, result)));
+        }
+        ready!(self.deadline.as_mut().poll(cx));
+        Poll::Ready(Some(Err(self.target.timed_out(RPCTypes::AppendEntries, self.timeout))))
+    }
+
+    /// Returns the next request if there is one now.
+    fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
+        if self.rest.is_some() {
+            return self.rest.take();
+        }
+        let Poll::Ready(next) = self.input.as_mut()?.poll_next_unpin(cx) else { return None };
+        if next.is_none() {
+            self.input = None;
+        }
+        next
+    }
+
+    fn send(&mut self, mut request: AppendEntriesRequest<C>) -> Result<(), RPCError<C>> {
+        let (mut count, mut bytes) = (0, 0);
+        while let Some(entry) = request.entries.get(count).filter(|_| bytes < REQUEST_BYTES) {
+            if let EntryPayload::Normal(data) = &entry.payload {
+                bytes += data.as_ref().len();
+            }
+            (count, bytes) = (count + 1, bytes + ENTRY_BYTES);
+        }
+        if count < request.entries.len() {
+            let entries = request.entries.split_off(count);
+            let (vote, leader_commit) = (request.vote, request.leader_commit);
+            let prev_log_id = append::last_log_id(&request);
+            self.rest = Some(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit });
+        }
+        self.target.send(&self.call, append::request(self.message_type, &request))?;
+        if self.unanswered.is_empty() {
+            self.renew_deadline();
+        }
+        let (prev, last) = (request.prev_log_id, append::last_log_id(&request));
+        self.unanswered.push_back(Unanswered { prev, last, bytes });
+        self.unanswered_bytes += bytes;
+        Ok(())
+    }
+
+    /// Checks that `result` belongs to the last of the next `count` requests. It does not if a message was lost.
+    fn answered(&mut self, count: u64, result: StreamAppendResult<C>) -> Item<C> {
+        let position = usize::try_from(count).ok().and_then(|count| count.checked_sub(1));
+        let request = position.and_then(|position| self.unanswered.get(position));
+        let fits = request.is_some_and(|request| match &result {
+            Ok(acked) => *acked == request.last,
+            Err(StreamAppendError::Conflict(log_id)) => Some(*log_id) == request.prev,
+            Err(StreamAppendError::HigherVote(_)) => true,
+        });
+        let position = position.filter(|_| fits).ok_or_else(|| broken("a message was lost"))?;
+        self.unanswered_bytes -=
+            self.unanswered.drain(..=position).map(|it| it.bytes).sum::<usize>();
+        self.renew_deadline();
+        Ok(result)
+    }
+
+    fn renew_deadline(&mut self) {
+        // A timeout that is too long to add keeps the far deadline that `sleep` has chosen.
+        if let Some(deadline) = Instant::now().checked_add(self.timeout) {
+            self.deadline.as_mut().reset(deadline);
+        }
+    }
+}

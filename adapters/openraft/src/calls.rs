@@ -1,0 +1,78 @@
+//! Matches answers with the calls of one group that wait for them.
+//!
+//! Each call has a number that is never used again. So the answer to a dropped call reaches nobody.
+
+use raftwire::MemberId;
+use raftwire::raftpb::Message;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::mpsc;
+
+/// How many requests of a call may be unanswered.
+pub(crate) const REQUESTS_MAX: usize = 256;
+
+/// The open calls of a group.
+#[derive(Debug)]
+pub(crate) struct Calls(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    last_number: u64,
+    open: HashMap<u64, Waiting>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    peer: MemberId,
+    /// A snapshot has its own connection, so it survives the loss of other messages.
+    is_snapshot: bool,
+    answers: mpsc::Sender<Message>,
+}
+
+/// An open call. Dropping it ends the call.
+#[derive(Debug)]
+pub(crate) struct Call {
+    calls: Arc<Calls>,
+    pub(crate) number: u64,
+    /// Ends if a message to the peer is lost.
+    pub(crate) answers: mpsc::Receiver<Message>,
+}
+
+impl Calls {
+    pub(crate) fn new() -> Self {
+        // An answer may be on its way to an earlier process of this node, so the numbers begin anywhere.
+        Self(Mutex::new(State { last_number: fastrand::u64(..1 << 62), open: HashMap::new() }))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn open(self: &Arc<Self>, peer: MemberId, is_snapshot: bool) -> Call {
+        let (sender, answers) = mpsc::channel(REQUESTS_MAX);
+        let mut state = self.state();
+        state.last_number += 1;
+        let number = state.last_number;
+        state.open.insert(number, Waiting { peer, is_snapshot, answers: sender });
+        Call { calls: self.clone(), number, answers }
+    }
+
+    /// Passes an answer to its call, if that is still open.
+    pub(crate) fn answer(&self, from: MemberId, answer: Message) {
+        if let Some(waiting) = self.state().open.get(&answer.to.0).filter(|it| it.peer == from) {
+            // Only a faulty peer sends more answers than there are requests.
+            let _ = waiting.answers.try_send(answer);
+        }
+    }
+
+    /// Ends the calls to a peer, because one of their requests may be lost.
+    pub(crate) fn fail(&self, peer: MemberId) {
+        self.state().open.retain(|_, waiting| waiting.peer != peer || waiting.is_snapshot);
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.calls.state().open.remove(&self.number);
+    }
+}

@@ -1,0 +1,113 @@
+//! A log in memory.
+
+use openraft::entry::RaftEntry;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::alias::{LogIdOf, VoteOf};
+use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
+use std::collections::VecDeque;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A log in memory, for a first try, for tests and for benchmarks. All clones are the same log.
+///
+/// A node with this log forgets its votes when its process ends. It must not return under the same id.
+#[derive(Clone, Debug)]
+pub struct MemoryLog<C: RaftTypeConfig>(Arc<Mutex<Log<C>>>);
+
+#[derive(Debug)]
+struct Log<C: RaftTypeConfig> {
+    vote: Option<VoteOf<C>>,
+    purged: Option<LogIdOf<C>>,
+    entries: VecDeque<C::Entry>,
+}
+
+impl<C: RaftTypeConfig> Log<C> {
+    /// Returns how many entries precede `index`.
+    fn count_before(&self, index: u64) -> usize {
+        let first = self.entries.front().map_or(0, |entry| entry.index());
+        usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX).min(self.entries.len())
+    }
+}
+
+impl<C: RaftTypeConfig> Default for MemoryLog<C> {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Log { vote: None, purged: None, entries: VecDeque::new() })))
+    }
+}
+
+impl<C: RaftTypeConfig> MemoryLog<C> {
+    /// Creates an empty log.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log<C>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<C: RaftTypeConfig<Entry: Clone>> RaftLogReader<C> for MemoryLog<C> {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Send>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<C::Entry>> {
+        let log = self.log();
+        let start = log.count_before(match range.start_bound() {
+            Bound::Included(index) => *index,
+            Bound::Excluded(index) => index.saturating_add(1),
+            Bound::Unbounded => 0,
+        });
+        let entries = log.entries.range(start..).take_while(|entry| range.contains(&entry.index()));
+        Ok(entries.cloned().collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
+        Ok(self.log().vote.clone())
+    }
+}
+
+impl<C: RaftTypeConfig<Entry: Clone>> RaftLogStorage<C> for MemoryLog<C> {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
+        let log = self.log();
+        let last_log_id =
+            log.entries.back().map(|entry| entry.log_id()).or_else(|| log.purged.clone());
+        Ok(LogState { last_purged_log_id: log.purged.clone(), last_log_id })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
+        self.log().vote = Some(vote.clone());
+        Ok(())
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<C>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = C::Entry> + Send,
+    {
+        self.log().entries.extend(entries);
+        callback.io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> io::Result<()> {
+        let mut log = self.log();
+        let kept = log.count_before(last.next_index());
+        log.entries.truncate(kept);
+        Ok(())
+    }
+
+    async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
+        let mut log = self.log();
+        let purged = log.count_before(last.index + 1);
+        log.entries.drain(..purged);
+        log.purged = Some(last);
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! openraft's rules for timeouts and cancellation, against a follower that the test plays.
+
+use crate::store::{Store, Types};
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, stream};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::network::{RPCOption, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::type_config::alias::LogIdOf;
+use openraft::{BasicNode, Entry, EntryPayload, Raft, RaftNetworkFactory, Snapshot, Vote};
+use raftwire::MemberId;
+use raftwire::raftpb::{Message, MessageType};
+use raftwire::transport::{MessageHandler, SnapshotReader, Transport, TransportConfig};
+use raftwire_openraft::{Client, ClusterId, GroupId, Host, MemoryLog};
+use std::future::pending;
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+
+/// Node 2. It takes snapshots, and never installs them.
+struct Follower {
+    transport: Transport<Message>,
+    requests: mpsc::UnboundedReceiver<Message>,
+}
+
+struct Inbox(mpsc::UnboundedSender<Message>);
+
+impl MessageHandler<Message> for Inbox {
+    fn message(&self, _: MemberId, message: Message) {
+        let _ = self.0.send(message);
+    }
+
+    fn save_snapshot(&self, _: MemberId, _: &Message, _: &mut SnapshotReader) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Follower {
+    /// Acknowledges `count` requests of the call of `request`, up to its last entry.
+    fn acknowledge(&self, request: &Message, count: u64) {
+        let answer = Message {
+            message_type: MessageType::APP_RESP,
+            log_term: request.term,
+            index: request.index + 1,
+            commit: count,
+            entries: Vec::new().into(),
+            ..request.clone()
+        };
+        self.transport.send_in(GroupId(0), MemberId(1), &answer).unwrap();
+    }
+}
+
+async fn client_of(address: impl ToString) -> Client<Types, Bytes> {
+    let host = Host::listen(1, ClusterId(7), "127.0.0.1:0").unwrap();
+    host.network(GroupId(0)).new_client(2, &BasicNode::new(address)).await
+}
+
+async fn connect() -> (Client<Types, Bytes>, Follower) {
+    let mut config = TransportConfig::new(MemberId(2), ClusterId(7));
+    config.has_groups = true;
+    let (transport, (sender, requests)) =
+        (Transport::new(config).unwrap(), mpsc::unbounded_channel());
+    transport.start(Arc::new(Inbox(sender)), &Handle::current()).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    transport.serve(listener).unwrap();
+    (client_of(address).await, Follower { transport, requests })
+}
+
+fn log_id(index: u64) -> LogIdOf<Types> {
+    openraft::LogId::new(LeaderId { term: 3, node_id: 1 }, index)
+}
+
+fn append(index: u64) -> AppendEntriesRequest<Types> {
+    let entries = vec![Entry { log_id: log_id(index), payload: EntryPayload::Blank }];
+    let (vote, prev_log_id) = (Vote::new_committed(3, 1), Some(log_id(index - 1)));
+    AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None }
+}
+
+fn snapshot() -> openraft::type_config::alias::SnapshotOf<Types, Bytes> {
+    let meta = openraft::SnapshotMeta { last_log_id: Some(log_id(5)), ..Default::default() };
+    Snapshot { meta, snapshot: Bytes::from("color=blue") }
+}
+
+fn within(ms: u64) -> RPCOption {
+    RPCOption::new(Duration::from_millis(ms))
+}
+
+#[tokio::test]
+async fn the_answer_to_a_dropped_stream_reaches_no_later_one() {
+    let (mut client, mut follower) = connect().await;
+    let mut dropped =
+        client.stream_append(stream::iter([append(5)]), within(60_000)).await.unwrap();
+    assert!(dropped.next().now_or_never().is_none());
+    drop(dropped);
+    let old = follower.requests.recv().await.unwrap();
+
+    let input = stream::iter([append(5), append(6)]);
+    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
+    assert!(results.next().now_or_never().is_none());
+    follower.requests.recv().await.unwrap();
+    let last = follower.requests.recv().await.unwrap();
+    follower.acknowledge(&old, 1);
+    follower.acknowledge(&last, 2);
+    assert_eq!(results.collect::<Vec<_>>().await, [Ok(Ok(Some(log_id(6))))]);
+}
+
+#[tokio::test]
+async fn a_lost_answer_ends_the_stream() {
+    let (mut client, mut follower) = connect().await;
+    let input = stream::iter([append(5), append(6)]);
+    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
+    assert!(results.next().now_or_never().is_none());
+    follower.requests.recv().await.unwrap();
+    let last = follower.requests.recv().await.unwrap();
+    follower.acknowledge(&last, 1);
+    assert!(matches!(results.collect::<Vec<_>>().await[..], [Err(RPCError::Network(_))]));
+}
+
+#[tokio::test]
+async fn calls_time_out_but_an_idle_stream_does_not() {
+    let (mut client, _follower) = connect().await;
+    let vote = client.pre_vote(VoteRequest::new(Vote::new(4, 1), None), within(20)).await;
+    assert!(matches!(vote, Err(RPCError::Timeout(_))), "{vote:?}");
+
+    let input = stream::iter([append(5)]).chain(stream::pending());
+    let results = client.stream_append(input, within(20)).await.unwrap();
+    assert!(matches!(results.collect::<Vec<_>>().await[..], [Err(RPCError::Timeout(_))]));
+
+    let mut idle = client.stream_append(stream::pending(), within(1)).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(20), idle.next()).await.is_err());
+}
+
+#[tokio::test]
+async fn a_snapshot_that_has_only_arrived_is_no_success() {
+    let (mut client, mut follower) = connect().await;
+    let vote = Vote::new_committed(3, 1);
+    let arrived =
+        async move { follower.requests.recv().map(|_| ReplicationClosed::new("test")).await };
+    let canceled = client.full_snapshot(vote, snapshot(), arrived, within(60_000)).await;
+    assert!(matches!(canceled, Err(StreamingError::Closed(_))), "{canceled:?}");
+
+    let (mut client, _follower) = connect().await;
+    let unanswered = client.full_snapshot(vote, snapshot(), pending(), within(200)).await;
+    assert!(matches!(unanswered, Err(StreamingError::Timeout(_))), "{unanswered:?}");
+}
+
+#[tokio::test]
+async fn a_snapshot_succeeds_once_it_is_installed() {
+    let (host, store) = (Host::listen(2, ClusterId(7), "127.0.0.1:0").unwrap(), Store::default());
+    let (mut client, vote) = (client_of(host.url()).await, Vote::new_committed(3, 1));
+    let network = host.network(GroupId(0));
+    let raft = Raft::new(2, Arc::default(), network.clone(), MemoryLog::new(), store.clone());
+    let raft = raft.await.unwrap();
+    let early = client.vote(VoteRequest::new(Vote::new(4, 1), None), within(60_000)).await;
+    assert!(early.unwrap_err().to_string().contains("Network::serve"));
+
+    network.serve(&raft);
+    let installed = client.full_snapshot(vote, snapshot(), pending(), within(60_000)).await;
+    assert_eq!(installed.unwrap().vote, vote);
+    assert_eq!(store.0.lock().unwrap().pairs["color"], "blue");
+    let behind = client.pre_vote(VoteRequest::new(Vote::new(4, 1), None), within(60_000)).await;
+    assert!(!behind.unwrap().vote_granted);
+
+    raft.shutdown().await.unwrap();
+    let stopped = client.full_snapshot(vote, snapshot(), pending(), within(60_000)).await;
+    assert!(matches!(stopped, Err(StreamingError::Unreachable(_))), "{stopped:?}");
+}
+
+#[tokio::test]
+async fn a_node_with_an_invalid_address_is_unreachable() {
+    let request = VoteRequest::new(Vote::new(4, 1), None);
+    let error = client_of("localhost").await.vote(request, within(60_000)).await.unwrap_err();
+    assert!(
+        matches!(error, RPCError::Unreachable(_)) && error.to_string().contains("port"),
+        "{error}"
+    );
+}

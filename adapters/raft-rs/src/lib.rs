@@ -1,0 +1,186 @@
+//! The network for [raft-rs](raft), on raftwire's transport.
+//!
+//! | call | what it does |
+//! |---|---|
+//! | [`config`] | returns settings that carry every field of raft-rs |
+//! | [`Inbox`] | turns messages, losses and the outcomes of snapshots into [`Input`]s |
+//! | [`Input::apply`] | gives one of them to a node |
+//! | [`send`], [`send_in`] | send the messages of a `Ready`, and report to the node what fails at once |
+//!
+//! ```
+//! use raft::{RawNode, storage::MemStorage};
+//! use raftwire::transport::{Driver, Transport};
+//! use raftwire::{ClusterId, MemberId};
+//! use raftwire_raft_rs::Inbox;
+//! use std::sync::{Arc, mpsc};
+//!
+//! let driver = Driver::start()?;
+//! let (sender, inputs) = mpsc::channel();
+//! let transport = Transport::new(raftwire_raft_rs::config(MemberId(1), ClusterId(7)))?;
+//! transport.start(Arc::new(Inbox::new(move |input| drop(sender.send(input)))), driver.handle())?;
+//! transport.serve(std::net::TcpListener::bind("127.0.0.1:0")?)?;
+//! // Call `transport.add_peer` for each other node.
+//!
+//! let log = MemStorage::new_with_conf_state((vec![1], vec![]));
+//! let logger = slog::Logger::root(slog::Discard, slog::o!());
+//! let mut node = RawNode::new(&raft::Config::new(1), log, &logger)?;
+//! // In the loop of the node:
+//! for input in inputs.try_iter() {
+//!     // An error means that raft-rs ignores the message.
+//!     let _ = input.apply(&mut node);
+//! }
+//! let mut ready = node.ready();
+//! raftwire_raft_rs::send(&transport, &mut node, ready.take_messages());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! `examples/raft_rs.rs` runs a whole cluster. A node's id is the id of its member in the transport.
+//!
+//! raft-rs 0.7 panics with "term should be set" if a node at term 0 refuses a pre-vote. That happens in a new
+//! cluster with `pre_vote` and different `priority`s. Start with term 1 in its hard state.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+use raft::eraftpb::{Entry, Message, MessageType};
+use raft::{RawNode, SnapshotStatus, StateRole, Storage};
+use raftwire::raftpb::{Dialect, RaftMessage};
+use raftwire::transport::{
+    Event, MessageHandler, SnapshotBody, SnapshotReader, Transport, TransportConfig,
+};
+use raftwire::{ClusterId, GroupId, MemberId};
+use std::{fmt, io};
+
+/// Returns the default settings for a cluster in which all members use raft-rs.
+#[must_use]
+pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
+    let mut config = TransportConfig::new(id, cluster);
+    config.codec.dialect = Dialect::RaftRs;
+    config
+}
+
+/// What the network has to tell a node.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each message")]
+pub enum Input {
+    /// A message has arrived.
+    Message(Message),
+    /// Messages to this node were lost.
+    Unreachable(u64),
+    /// A snapshot to this node has its outcome.
+    Snapshot(u64, SnapshotStatus),
+}
+
+impl Input {
+    /// Calls `step`, `report_unreachable` or `report_snapshot`.
+    ///
+    /// Unlike `step`, this returns the list of entries of a leader's append to the decoders.
+    ///
+    /// # Errors
+    ///
+    /// raft-rs has ignored the message, for example a proposal while there is no leader. The node goes on.
+    pub fn apply<S: Storage>(self, node: &mut RawNode<S>) -> raft::Result<()> {
+        match self {
+            // `step` does exactly this with such a message, but then frees its list.
+            Self::Message(mut message) if is_append_of_leader(&message, node) => {
+                node.raft.election_elapsed = 0;
+                node.raft.handle_append_entries(&message);
+                recycle(message.take_entries().into_vec());
+            }
+            Self::Message(message) => node.step(message)?,
+            Self::Unreachable(peer) => node.report_unreachable(peer),
+            Self::Snapshot(peer, status) => node.report_snapshot(peer, status),
+        }
+        Ok(())
+    }
+}
+
+fn is_append_of_leader<S: Storage>(message: &Message, node: &RawNode<S>) -> bool {
+    let raft = &node.raft;
+    message.msg_type == MessageType::MsgAppend
+        && raft.state == StateRole::Follower
+        && (message.from, message.term) == (raft.leader_id, raft.term)
+}
+
+/// Gives a list to the decoders, so that they need not allocate one. Any thread may call this.
+///
+/// [`Input::apply`] does it for received appends. If you call `step` yourself, pass other lists that you no longer
+/// need, such as that of `take_committed_entries`.
+pub fn recycle(entries: Vec<Entry>) {
+    Message::vec_pool().put(entries);
+}
+
+/// The handler of a transport, or of one group in a [`GroupRouter`](raftwire::transport::GroupRouter).
+///
+/// It accepts snapshots whose data is in their message, up to
+/// [128 MiB](raftwire::transport::SnapshotLimits::message_bytes_max). For a separate database, write a handler with its
+/// own `save_snapshot`, and pass `message` and `event` on to an inbox.
+pub struct Inbox<F>(F);
+
+impl<F: Fn(Input) + Send + Sync + 'static> Inbox<F> {
+    /// Creates a handler that calls `deliver` on the transport's thread. It must not block.
+    pub const fn new(deliver: F) -> Self {
+        Self(deliver)
+    }
+}
+
+impl<F: Fn(Input) + Send + Sync + 'static> MessageHandler<Message> for Inbox<F> {
+    fn message(&self, _: MemberId, message: Message) {
+        self.0(Input::Message(message));
+    }
+
+    fn save_snapshot(&self, _: MemberId, _: &Message, body: &mut SnapshotReader) -> io::Result<()> {
+        match io::Read::read(body, &mut [0])? {
+            0 => Ok(()),
+            _ => {
+                Err(io::Error::other("this node takes the data of a snapshot only in its message"))
+            }
+        }
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        self.0(match *event {
+            Event::Lost { peer, .. } => Input::Unreachable(peer.0),
+            Event::SnapshotWritten { peer, .. } => Input::Snapshot(peer.0, SnapshotStatus::Finish),
+            Event::SnapshotLost { peer, .. } => Input::Snapshot(peer.0, SnapshotStatus::Failure),
+            _ => return,
+        });
+    }
+}
+
+impl<F> fmt::Debug for Inbox<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inbox").finish_non_exhaustive()
+    }
+}
+
+/// Sends the messages of `node`, also snapshots. It never blocks.
+///
+/// If the transport refuses a message, the node learns that the peer is unreachable or that the snapshot has failed.
+pub fn send<S: Storage>(
+    transport: &Transport<Message>,
+    node: &mut RawNode<S>,
+    messages: impl IntoIterator<Item = Message>,
+) {
+    send_in(transport, GroupId(0), node, messages);
+}
+
+/// Does what [`send`] does, for a node of `group`. The transport needs [`has_groups`](TransportConfig::has_groups).
+pub fn send_in<S: Storage>(
+    transport: &Transport<Message>,
+    group: GroupId,
+    node: &mut RawNode<S>,
+    messages: impl IntoIterator<Item = Message>,
+) {
+    for message in messages {
+        let peer = MemberId(message.to);
+        if message.msg_type == MessageType::MsgSnapshot {
+            if transport.send_snapshot_in(group, peer, &message, SnapshotBody::empty()).is_err() {
+                node.report_snapshot(peer.0, SnapshotStatus::Failure);
+            }
+        } else if transport.send_in(group, peer, &message).is_err() {
+            node.report_unreachable(peer.0);
+        }
+    }
+}

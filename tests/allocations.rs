@@ -1,0 +1,135 @@
+//! What the codec and the transport allocate. One test, because the allocator counts for the whole process.
+
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test")]
+
+use bytes::{Buf, BufMut, Bytes};
+use raftwire::buf::{Pool, PoolConfig, ReceiveBuffer, WriteQueue};
+use raftwire::codec::{CodecConfig, msgappv2};
+use raftwire::raftpb::{Entry, Message, MessageType};
+use raftwire::transport::{GroupRouter, MessageHandler, Transport, TransportConfig};
+use raftwire::{ClusterId, GroupId, MemberId};
+use raftwire_testkit::CountingAllocator;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
+
+const GROUPS: u64 = 10_000;
+
+fn append(index: u64, count: u64) -> Message {
+    let data = Some(Bytes::from_static(&[7; 16]));
+    let entry = |index| Entry { term: 3, index, data: data.clone(), ..Entry::default() };
+    let entries = (index + 1..=index + count).map(entry).collect();
+    let (message_type, from, to) = (MessageType::APP, MemberId(1), MemberId(2));
+    Message { message_type, from, to, term: 3, log_term: 3, index, entries, ..Message::default() }
+}
+
+/// Returns the allocations for four appends of `count` entries that arrive in reads of `read_bytes`, in steady state.
+fn codec_allocations(count: u64, read_bytes: usize) -> u64 {
+    let (mut encoder, mut queue) =
+        (msgappv2::Encoder::new(CodecConfig::default()), WriteQueue::new());
+    let mut decoder = msgappv2::Decoder::<Message>::new(CodecConfig::new(MemberId(2), MemberId(1)));
+    let mut received = ReceiveBuffer::new(Pool::new(PoolConfig::default()));
+    let rounds = (100_000 / count).max(12);
+    let messages: Vec<_> = (0..rounds).map(|round| append(round * count, count)).collect();
+    let mut before = 0;
+    for (round, message) in (0..).zip(&messages) {
+        if round == rounds - 4 {
+            before = ALLOCATOR.allocations();
+        }
+        encoder.encode(message, &mut queue).unwrap();
+        while decoder.decode(&mut received).unwrap().is_none() {
+            let space = received.space(decoder.needed(), Instant::now()).unwrap();
+            let mut room = space.room().unwrap();
+            let len = room.remaining_mut().min(read_bytes);
+            room.put((&mut queue).take(len));
+        }
+    }
+    ALLOCATOR.allocations() - before
+}
+
+/// Two members with groups. The second one counts what it receives.
+struct Pair {
+    sender: Transport<Message>,
+    _receiver: Transport<Message>,
+    router: Arc<GroupRouter<Message>>,
+    counter: Arc<dyn MessageHandler<Message>>,
+    received: Arc<AtomicU64>,
+}
+
+impl Pair {
+    async fn start() -> Self {
+        let router = Arc::new(GroupRouter::new());
+        let [(sender, one), (receiver, two)] = [1, 2].map(|id| {
+            let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
+            // A probe allocates.
+            (config.has_groups, config.timeouts.probe) = (true, Duration::ZERO);
+            let transport = Transport::new(config).unwrap();
+            transport.start(router.clone(), &Handle::current()).unwrap();
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+            transport.serve(listener).unwrap();
+            (transport, url)
+        });
+        sender.add_peer(MemberId(2), &[two]).unwrap();
+        receiver.add_peer(MemberId(1), &[one]).unwrap();
+        let streams = || sender.peer(MemberId(2)).unwrap().streams;
+        while !streams().iter().all(|stream| stream.is_outgoing_open && stream.is_incoming_open) {
+            tokio::task::yield_now().await;
+        }
+        let received = Arc::new(AtomicU64::new(0));
+        let counted = received.clone();
+        let counter = Arc::new(move |_, _| _ = counted.fetch_add(1, Relaxed));
+        Self { sender, _receiver: receiver, router, counter, received }
+    }
+
+    /// Sends a message in each of the first `groups`, and waits for all of them.
+    async fn round(&self, groups: u64, message: &Message) {
+        self.received.store(0, Relaxed);
+        for group in (0..groups).map(GroupId) {
+            self.sender.send_in(group, MemberId(2), message).unwrap();
+        }
+        while self.received.load(Relaxed) < groups {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+async fn check_groups() {
+    let pair = Pair::start().await;
+    let heartbeat = Message { message_type: MessageType::HEARTBEAT, ..append(9, 0) };
+    pair.router.insert(GroupId(0), pair.counter.clone());
+    pair.round(1, &heartbeat).await;
+    let with_one = ALLOCATOR.live_bytes();
+    (1..GROUPS).for_each(|group| _ = pair.router.insert(GroupId(group), pair.counter.clone()));
+    for _ in 0..3 {
+        pair.round(GROUPS, &heartbeat).await;
+    }
+    let bytes = (ALLOCATOR.live_bytes() - with_one) as u64 / GROUPS;
+    println!("a group that sends only heartbeats takes {bytes} bytes at both ends together");
+    assert!(bytes <= 256, "{bytes} bytes for each idle group");
+
+    // Buffers grow until they have their usual size.
+    let (append, mut allocations) = (append(9, 1), u64::MAX);
+    for _ in 0..10 {
+        let before = ALLOCATOR.allocations();
+        pair.round(GROUPS, &append).await;
+        pair.round(GROUPS, &heartbeat).await;
+        allocations = allocations.min(ALLOCATOR.allocations() - before);
+    }
+    assert_eq!(allocations, 0);
+}
+
+#[tokio::test]
+async fn steady_state_allocates_nothing_for_any_size_and_any_number_of_groups() {
+    for count in [1, 64, 512, 5000, 50_000] {
+        for read_bytes in [4 << 10, usize::MAX] {
+            assert_eq!(codec_allocations(count, read_bytes), 0, "{count}, {read_bytes} bytes");
+        }
+    }
+    tokio::time::timeout(Duration::from_secs(120), check_groups()).await.unwrap();
+}

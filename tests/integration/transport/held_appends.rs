@@ -1,0 +1,39 @@
+//! A handler that is not ready for appends.
+
+use super::support::*;
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_pass_the_appends_that_the_handler_holds_back() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    two.recorder.pause_appends();
+    let (appends, heartbeat) = (appends(&[100_000; 8]), control(MessageType::HEARTBEAT, 1, 2, 7));
+    one.send_all(&appends);
+    one.transport.send(&heartbeat).unwrap();
+    sleep(ms(100)).await;
+    assert_eq!(two.recorder.messages(), [heartbeat]);
+    two.recorder.resume();
+    sleep(ms(100)).await;
+    assert!(two.recorder.messages() == appends);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_append_on_the_message_stream_is_dropped_and_reported() {
+    let one = Member::with_peer();
+    let mut stream = one.open(MESSAGE).await;
+    let heartbeat = control(MessageType::HEARTBEAT, 1, 2, 7);
+    one.send_all(&[append(10, &[5])]);
+    settle().await;
+    one.transport.send(&heartbeat).unwrap();
+    let response = [STREAM_HEAD.as_bytes(), &stream.read_for(ms(10)).await.0].concat();
+
+    // The `msgapp` stream gets the same bytes, and fails.
+    let network = Network::default();
+    network.set(&url("one"), Endpoint::Responds(response, None));
+    let two = Member::start(2, &network);
+    two.recorder.pause_appends();
+    two.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+    sleep(ms(10)).await;
+    assert_eq!(two.recorder.messages(), [heartbeat]);
+    assert_eq!(two.recorder.events("dropped"), ["dropped 1 append messages from 1"]);
+}

@@ -1,0 +1,212 @@
+//! Snapshots between two members of raftwire: in parts, limited, canceled, and over connections that break.
+
+use super::snapshots::body;
+use super::support::*;
+use raftwire::GroupId;
+use raftwire::transport::{ConnectionError, SentSnapshot, SnapshotBody};
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+const TWO: MemberId = MemberId(2);
+
+fn database(len: usize) -> Vec<u8> {
+    (0..len).map(|at| (at / 11 + at) as u8).collect()
+}
+
+/// What a link does to the bytes from member 1, each time another `every` of them have passed.
+#[derive(Clone, Copy)]
+enum Fault {
+    None,
+    Breaks { every: usize },
+    FlipsABit { every: usize },
+}
+
+/// The way from member 1 to member 2.
+struct Link {
+    to: Mutex<Transport<Message>>,
+    fault: Fault,
+    passed: Arc<AtomicUsize>,
+}
+
+impl Dial for Link {
+    fn dial(&self, _: &PeerUrl) -> DialFuture {
+        let ((near, near_end), (far_end, far)) =
+            (tokio::io::duplex(64 << 10), tokio::io::duplex(64 << 10));
+        let accepted = self.to.lock().unwrap().accept(Box::new(far), None);
+        let (fault, passed) = (self.fault, self.passed.clone());
+        tokio::spawn(async move {
+            let (mut from_near, mut to_near) = tokio::io::split(near_end);
+            let (mut from_far, mut to_far) = tokio::io::split(far_end);
+            let forward = async {
+                let mut piece = vec![0; 16 << 10];
+                while let Ok(len @ 1..) = from_near.read(&mut piece).await {
+                    let before = passed.fetch_add(len, Relaxed);
+                    let is_due = |every| (before + len) / every > before / every;
+                    match fault {
+                        Fault::Breaks { every } if is_due(every) => return,
+                        Fault::FlipsABit { every } if is_due(every) => piece[len - 1] ^= 1,
+                        _ => {}
+                    }
+                    if to_far.write_all(&piece[..len]).await.is_err() {
+                        return;
+                    }
+                }
+            };
+            tokio::select! {
+                () = forward => {}
+                _ = tokio::io::copy(&mut from_far, &mut to_near) => {}
+            }
+        });
+        Box::pin(async { accepted.map(|()| Box::new(near) as BoxSocket).map_err(io::Error::other) })
+    }
+}
+
+fn connect(fault: Fault, set: impl Fn(&mut TransportConfig)) -> (Member, Member, Arc<Link>) {
+    let two = Member::of(default_config(2));
+    let link = Arc::new(Link { to: two.transport.clone().into(), fault, passed: Arc::default() });
+    let mut config = default_config(1);
+    config.dial = Some(link.clone());
+    config.redial.wait_min = ms(1);
+    set(&mut config);
+    let one = Member::of(config);
+    one.transport.add_remote(TWO, &[url("two")]).unwrap();
+    (one, two, link)
+}
+
+fn send(member: &Member, body: SnapshotBody) -> SentSnapshot {
+    member.transport.send_snapshot_in(GroupId(0), TWO, &snapshot(9, 10), body).unwrap()
+}
+
+async fn until(mut holds: impl FnMut() -> bool) {
+    let waiting = async {
+        while !holds() {
+            sleep(ms(1)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), waiting).await.unwrap();
+}
+
+fn endless() -> SnapshotBody {
+    SnapshotBody::until_end(io::repeat(7))
+}
+
+fn slow(config: &mut TransportConfig) {
+    config.snapshot_limits.bytes_per_second = Some(1 << 20);
+}
+
+#[tokio::test]
+async fn continues_where_a_broken_connection_left_it() {
+    let (one, two, link) = connect(Fault::Breaks { every: 3 << 20 }, |_| {});
+    let expected = database(16 << 20);
+    send(&one, body(expected.clone())).outcome().await.unwrap();
+    assert!(two.recorder.databases() == [Ok(expected)]);
+    assert_eq!((one.recorder.snapshots(), two.recorder.messages().len()), (vec!["written"], 1));
+    let passed = link.passed.load(Relaxed);
+    assert!(passed < 24 << 20, "{passed} bytes were sent");
+}
+
+#[tokio::test]
+async fn repeats_a_damaged_part() {
+    let (one, two, _) = connect(Fault::FlipsABit { every: 1_500_000 }, |_| {});
+    let expected = database(2 << 20);
+    send(&one, body(expected.clone())).outcome().await.unwrap();
+    assert!(two.recorder.databases() == [Ok(expected)]);
+    assert_eq!(two.recorder.events("422")[0], "refused Some(422): wrong checksum\n");
+}
+
+#[tokio::test]
+async fn gives_up_if_no_part_gets_through() {
+    let (one, two, _) = connect(Fault::Breaks { every: 100_000 }, |it| it.timeouts.resume = ms(50));
+    send(&one, body(database(1 << 20))).outcome().await.unwrap_err();
+    assert_eq!((one.recorder.snapshots(), two.recorder.messages()), (vec!["lost"], vec![]));
+}
+
+#[tokio::test]
+async fn a_receiver_that_has_restarted_ends_the_snapshot() {
+    let (one, two, link) = connect(Fault::None, slow);
+    let sent = send(&one, endless());
+    until(|| link.passed.load(Relaxed) > 100_000).await;
+    let restarted = Member::of(default_config(2));
+    *link.to.lock().unwrap() = restarted.transport.clone();
+    two.transport.stop().await;
+    let error = sent.outcome().await.unwrap_err();
+    assert!(matches!(*error, ConnectionError::Status(404 | 500, _)), "{error}");
+    until(|| two.recorder.databases().first().is_some_and(Result::is_err)).await;
+}
+
+#[tokio::test]
+async fn cancels_one_snapshot_and_not_the_other() {
+    for sends_parts in [true, false] {
+        let (one, two, link) = connect(Fault::None, |config| {
+            slow(config);
+            config.snapshot_limits.sends_parts = sends_parts;
+        });
+        let canceled = send(&one, endless());
+        until(|| link.passed.load(Relaxed) > 100_000).await;
+        let other = send(&one, body(database(100_000)));
+        canceled.cancel();
+        assert!(matches!(*canceled.outcome().await.unwrap_err(), ConnectionError::Canceled));
+        other.outcome().await.unwrap();
+        assert_eq!(one.recorder.snapshots(), ["lost", "written"]);
+        let mut databases = Vec::new();
+        until(|| {
+            databases.extend(two.recorder.databases());
+            databases.len() == 2
+        })
+        .await;
+        databases.retain(Result::is_ok);
+        assert!(databases == [Ok(database(100_000))] && two.recorder.messages().len() == 1);
+    }
+}
+
+#[tokio::test]
+async fn all_snapshots_share_the_rate_and_need_no_length() {
+    for sends_parts in [true, false] {
+        let (one, two, _) = connect(Fault::None, |config| {
+            slow(config);
+            config.snapshot_limits.sends_parts = sends_parts;
+        });
+        let start = Instant::now();
+        let unknown = |len| SnapshotBody::until_end(io::Cursor::new(database(len)));
+        for sent in [send(&one, unknown(300_000)), send(&one, unknown(300_000))] {
+            sent.outcome().await.unwrap();
+        }
+        // The first piece of 32 KiB leaves at once.
+        assert!(start.elapsed() >= ms(530), "{:?}", start.elapsed());
+        send(&one, unknown(0)).outcome().await.unwrap();
+        assert!(two.recorder.databases() == [300_000, 300_000, 0].map(|len| Ok(database(len))));
+    }
+}
+
+#[tokio::test]
+async fn a_body_that_fails_is_never_taken_for_whole() {
+    let (one, two, _) = connect(Fault::None, |_| {});
+    let short = SnapshotBody::new(io::Cursor::new(database(1 << 20)), (1 << 20) + 1);
+    let error = send(&one, short).outcome().await.unwrap_err();
+    assert!(error.to_string().contains("fewer bytes"), "{error}");
+    until(|| two.recorder.databases() == [Err(ErrorKind::ConnectionAborted)]).await;
+    assert_eq!(two.recorder.messages(), []);
+}
+
+#[tokio::test]
+async fn the_sender_learns_why_the_receiver_refuses() {
+    let (one, _, link) = connect(Fault::None, |_| {});
+    let mut config = default_config(2);
+    config.snapshot_limits.database_bytes_max = 1 << 20;
+    let small = Member::of(config);
+    *link.to.lock().unwrap() = small.transport.clone();
+    let error = send(&one, endless()).outcome().await.unwrap_err();
+    assert!(error.to_string().contains("larger than this member allows"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_does_not_know_parts_gets_one_request() {
+    let network = Network::default();
+    let response = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
+    network.set(&url("two"), Endpoint::Responds(response.to_vec(), None));
+    let one = Member::start(1, &network);
+    one.transport.add_remote(TWO, &[url("two")]).unwrap();
+    send(&one, SnapshotBody::empty()).outcome().await.unwrap_err();
+    let lines: Vec<_> = network.requests().into_iter().map(|(_, line)| line).collect();
+    assert_eq!(lines, ["POST /raftwire/snapshot/open HTTP/1.1", "POST /raft/snapshot HTTP/1.1"]);
+}
