@@ -28,8 +28,10 @@ fn main() {
 }
 
 /// The crates of the other contenders, and the variables for their versions.
-const CONTENDERS: [(&str, &str); 4] = [
+const CONTENDERS: [(&str, &str); 6] = [
+    ("openraft", "RAFTWIRE_OPENRAFT"),
     ("prost", "RAFTWIRE_PROST"),
+    ("raft", "RAFTWIRE_RAFT_RS"),
     ("tokio", "RAFTWIRE_TOKIO"),
     ("tokio-util", "RAFTWIRE_TOKIO_UTIL"),
     ("tonic", "RAFTWIRE_TONIC"),

@@ -32,6 +32,9 @@ enum Command {
     /// A database, started by `bench database`
     #[command(hide = true)]
     BenchDatabase,
+    /// A raft of another library, started by `bench embed`
+    #[command(hide = true)]
+    BenchEmbedded,
     Inspect(streams::InspectArgs),
     Craft(streams::CraftArgs),
     Tap(streams::TapArgs),
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
         Command::BenchEnd(args) => bench::run_end(&args),
         Command::BenchMember => bench::run_member(),
         Command::BenchDatabase => bench::run_database(),
+        Command::BenchEmbedded => bench::run_embedded(),
         Command::Inspect(args) => streams::inspect(args),
         Command::Craft(args) => streams::craft(&args),
         Command::Tap(args) => streams::tap(args),

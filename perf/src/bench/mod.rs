@@ -7,6 +7,7 @@ mod client;
 mod codec;
 mod commit;
 mod database;
+mod embed;
 pub(crate) mod error;
 mod etcd;
 pub(crate) mod machine;
@@ -36,11 +37,12 @@ use turn::Settings;
 
 pub(crate) use commit::member::run as run_member;
 pub(crate) use database::ours::run as run_database;
+pub(crate) use embed::node::run as run_embedded;
 pub(crate) use stream::end::{Args as EndArgs, run as run_end};
 
 /// Measures a cluster, the transport, the codec, and the database
 ///
-/// Without a command it measures all except snapshots, but the database only with `--full` or
+/// Without a command it measures all except `snapshot` and `embed`, but the database only with `--full` or
 /// `--against`, and prints one screen. Each command prints its tables, and has options of its own.
 ///
 /// The codec is measured beside a plain prost codec. The transport is measured beside a tonic
@@ -99,6 +101,8 @@ enum PartArgs {
     Client(client::Options),
     /// Measures the database file, and the key-value store
     Database(database::Options),
+    /// Measures clusters of openraft and of raft-rs, on raftwire and on tonic, and many groups
+    Embed(embed::Options),
 }
 
 impl PartArgs {
@@ -110,6 +114,7 @@ impl PartArgs {
             Self::Commit(_) => "commit",
             Self::Client(_) => "client",
             Self::Database(_) => "database",
+            Self::Embed(_) => "embed",
         }
     }
 }
@@ -164,6 +169,7 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
             PartArgs::Commit(options) => commit::measure(settings, options, &mut report),
             PartArgs::Client(options) => client::measure(settings, options, &mut report),
             PartArgs::Database(options) => database::measure(settings, options, &mut report),
+            PartArgs::Embed(options) => embed::measure(settings, options, &mut report),
         }?;
         run.elapsed_s = began.elapsed().as_secs_f64();
         report.parts.push(run);

@@ -21,7 +21,7 @@ pub(crate) struct Settings {
     pub(crate) full: bool,
 
     /// Time of one measurement: one contender, operation, input and repetition [default: codec
-    /// 40ms, stream 60ms, commit 150ms, client 250ms, database 3s; with --against stream 100ms,
+    /// 40ms, stream 60ms, commit 150ms, client 250ms, database 3s, embed 500ms; with --against stream 100ms,
     /// commit 300ms, client 1s; with --full codec 250ms, stream 1s, others 3s. Slow loads of
     /// clients take twice as long]
     #[arg(long, global = true, value_name = "TIME", value_parser = time)]

@@ -93,7 +93,7 @@ fn judge(old: &Row, new: &Row, threshold_percent: f64) -> Option<&'static str> {
     let (least, part) = match new.part {
         Part::Codec => (0.0, 0.0),
         Part::Stream => (0.01, 0.0),
-        Part::Snapshot | Part::Commit | Part::Client | Part::Database => (0.1, 0.1),
+        Part::Snapshot | Part::Commit | Part::Client | Part::Database | Part::Embed => (0.1, 0.1),
     };
     let allocations = old.value(&ALLOCATIONS).zip(new.value(&ALLOCATIONS));
     if allocations.is_some_and(|(old, new)| new > old + least && new > old * (1.0 + part)) {

@@ -3,10 +3,10 @@
 use super::row::{
     ALLOCATIONS, BARE_SOCKET, BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, BY_REQUESTS, COMMIT, CPU,
     DECODE, DURING_COMPACTION, DURING_SNAPSHOT, ENCODE, ETCD, EVERY, FIRST_READ,
-    FOLLOWER_ALLOCATIONS, FOLLOWER_CPU, FROM_ETCD, KUBERNETES, LEADER_ALLOCATIONS, LEADER_CPU,
-    LIST, MEMORY, MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, Measure, OURS, P50, P99, PLAIN, PUT,
-    Part, QUIET, RANGE, RATE, RESTART, ROUND_TRIP, SAME_WORK_MEMORY, SERIAL_CPU, SNAPSHOT,
-    SYSCALLS, TIME, TLS, TO_ETCD, WATCH, WRITTEN,
+    FOLLOWER_ALLOCATIONS, FOLLOWER_CPU, FROM_ETCD, IN_GROUPS, KUBERNETES, LEADER_ALLOCATIONS,
+    LEADER_CPU, LIST, MEMORY, MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, Measure, ONE_GROUP,
+    OPENRAFT, OURS, P50, P99, PLAIN, PUT, Part, QUIET, RAFT_RS, RANGE, RATE, RESTART, ROUND_TRIP,
+    SAME_WORK_MEMORY, SERIAL_CPU, SNAPSHOT, SYSCALLS, TIME, TLS, TO_ETCD, TONIC, WATCH, WRITTEN,
 };
 use super::verdict::Bound::{self, AtLeast, AtMost};
 
@@ -126,6 +126,12 @@ pub(super) const PROMISES: &[Promise] = &[
     promise(Part::Client, RANGE, &["64 clients", "256 clients"], &CPU, ETCD, AtMost(0.2)),
     promise(Part::Client, WATCH, &["1000 clients"], &CPU, ETCD, AtMost(0.25)),
     promise(Part::Client, "", &[], &SAME_WORK_MEMORY, ETCD, AtMost(0.5)),
+    promise(Part::Embed, OPENRAFT, &[], &RATE, TONIC, AtLeast(2.0)),
+    promise(Part::Embed, OPENRAFT, &[], &CPU, TONIC, AtMost(0.5)),
+    promise(Part::Embed, RAFT_RS, &[], &RATE, TONIC, AtLeast(2.0)),
+    promise(Part::Embed, RAFT_RS, &[], &CPU, TONIC, AtMost(0.5)),
+    promise(Part::Embed, IN_GROUPS, &[], &ALLOCATIONS, "", AtMost(0.01)),
+    promise(Part::Embed, IN_GROUPS, &[], &CPU, ONE_GROUP, AtMost(1.3)),
     promise(Part::Database, BOLT_PUT, &["2000x300"], &CPU, ETCD, AtMost(0.25)),
     promise(Part::Database, BOLT_PUT, &["100x300"], &CPU, ETCD, AtMost(2.0 * THIRD)),
     promise(Part::Database, BOLT_COMPACTION, &["2000x300", "100x300"], &CPU, ETCD, AtMost(0.5)),

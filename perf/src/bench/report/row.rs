@@ -15,9 +15,14 @@ pub(crate) const ETCD: &str = "etcd";
 pub(crate) const LIMIT: &str = "bare";
 pub(crate) const BARE_SOCKET: &str = "bare socket";
 pub(crate) const BARE_FSYNC: &str = "bare fsync";
+/// Three nodes on one thread, without a network.
+pub(crate) const BARE_RAFT: &str = "bare raft";
 /// raftwire at one end, and etcd at the other. The direction is that of the MsgApps.
 pub(crate) const TO_ETCD: &str = "raftwire, to etcd";
 pub(crate) const FROM_ETCD: &str = "raftwire, from etcd";
+/// raftwire with the same messages in one group, and without groups.
+pub(crate) const ONE_GROUP: &str = "raftwire, 1 group";
+pub(crate) const NO_GROUPS: &str = "raftwire, no groups";
 /// raftwire while it records the phases of commits.
 pub(crate) const TRACED: &str = "raftwire, traced";
 
@@ -34,6 +39,11 @@ pub(crate) const COMMIT: &str = "commit";
 pub(crate) const PHASES_MEAN: &str = "phases of a commit, mean";
 pub(crate) const PHASES_P50: &str = "phases of a commit, p50";
 pub(crate) const PHASES_P99: &str = "phases of a commit, p99";
+
+/// The operations of other raft libraries, and of many groups.
+pub(crate) const OPENRAFT: &str = "commit with openraft";
+pub(crate) const RAFT_RS: &str = "commit with raft-rs";
+pub(crate) const IN_GROUPS: &str = "send in groups";
 
 /// The operations of clients.
 pub(crate) const PUT: &str = "put";
@@ -80,6 +90,7 @@ pub(crate) enum Part {
     Commit,
     Client,
     Database,
+    Embed,
 }
 
 /// What one contender took for one operation on one input.
@@ -267,7 +278,7 @@ impl Row {
             Part::Commit | Part::Client | Part::Stream => {
                 format!("{}, {}", self.input, self.medium)
             }
-            Part::Codec | Part::Snapshot | Part::Database => self.input.clone(),
+            Part::Codec | Part::Snapshot | Part::Database | Part::Embed => self.input.clone(),
         }
     }
 }

@@ -5,13 +5,13 @@ use std::fmt;
 use comfy_table::{CellAlignment, TableStyle};
 
 use super::row::{
-    ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_SOCKET, CEILING, CLOSED_BY_LEADER, COLD_RESTART,
-    COPIED, CPU, DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, ETCD, FIRST_READ,
-    FOLLOWER_FSYNCS, FOLLOWER_MEMORY, INVALID_SAMPLES, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU,
-    LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER,
-    OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET, RATE, RESTART,
-    Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME,
-    TONIC, UPKEEP, WRITTEN, operations, ratio,
+    ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_RAFT, BARE_SOCKET, CEILING, CLOSED_BY_LEADER,
+    COLD_RESTART, COPIED, CPU, DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, ETCD,
+    FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, IN_GROUPS, INVALID_SAMPLES, LATENCY,
+    LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, MAX, MEMORY,
+    Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN,
+    PLAIN, Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, SYSCALLS,
+    THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -180,6 +180,13 @@ fn note(part: Part, operation: &str) -> &'static str {
         _ if UPKEEPS.contains(&operation) => {
             "One member. Puts of 4 KiB at a fixed rate, and their latency since they were due."
         }
+        _ if operation == IN_GROUPS => {
+            "For one append of 256 B and its answer, both processes together. The groups take turns."
+        }
+        Part::Embed => {
+            "For one value, all three nodes together, with logs in memory. \"bare raft\" has all \
+             nodes on one thread and no network, so its CPU time is that of the library itself."
+        }
         Part::Codec => {
             "For one message. etcd's decoder copies out of a reader, so compare it with \"decode \
              with copy\". \"decode\" starts with the bytes where a socket read left them."
@@ -212,7 +219,7 @@ fn ratios(rows: &[Row]) -> Table {
     let mut groups = Vec::new();
     for row in rows.iter().filter(|row| row.contender == OURS) {
         let mut group = Vec::new();
-        for against in [ETCD, TONIC, PLAIN, BARE_SOCKET, BARE_FSYNC] {
+        for against in [ETCD, TONIC, PLAIN, BARE_SOCKET, BARE_FSYNC, BARE_RAFT] {
             let figures = RATIOS.map(|(_, measure)| ratio(rows, row, measure, against));
             if figures.iter().any(Option::is_some) {
                 let mut cells = vec![row.operation.clone(), row.place(), against.to_owned()];

@@ -93,32 +93,39 @@ impl Ours {
         start: Start<'_>,
         stub: &Arc<Stub<Message>>,
     ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, Polling::For(POLLED))
+        Self::start_with(start, stub, |config| config.polling = Polling::For(POLLED))
     }
 
     pub(crate) fn start_sleeping(
         start: Start<'_>,
         stub: &Arc<Stub<Message>>,
     ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, Polling::Never)
+        Self::start_with(start, stub, |config| config.polling = Polling::Never)
     }
 
     pub(crate) fn start_adaptive(
         start: Start<'_>,
         stub: &Arc<Stub<Message>>,
     ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, Polling::Adaptive)
+        Self::start_with(start, stub, |config| config.polling = Polling::Adaptive)
+    }
+
+    pub(crate) fn start_without_parts(
+        start: Start<'_>,
+        stub: &Arc<Stub<Message>>,
+    ) -> Result<(Self, String), String> {
+        Self::start_with(start, stub, |config| config.snapshot_limits.sends_parts = false)
     }
 
     fn start_with(
         start: Start<'_>,
         stub: &Arc<Stub<Message>>,
-        polling: Polling,
+        adjust: fn(&mut TransportConfig),
     ) -> Result<(Self, String), String> {
         let cluster = u64::from_str_radix(start.cluster, 16);
         let cluster = ClusterId(cluster.map_err(|error| format!("the cluster: {error}"))?);
         let mut config = TransportConfig::new(MemberId(start.id), cluster);
-        config.polling = polling;
+        adjust(&mut config);
         config.tls = start.tls.map(|certificates| tls(certificates.auto)).transpose()?;
         let scheme = if config.tls.is_some() { "https" } else { "http" };
         let ours = OurDriver::start().map_err(|error| error.to_string())?;
@@ -148,7 +155,7 @@ impl Transport for Ours {
     type Message = Message;
 
     fn start(start: Start<'_>, stub: &Arc<Stub<Message>>) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, Polling::default())
+        Self::start_with(start, stub, |_| {})
     }
 
     fn connect(&mut self, url: &str) -> Result<(), String> {

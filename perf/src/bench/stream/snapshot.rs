@@ -40,6 +40,12 @@ pub(crate) fn measure(
     let plan = settings.plan((3, Duration::ZERO), (7, Duration::ZERO));
     let [mut all, _] = rust()?;
     all.truncate(1);
+    let mut in_parts = all[0].clone();
+    in_parts.about.contender += ", in parts";
+    all[0].arguments = vec!["bench-end", "--transport", "raftwire-without-parts"];
+    all[0].about.settings =
+        "one request without a checksum, as raftwire sends it to etcd".to_owned();
+    all.push(in_parts);
     let about = "its own rafthttp and Snapshotter in their default configuration; the database is \
                  an open file, without bbolt";
     all.extend(contenders(settings, "transport", &[], about, &mut report.notes));

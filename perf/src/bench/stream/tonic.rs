@@ -30,10 +30,28 @@ pub(crate) const ABOUT: &str = "A bidirectional gRPC stream of messages generate
 
 const WINDOW_BYTES: u32 = 64 << 20;
 const HTTP2_FRAME_BYTES_MAX: u32 = 1 << 20;
-const MESSAGE_BYTES_MAX: usize = 512 << 20;
-const BATCH_BYTES: usize = 64 << 10;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 512 << 20;
+pub(crate) const BATCH_BYTES: usize = 64 << 10;
 const BATCH_MESSAGES_MAX: usize = 1024;
 const PATH: &str = "/raftwire.bench.Raft/Messages";
+
+pub(crate) fn tuned_server() -> Server {
+    Server::builder()
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
+        .http2_adaptive_window(Some(false))
+}
+
+pub(crate) fn tuned_endpoint(url: &str) -> Result<Endpoint, String> {
+    Ok(Endpoint::from_shared(url.to_owned())
+        .map_err(|error| error.to_string())?
+        .tcp_nodelay(true)
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
+        .http2_adaptive_window(false))
+}
 
 #[derive(Debug)]
 pub(crate) struct Tonic {
@@ -77,15 +95,8 @@ impl Transport for Tonic {
         };
         let raft =
             Raft { stub: Arc::clone(stub), queue, queued: Arc::new(Mutex::new(Some(queued))) };
-        let server = Server::builder()
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES_MAX)
-            .http2_adaptive_window(Some(false))
-            .serve_with_incoming(
-                raft.clone(),
-                TcpIncoming::from(listener).with_nodelay(Some(true)),
-            );
+        let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+        let server = tuned_server().serve_with_incoming(raft.clone(), incoming);
         driver.spawn(async {
             // The leader reports that no answer comes if the stream fails.
             let _ = server.await;
@@ -99,13 +110,7 @@ impl Transport for Tonic {
         if self.id != LEADER {
             return Ok(());
         }
-        let endpoint = Endpoint::from_shared(url.to_owned())
-            .map_err(|error| error.to_string())?
-            .tcp_nodelay(true)
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES_MAX)
-            .http2_adaptive_window(false);
+        let endpoint = tuned_endpoint(url)?;
         let queued = self.raft.take_queue().map_err(|status| status.to_string())?;
         let answers = self.driver.block_on(async {
             let channel = endpoint.connect().await.map_err(|error| error.to_string())?;

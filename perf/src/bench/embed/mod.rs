@@ -1,0 +1,166 @@
+//! Measures raftwire as the network of other raft libraries, and with many groups.
+
+mod groups;
+mod grpc;
+pub(super) mod node;
+mod openraft;
+mod raft_rs;
+
+use std::time::Duration;
+
+use super::error::BenchError;
+use super::process::{Consumed, Contender, Nothing, Process};
+use super::report::row::{
+    BARE_RAFT, IN_GROUPS, NO_GROUPS, ONE_GROUP, OPENRAFT, OURS, Part, RAFT_RS, Row, TONIC,
+};
+use super::report::{About, PartRun, Report};
+use super::turn::{Plan, Settings, Turn, summarize, take_turns};
+use node::{Connect, Done, Kind, Load, Network, Start, Url};
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Options of embed")]
+pub(crate) struct Options {
+    /// How many values are on their way at a time
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,16,256", value_parser = clap::value_parser!(u16).range(1..=4096))]
+    proposers: Vec<u16>,
+
+    /// The length of a value, in bytes
+    #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    bytes: u32,
+
+    /// How many groups share the connections
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    groups: u32,
+}
+
+/// How long a node may take to answer, beyond the time of its load.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How many appends of the groups are on their way at a time.
+const GROUPS_WINDOW: usize = 256;
+
+pub(crate) fn measure(
+    settings: &Settings,
+    options: &Options,
+    report: &mut Report,
+) -> Result<PartRun, BenchError> {
+    let plan = settings.plan((3, Duration::from_millis(500)), (5, Duration::from_secs(3)));
+    let program = std::env::current_exe().map_err(|error| BenchError::io("this program", error))?;
+    let about = About::new(OURS, env!("CARGO_PKG_VERSION"), "its adapters with their defaults");
+    let contender = Contender { about, program, arguments: vec!["bench-embedded"] };
+    let networks = [(OURS, Network::Raftwire), (TONIC, Network::Tonic), (BARE_RAFT, Network::None)];
+    for (operation, kind) in
+        [(OPENRAFT, Kind::Openraft as fn(_) -> _), (RAFT_RS, Kind::RaftRs as fn(_) -> _)]
+    {
+        let clusters =
+            networks.map(|(name, network)| Cluster::start(&contender, name, kind(network)));
+        let mut clusters = clusters.into_iter().collect::<Result<Vec<_>, _>>()?;
+        for &proposers in &options.proposers {
+            let input = format!("{proposers} proposer{}", if proposers == 1 { "" } else { "s" });
+            let input =
+                if options.bytes == 256 { input } else { format!("{input} of {}", options.bytes) };
+            let load = Load { window: proposers.into(), bytes: options.bytes, time: plan.budget };
+            add_rows(&mut clusters, operation, &input, load, plan, report)?;
+        }
+    }
+    let counts = [(OURS, options.groups), (ONE_GROUP, 1), (NO_GROUPS, 0)];
+    let pairs = counts.map(|(name, count)| Cluster::start(&contender, name, Kind::Groups(count)));
+    let mut pairs = pairs.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget };
+    add_rows(&mut pairs, IN_GROUPS, &format!("{} groups", options.groups), load, plan, report)?;
+
+    let version = |version: Option<&str>| version.unwrap_or("unknown").to_owned();
+    let libraries = [option_env!("RAFTWIRE_OPENRAFT"), option_env!("RAFTWIRE_RAFT_RS")];
+    let tonic = About::new(TONIC, &version(option_env!("RAFTWIRE_TONIC")), grpc::ABOUT);
+    Ok(PartRun {
+        part: Part::Embed,
+        elapsed_s: 0.0,
+        repetitions: plan.repetitions,
+        measurement_ms: plan.budget.as_secs_f64() * 1e3,
+        conditions: [("openraft, raft-rs".to_owned(), libraries.map(version).join(", "))].into(),
+        contenders: vec![contender.about, tonic],
+    })
+}
+
+/// Measures a load on each cluster, in turns.
+fn add_rows(
+    clusters: &mut [Cluster],
+    operation: &str,
+    input: &str,
+    load: Load,
+    plan: Plan,
+    report: &mut Report,
+) -> Result<(), BenchError> {
+    let count = clusters.len();
+    let mut run = |at: usize, load| {
+        let name = format!("{operation}, {}, {input}", clusters[at].name);
+        clusters[at].run(load).map_err(|reason| BenchError::Process { name, reason })
+    };
+    // Buffers and logs reach their size.
+    take_turns(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
+    let turns = take_turns(count, plan.repetitions, |at| run(at, load))?;
+    for (cluster, turns) in clusters.iter().zip(turns) {
+        let mut row = Row::new(Part::Embed, operation, input, "loopback", cluster.name);
+        summarize(&mut row, &turns);
+        report.rows.push(row);
+    }
+    Ok(())
+}
+
+/// The processes of one contender. The first one has the leader.
+struct Cluster {
+    name: &'static str,
+    processes: Vec<Process>,
+}
+
+impl Cluster {
+    fn start(contender: &Contender, name: &'static str, kind: Kind) -> Result<Self, BenchError> {
+        let processes = Self::connect(contender, kind);
+        let failed = |reason| BenchError::Process { name: name.to_owned(), reason };
+        Ok(Self { name, processes: processes.map_err(failed)? })
+    }
+
+    fn connect(contender: &Contender, kind: Kind) -> Result<Vec<Process>, String> {
+        let (nodes, count) = match kind {
+            Kind::Groups(_) => (2, 2),
+            Kind::Openraft(Network::None) | Kind::RaftRs(Network::None) => (3, 1),
+            _ => (3, 3),
+        };
+        let started = (0..count).map(|_| Process::start(contender, None));
+        let mut processes = started.collect::<Result<Vec<_>, _>>()?;
+        let places = || (1..=nodes).zip((0..count).cycle());
+        let mut urls = Vec::new();
+        for (id, at) in places() {
+            let Url { url } = processes[at].ask("start", Start { id, kind }, ANSWER_TIME_MAX)?;
+            urls.push(url);
+        }
+        // The leader is last, because it waits for its election.
+        for (id, at) in places().collect::<Vec<_>>().into_iter().rev() {
+            let connect = Connect { id, urls: urls.clone() };
+            processes[at].ask::<Nothing>("connect", connect, ANSWER_TIME_MAX)?;
+        }
+        Ok(processes)
+    }
+
+    fn consumed(&mut self) -> Result<Vec<Consumed>, String> {
+        self.processes.iter_mut().map(|it| it.ask("usage", Nothing {}, ANSWER_TIME_MAX)).collect()
+    }
+
+    fn run(&mut self, load: Load) -> Result<Turn, String> {
+        let before = self.consumed()?;
+        let within = ANSWER_TIME_MAX + load.time;
+        let Done { operations, seconds } = self.processes[0].ask("run", load, within)?;
+        let after = self.consumed()?;
+        let mut used =
+            after.into_iter().zip(before).map(|(after, before)| (after - before) / operations);
+        Ok(Turn {
+            operations,
+            seconds,
+            latencies_us: Vec::new(),
+            leader: used.next().unwrap_or_default(),
+            followers: used.fold(Consumed::default(), |sum, used| sum + used),
+            peak_bytes: self.processes.iter().map(Process::peak_memory_bytes).collect(),
+            fsyncs: None,
+        })
+    }
+}

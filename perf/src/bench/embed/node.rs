@@ -1,0 +1,138 @@
+//! The process of a node, and the requests that drive it. All its work runs on one thread.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::net::TcpListener;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use raftwire::transport::Driver;
+use serde::{Deserialize, Serialize};
+
+use super::{groups, openraft, raft_rs};
+use crate::bench::process::{Request, serve, write};
+
+pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// The id of the node that leads, and proposes all values.
+pub(super) const LEADER: u64 = 1;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Network {
+    Raftwire,
+    Tonic,
+    /// All nodes are in this process, and call each other.
+    None,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Kind {
+    Openraft(Network),
+    RaftRs(Network),
+    /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
+    Groups(u32),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Start {
+    pub(super) id: u64,
+    pub(super) kind: Kind,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Url {
+    pub(super) url: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Connect {
+    pub(super) id: u64,
+    /// Those of all nodes, in the order of their ids.
+    pub(super) urls: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Load {
+    /// How many values are on their way at a time.
+    pub(super) window: usize,
+    pub(super) bytes: u32,
+    pub(super) time: Duration,
+}
+
+impl Load {
+    pub(super) fn value(self) -> Bytes {
+        vec![7; self.bytes as usize].into()
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Done {
+    pub(super) operations: u64,
+    pub(super) seconds: f64,
+}
+
+pub(super) trait Node: Send + Sync {
+    /// Connects to the other nodes. The leader returns once it leads.
+    fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>>;
+
+    /// Runs a load on the leader. Returns the number of values once all nodes have them.
+    fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>>;
+}
+
+/// Answers requests until there are no more.
+pub(crate) fn run() -> ExitCode {
+    let (driver, mut nodes) = (Driver::start(), BTreeMap::new());
+    serve(|request, reply| {
+        let driver = driver.as_ref().map_err(ToString::to_string)?;
+        answer(request, reply, driver, &mut nodes).map_err(|error| error.to_string())
+    })
+}
+
+fn answer(
+    request: Request<'_>,
+    reply: &mut Vec<u8>,
+    driver: &Driver,
+    nodes: &mut BTreeMap<u64, Arc<dyn Node>>,
+) -> Outcome<()> {
+    let node = |id| nodes.get(&id).cloned().ok_or("the node is not started");
+    match request.op {
+        "stop" => Ok(()),
+        "usage" => Ok(write(reply, request.consumed)?),
+        "start" => {
+            let Start { id, kind } = request.body()?;
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            let url = format!("http://{}", listener.local_addr()?);
+            nodes.insert(id, run_on(driver, start(id, kind, listener))?);
+            Ok(write(reply, Url { url })?)
+        }
+        "connect" => {
+            let Connect { id, urls } = request.body()?;
+            let node = node(id)?;
+            run_on(driver, async move { node.connect(urls).await })
+        }
+        "run" => {
+            let (load, node, began) = (request.body()?, node(LEADER)?, Instant::now());
+            let operations = run_on(driver, async move { node.run(load).await })?;
+            Ok(write(reply, Done { operations, seconds: began.elapsed().as_secs_f64() })?)
+        }
+        _ => Ok(request.unknown()?),
+    }
+}
+
+async fn start(id: u64, kind: Kind, listener: TcpListener) -> Outcome<Arc<dyn Node>> {
+    Ok(match kind {
+        Kind::Openraft(network) => Arc::new(openraft::start(id, network, listener).await?),
+        Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, listener)?),
+        Kind::Groups(count) => Arc::new(groups::start(id, count, listener)?),
+    })
+}
+
+fn run_on<T: Send + 'static>(
+    driver: &Driver,
+    work: impl Future<Output = Outcome<T>> + Send + 'static,
+) -> Outcome<T> {
+    driver.handle().block_on(driver.handle().spawn(work))?
+}

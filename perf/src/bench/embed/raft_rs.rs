@@ -1,0 +1,257 @@
+//! A node of raft-rs with its log in memory. All networks run the same loop.
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, Bytes};
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use protobuf::Message as _;
+use raft::eraftpb::{Entry, Message};
+use raft::storage::MemStorage;
+use raft::{RawNode, StateRole};
+use raftwire::transport::Transport;
+use raftwire::{ClusterId, MemberId};
+use raftwire_raft_rs::{Inbox, Input};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::sync::oneshot;
+use tonic::codec::EncodeBuf;
+
+use super::grpc::{self, Coded};
+use super::node::{LEADER, Load, Network, Node, Outcome};
+use crate::bench::stream::tonic::tuned_endpoint;
+
+/// A node drops the entries that all others have whenever it has applied this many more.
+const COMPACT_ENTRIES: u64 = 4096;
+
+/// The nodes of this process.
+static LOCAL: Mutex<BTreeMap<u64, UnboundedSender<Work>>> = Mutex::new(BTreeMap::new());
+
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each message")]
+enum Work {
+    Input(Input),
+    /// The ways to the other nodes, unless the network is raftwire.
+    Connect(Vec<Way>),
+    Run(Load, oneshot::Sender<u64>),
+}
+
+type Way = Box<dyn Fn(Message) + Send>;
+
+impl Coded for Message {
+    fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
+        thread_local!(static BYTES: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) });
+        // `write_to_writer` would allocate 8 KiB for each message.
+        BYTES.with_borrow_mut(|bytes| {
+            bytes.clear();
+            self.write_to_vec(bytes)?;
+            out.put_slice(bytes);
+            Ok(())
+        })
+    }
+
+    fn get(bytes: Bytes) -> Outcome<Self> {
+        Ok(Self::parse_from_carllerche_bytes(&bytes)?)
+    }
+}
+
+pub(super) struct RaftRs {
+    id: u64,
+    network: Network,
+    transport: Option<Transport<Message>>,
+    work: UnboundedSender<Work>,
+}
+
+pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome<RaftRs> {
+    let (work, queued) = mpsc::unbounded_channel();
+    let (sender, mut transport) = (work.clone(), None);
+    match network {
+        Network::Raftwire => {
+            let config = raftwire_raft_rs::config(MemberId(id), ClusterId(1));
+            let started = transport.insert(Transport::new(config)?);
+            let inbox = Inbox::new(move |input| drop(sender.send(Work::Input(input))));
+            started.start(Arc::new(inbox), &Handle::current())?;
+            started.serve(listener)?;
+        }
+        Network::Tonic => grpc::serve(listener, move |messages| {
+            let sender = sender.clone();
+            tokio::spawn(messages.for_each(move |message| {
+                std::future::ready(drop(sender.send(Work::Input(Input::Message(message)))))
+            }));
+            stream::pending().boxed()
+        })?,
+        Network::None => {
+            drop(LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sender))
+        }
+    }
+    let config = raft::Config {
+        id,
+        max_size_per_msg: 1 << 20,
+        batch_append: true,
+        ..raft::Config::default()
+    };
+    let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
+    let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))?;
+    let node =
+        Loop { raft, transport: transport.clone(), ways: Vec::new(), run: None, compacted: 0 };
+    tokio::spawn(async {
+        if let Err(error) = node.run(queued).await {
+            eprintln!("raft-rs: {error}");
+        }
+    });
+    Ok(RaftRs { id, network, transport, work })
+}
+
+impl RaftRs {
+    async fn way_to(&self, id: u64, url: &str) -> Outcome<Way> {
+        if let Network::Tonic = self.network {
+            let (sender, mut queued) = mpsc::unbounded_channel();
+            let messages = stream::poll_fn(move |cx| queued.poll_recv(cx));
+            let answers = grpc::call(tuned_endpoint(url)?.connect().await?, messages).await?;
+            tokio::spawn(answers.count());
+            return Ok(Box::new(move |message| drop(sender.send(message))));
+        }
+        let local = LOCAL.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        let sender = local.ok_or("the node is not started")?;
+        Ok(Box::new(move |message| drop(sender.send(Work::Input(Input::Message(message))))))
+    }
+}
+
+impl Node for RaftRs {
+    fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>> {
+        Box::pin(async move {
+            let mut ways = Vec::new();
+            for (id, url) in (1..).zip(&urls) {
+                match &self.transport {
+                    Some(_) if id == self.id => {}
+                    Some(transport) => transport.add_peer(MemberId(id), &[url.parse()?])?,
+                    None => ways.push(self.way_to(id, url).await?),
+                }
+            }
+            let peers = || self.transport.iter().flat_map(Transport::stats);
+            let is_open = || {
+                peers()
+                    .flat_map(|it| it.streams)
+                    .all(|it| it.is_incoming_open && it.is_outgoing_open)
+            };
+            while self.id == LEADER && !is_open() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            Ok(self.work.send(Work::Connect(ways)).map_err(|_| "the node has ended")?)
+        })
+    }
+
+    fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
+        let (done, count) = oneshot::channel();
+        drop(self.work.send(Work::Run(load, done)));
+        Box::pin(async { Ok(count.await?) })
+    }
+}
+
+/// A node without ticks: the leader is elected once, and no message is lost.
+struct Loop {
+    raft: RawNode<MemStorage>,
+    transport: Option<Transport<Message>>,
+    ways: Vec<Way>,
+    run: Option<Run>,
+    compacted: u64,
+}
+
+struct Run {
+    load: Load,
+    value: Bytes,
+    end: Instant,
+    proposed: u64,
+    done: oneshot::Sender<u64>,
+}
+
+impl Loop {
+    async fn run(mut self, mut queued: UnboundedReceiver<Work>) -> Outcome<()> {
+        let mut batch = Vec::new();
+        while queued.recv_many(&mut batch, 1024).await > 0 {
+            for work in batch.drain(..) {
+                match work {
+                    Work::Input(input) => input.apply(&mut self.raft)?,
+                    Work::Connect(ways) => {
+                        self.ways = ways;
+                        if self.raft.raft.id == LEADER {
+                            self.raft.campaign()?;
+                        }
+                    }
+                    Work::Run(load, done) => {
+                        let (value, end) = (load.value(), Instant::now() + load.time);
+                        self.run = Some(Run { load, value, end, proposed: 0, done });
+                    }
+                }
+            }
+            self.propose()?;
+            while self.raft.has_ready() {
+                self.handle_ready()?;
+                self.propose()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills the window with one proposal, or ends the run once all nodes have all entries.
+    fn propose(&mut self) -> Outcome<()> {
+        let raft = &self.raft.raft;
+        let Some(run) = self.run.as_mut().filter(|_| raft.state == StateRole::Leader) else {
+            return Ok(());
+        };
+        let last = raft.raft_log.last_index();
+        if run.proposed > 0 && Instant::now() >= run.end {
+            if raft.prs().iter().all(|(_, progress)| progress.matched == last) {
+                self.run.take().map(|run| run.done.send(run.proposed));
+            }
+            return Ok(());
+        }
+        let room = (run.load.window as u64).saturating_sub(last - raft.raft_log.committed);
+        if room > 0 {
+            run.proposed += room;
+            let entry = |_| Entry { data: run.value.clone(), ..Entry::default() };
+            let msg_type = raft::eraftpb::MessageType::MsgPropose;
+            let entries = (0..room).map(entry).collect();
+            self.raft.raft.step(Message {
+                msg_type,
+                from: LEADER,
+                entries,
+                ..Message::default()
+            })?;
+        }
+        Ok(())
+    }
+
+    fn handle_ready(&mut self) -> Outcome<()> {
+        let (mut ready, log) = (self.raft.ready(), self.raft.store().clone());
+        self.send(ready.take_messages());
+        log.wl().append(ready.entries())?;
+        if let Some(state) = ready.hs() {
+            log.wl().set_hardstate(state.clone());
+        }
+        self.send(ready.take_persisted_messages());
+        let mut light = self.raft.advance(ready);
+        self.send(light.take_messages());
+        self.raft.advance_apply();
+        let raft = &self.raft.raft;
+        let matched = raft.prs().iter().map(|(_, it)| it.matched).filter(|_| raft.id == LEADER);
+        let needed = matched.fold(raft.raft_log.applied, u64::min);
+        if needed >= self.compacted + COMPACT_ENTRIES {
+            self.compacted = needed;
+            log.wl().compact(needed)?;
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, messages: Vec<Message>) {
+        if let Some(transport) = &self.transport {
+            return raftwire_raft_rs::send(transport, &mut self.raft, messages);
+        }
+        for message in messages {
+            let way = usize::try_from(message.to - 1).ok().and_then(|at| self.ways.get(at));
+            way.into_iter().zip([message]).for_each(|(way, message)| way(message));
+        }
+    }
+}
