@@ -55,7 +55,6 @@ Depends: ${libraries#shlibs:Depends=}, passwd
 Suggests: etcd-client
 Section: net
 Priority: optional
-Homepage: https://github.com/raftwire/raftwire
 Description: member of an etcd cluster, with etcd's flags, API and files
  The package can be installed next to etcd-server. It starts no service.
 END
