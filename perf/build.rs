@@ -1,15 +1,23 @@
 //! Records the versions of the compiler, the commit and the contenders for the reports.
+//!
+//! It also lists the sources of etcd's programs, which the command carries with it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs, io};
 
-fn main() {
+const GO_SOURCES: &str = "peers/go";
+
+fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
-    let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".to_owned());
+    let rustc = env::var("RUSTC").unwrap_or_else(|_| "rustc".to_owned());
     tell("RAFTWIRE_RUSTC", Command::new(rustc).arg("--version"));
 
-    println!("cargo::rerun-if-changed=../Cargo.lock");
-    let lock = std::fs::read_to_string("../Cargo.lock").unwrap_or_default();
+    // Only `cargo package` writes this file. A package has a lock file of its own.
+    let packaged = Path::new("Cargo.toml.orig").exists();
+    let lock = if packaged { "Cargo.lock" } else { "../Cargo.lock" };
+    println!("cargo::rerun-if-changed={lock}");
+    let lock = fs::read_to_string(lock).unwrap_or_default();
     for (crate_name, variable) in CONTENDERS {
         if let Some(version) = locked(&lock, crate_name) {
             println!("cargo::rustc-env={variable}={crate_name} {version}");
@@ -17,7 +25,11 @@ fn main() {
     }
 
     // A source tree without git history has no commit.
-    if Path::new("../.git").exists() {
+    if packaged {
+        if let Some(commit) = packaged_commit() {
+            println!("cargo::rustc-env=RAFTWIRE_COMMIT={commit}");
+        }
+    } else if Path::new("../.git").exists() {
         // A worktree keeps this file elsewhere.
         let head = output(Command::new("git").args(["rev-parse", "--git-path", "logs/HEAD"]));
         if let Some(head) = head.filter(|head| Path::new(head).exists()) {
@@ -25,6 +37,12 @@ fn main() {
         }
         tell("RAFTWIRE_COMMIT", Command::new("git").args(["describe", "--always", "--dirty"]));
     }
+
+    println!("cargo::rerun-if-changed={GO_SOURCES}");
+    let mut list = String::new();
+    list_go_sources(Path::new(""), &mut list)?;
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    fs::write(out.join("go_sources.rs"), format!("&[\n{list}]\n"))
 }
 
 /// The crates of the other contenders, and the variables for their versions.
@@ -40,6 +58,34 @@ fn locked<'a>(lock: &'a str, crate_name: &str) -> Option<&'a str> {
     let entry = format!("name = \"{crate_name}\"\nversion = \"");
     let (_, version) = lock.split_once(&entry)?;
     version.split('"').next()
+}
+
+/// Returns the commit that `cargo package` has recorded, in the form of `git describe`.
+fn packaged_commit() -> Option<String> {
+    let record = fs::read_to_string(".cargo_vcs_info.json").ok()?;
+    let (_, hash) = record.split_once("\"sha1\": \"")?;
+    let dirty = if record.contains("\"dirty\": true") { "-dirty" } else { "" };
+    Some(format!("{}{dirty}", hash.get(..7)?))
+}
+
+/// Appends `(name, content),` as Rust code for each file that Go needs below a folder of the sources.
+fn list_go_sources(folder: &Path, list: &mut String) -> io::Result<()> {
+    let entries = fs::read_dir(Path::new(GO_SOURCES).join(folder))?;
+    let names = entries.map(|entry| Ok(folder.join(entry?.file_name())));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    for name in names {
+        let path = Path::new(GO_SOURCES).join(&name);
+        let needed =
+            ["go", "s", "mod", "sum", "sh"].iter().any(|it| name.extension() == Some(it.as_ref()));
+        if path.is_dir() {
+            list_go_sources(&name, list)?;
+        } else if needed && !name.to_string_lossy().ends_with("_test.go") {
+            let path = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), '/', {path:?})");
+            list.push_str(&format!("({name:?}, include_bytes!({path})),\n"));
+        }
+    }
+    Ok(())
 }
 
 fn tell(variable: &str, command: &mut Command) {

@@ -1,9 +1,14 @@
 //! Builds etcd's own code as Go programs, which are contenders.
 
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
+use std::{env, io};
 
+use rustix::fs::{FlockOperation, flock};
 use serde::Deserialize;
 
 use super::process::Contender;
@@ -12,6 +17,9 @@ use super::turn::Settings;
 
 /// The versions, as names of contenders and in names of programs.
 const VERSIONS: [(&str, &str); 2] = [("etcd 3.6", "3.6"), ("etcd 3.7", "3.7")];
+
+/// The names and contents of the files in `perf/peers/go`. An installed command has no checkout.
+static SOURCES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/go_sources.rs"));
 
 /// Returns the program `kind` of each version that has one, if the command line asks for etcd.
 ///
@@ -49,17 +57,21 @@ pub(crate) fn contenders(
 
 /// Builds all programs, and returns their folder.
 fn build() -> Result<PathBuf, String> {
-    eprintln!("building etcd's programs (the first time takes a minute or two)");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/go/build.sh");
-    if !script.is_file() {
-        return Err(format!("{} is missing", script.display()));
-    }
+    let folder = cache_folder(env::var_os("XDG_CACHE_HOME"), env::home_dir())?;
+    let name = folder.display();
+    eprintln!("building etcd's programs in {name} (the first time takes a minute or two)");
+    let sources = folder.join("sources");
+    let _lock = unpack(&sources).map_err(|error| {
+        format!(
+            "cannot write to {name}: {error}. Set XDG_CACHE_HOME to a folder that you can write to"
+        )
+    })?;
+    let script = sources.join("build.sh");
     // Go's installer uses a folder that is often not on the path.
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&path).chain(["/usr/local/go/bin".into()]);
-    let path = std::env::join_paths(folders).map_err(|error| error.to_string())?;
-    // Beside this program, so that a clean build folder contains no old programs.
-    let programs = std::env::current_exe().unwrap_or_default().with_file_name("peers");
+    let path = env::var_os("PATH").unwrap_or_default();
+    let folders = env::split_paths(&path).chain(["/usr/local/go/bin".into()]);
+    let path = env::join_paths(folders).map_err(|error| error.to_string())?;
+    let programs = folder.join("programs");
     let built = Command::new("bash")
         .arg(&script)
         .arg(&programs)
@@ -73,6 +85,32 @@ fn build() -> Result<PathBuf, String> {
     let errors = String::from_utf8_lossy(&built.stderr);
     let last = errors.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
     Err(format!("{}: {}: {last}", script.display(), built.status))
+}
+
+/// Returns the folder for the sources and the programs, in the user's cache.
+///
+/// Its name has a hash of the sources, so two versions of the command never mix their programs.
+fn cache_folder(cache: Option<OsString>, home: Option<PathBuf>) -> Result<PathBuf, String> {
+    // The XDG specification says to ignore a relative path.
+    let candidates = [cache.map(PathBuf::from), home.map(|home| home.join(".cache"))];
+    let cache = candidates.into_iter().flatten().find(|folder| folder.is_absolute());
+    let cache = cache.ok_or("there is no home folder. Set XDG_CACHE_HOME to an absolute path")?;
+    let mut hasher = DefaultHasher::new();
+    SOURCES.hash(&mut hasher);
+    Ok(cache.join(format!("raftwire/etcd-{:016x}", hasher.finish())))
+}
+
+/// Writes the sources to a folder. Other runs wait until the caller drops the returned lock.
+fn unpack(folder: &Path) -> io::Result<File> {
+    fs::create_dir_all(folder)?;
+    let lock = File::create(folder.join("lock"))?;
+    flock(&lock, FlockOperation::LockExclusive)?;
+    for (name, content) in SOURCES {
+        let path = folder.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        fs::write(path, content)?;
+    }
+    Ok(lock)
 }
 
 /// Asks a program which sources it was built from.
@@ -89,4 +127,45 @@ fn version_of(program: &Path) -> Result<String, String> {
     let Version { etcd, raft, go } =
         serde_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string()))?;
     Ok(format!("{etcd}, raft {raft}, {go}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the files below a folder, except tests and documents.
+    fn files_of_the_build(folder: &Path) -> Vec<PathBuf> {
+        let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        paths
+            .flat_map(|path| if path.is_dir() { files_of_the_build(&path) } else { vec![path] })
+            .filter(|path| {
+                !["_test.go", ".md"].iter().any(|end| path.to_string_lossy().ends_with(end))
+            })
+            .collect()
+    }
+
+    #[test]
+    fn unpacks_every_source_of_the_checkout_and_repairs_a_damaged_one() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("build.sh"), "cut off").unwrap();
+        unpack(folder.path()).unwrap();
+
+        let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/go");
+        let files = files_of_the_build(&checkout);
+        assert_eq!(files.len(), SOURCES.len());
+        for file in files {
+            let unpacked = folder.path().join(file.strip_prefix(&checkout).unwrap());
+            assert!(fs::read(unpacked).ok() == fs::read(&file).ok(), "{}", file.display());
+        }
+    }
+
+    #[test]
+    fn takes_the_first_cache_with_an_absolute_path() {
+        let folder = |cache: &str, home: Option<&str>| {
+            cache_folder(Some(cache.into()), home.map(Into::into))
+        };
+        assert!(folder("/cache", Some("/home")).unwrap().starts_with("/cache/raftwire"));
+        assert!(folder("relative", Some("/home")).unwrap().starts_with("/home/.cache/raftwire"));
+        assert!(folder("", None).unwrap_err().contains("Set XDG_CACHE_HOME"));
+    }
 }
