@@ -70,7 +70,9 @@ impl BodyReader<'_> {
                         self.unparsed.reserve(READ_BYTES);
                     }
                     if self.timeout.read(self.socket, self.unparsed).await? == 0 {
+                        // A body that ends with its connection has no `Step::End`.
                         self.body.finish()?;
+                        return Ok(None);
                     }
                 }
             }
