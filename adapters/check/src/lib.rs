@@ -62,19 +62,19 @@
 #![warn(missing_docs)]
 
 mod case;
-#[cfg(feature = "allocations")]
-mod check;
 mod failure;
 mod fields;
 mod link;
 #[cfg(feature = "allocations")]
 mod memory;
 mod model;
+#[cfg(feature = "allocations")]
+mod report;
 mod round_trip;
 
 pub use case::Case;
 #[cfg(feature = "proptest")]
 pub use case::cases;
-#[cfg(feature = "allocations")]
-pub use check::{Report, check};
 pub use failure::Failure;
+#[cfg(feature = "allocations")]
+pub use report::{Report, check};
