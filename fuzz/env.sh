@@ -18,12 +18,28 @@ targets() {
     cargo fuzz list
 }
 
+# run_target TARGET ARGUMENT...: compiles a target, and runs it.
+run_target() {
+    case $1 in member_*) set -- --features member "$@" ;; esac
+    cargo fuzz run -s "$SANITIZER" "$@"
+}
+
+# dictionary TARGET: makes a dictionary of the words on stdin, and prints its path.
+dictionary() {
+    mkdir -p fuzz/target
+    sort -u | sed 's/.*/"&"/' >"fuzz/target/$1.dict"
+    echo "fuzz/target/$1.dict"
+}
+
 # The flags of libFuzzer for a target. Longer inputs than these find nothing a shorter one does not,
 # but for a decoder's blocks and lists, and the trailers of a body, which need some length.
 flags() {
     case $1 in
     wal_read | snap_read) echo "-max_len=8192" ;;
-    http2_connection) echo "-max_len=4096" ;;
+    http2_connection | member_grpc) echo "-max_len=4096" ;;
+    member_json) echo "-max_len=4096 -dict=$(grep -rhoE '[A-Za-z_]+ = [0-9]' proto/etcd | cut -d ' ' -f 1 | dictionary "$1")" ;;
+    member_config) echo "-max_len=4096 -dict=$(grep -oE -- '--[a-z][a-z0-9-]+' docs/flags.md | cut -c 3- | dictionary "$1")" ;;
+    snapshot_parts) echo "-max_len=98" ;;
     bolt_open) echo "-max_len=16386" ;;
     *_decode | framed | stream_receive) echo "-dict=fuzz/dict/stream.dict -max_len=16384" ;;
     http_body) echo "-dict=fuzz/dict/http.dict -max_len=20480" ;;
@@ -45,6 +61,6 @@ fuzz() (
     shift 3
     mkdir -p "$new"
     # shellcheck disable=SC2046 # flags are words
-    cargo fuzz run -s "$SANITIZER" "$target" "$new" "fuzz/corpus/$target" -- \
+    run_target "$target" "$new" "fuzz/corpus/$target" -- \
         $(flags "$target") -max_total_time="$seconds" "$@"
 )

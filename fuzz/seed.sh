@@ -10,7 +10,7 @@ cargo run --quiet --manifest-path fuzz/Cargo.toml --example seed
 for target in $(targets); do
     mkdir -p "$smaller/$target" "$found/$target"
     # `cargo fuzz cmin` keeps several times as many files.
-    cargo fuzz run -s "$SANITIZER" "$target" "$smaller/$target" "fuzz/corpus/$target" \
+    run_target "$target" "$smaller/$target" "fuzz/corpus/$target" \
         "$found/$target" -- -set_cover_merge=1 -use_counters=0
     rm -r "fuzz/corpus/$target"
     mv "$smaller/$target" fuzz/corpus/

@@ -1,13 +1,14 @@
 #!/bin/sh
 # Fuzzes every target for 10 seconds, or for SECONDS: fuzz/smoke.sh [SECONDS [TARGET]]. For CI: new inputs are
 # dropped. Each processor fuzzes a target at a time. A failure prints how to reproduce it.
+# The targets member_* run only if TARGET names one, because they take minutes to compile.
 set -eu
 . "$(dirname "$0")/env.sh"
 
 seconds=${1:-10}
 if [ $# -lt 2 ]; then
     fuzz/build.sh
-    targets | xargs -P "$(nproc)" -n 1 fuzz/smoke.sh "$seconds"
+    targets | grep -v ^member_ | xargs -P "$(nproc)" -n 1 fuzz/smoke.sh "$seconds"
     exit
 fi
 target=$2

@@ -11,6 +11,7 @@ mod decode;
 mod encode;
 mod env;
 mod framed;
+mod groups;
 pub mod http;
 mod input;
 pub mod naive;
@@ -32,6 +33,7 @@ pub type Body = fn(&[u8], &Env);
 pub const TARGETS: &[(&str, Body)] = &[
     ("msgappv2_decode", msgappv2_decode),
     ("message_decode", message_decode),
+    ("groups_decode", groups::stream),
     ("framed", framed::adapters),
     ("msgappv2_encode", encode::msgappv2),
     ("message_encode", encode::message),
@@ -44,6 +46,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("server_connection", transport::server_connection),
     ("client_connection", transport::client_connection),
     ("stream_receive", transport::stream_receive),
+    ("snapshot_parts", transport::snapshot_parts),
 ];
 
 fn msgappv2_decode(input: &[u8], env: &Env) {

@@ -3,11 +3,14 @@
 //! The seeds are the same each time. `seed kept` writes only the seeds that must stay although they
 //! cover no code of their own. `fuzz/seed.sh` also minimizes the corpora with libFuzzer.
 
-use raftwire::MemberId;
+use bytes::Buf;
+use raftwire::buf::WriteQueue;
+use raftwire::codec::{CodecConfig, groups};
 use raftwire::raftpb::{
     ConfState, Dialect, Entry, HardState, Message, MessageType, RaftMessage, Snapshot,
     SnapshotMetadata, Wire,
 };
+use raftwire::{GroupId, MemberId};
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_storage::snap;
 use raftwire_storage::wal::{Metadata, PrepareSpares, SnapshotRecord, Wal, WalOptions};
@@ -395,6 +398,18 @@ fn connections(seeds: &Seeds) -> Result<()> {
     ] {
         seed(name, 0, &requests.concat())?;
     }
+    let grouped = |target: &str, more: &str, body: &[u8]| {
+        let length = body.len();
+        post(target, &format!("{more}X-Raftwire-Group: 9\r\nContent-Length: {length}"), body)
+    };
+    let (dialect, part) = ("X-Raftwire-Dialect: groups\r\n", "X-Raftwire-Snapshot: 1 0 0\r\n");
+    let stream = good.replacen("Accept-Encoding: gzip\r\n", dialect, 1).into_bytes();
+    seed("groups", 0xf0, &[grouped("/raft", dialect, &message(5)), stream].concat())?;
+    seed("groups-refused", 0, &grouped("/raft", "", &message(1)))?;
+    let parts = ["part", "end", "cancel"].map(|kind| {
+        grouped(&format!("/raftwire/snapshot/{kind}"), &[dialect, part].concat(), &message(1))
+    });
+    seed("groups-parts", 0xf0, &parts.concat())?;
     seed("tls", 0, &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc])?;
     seed("long", 0, format!("GET /{}", "a".repeat(17 << 10)).as_bytes())
 }
@@ -596,6 +611,132 @@ fn logs(seeds: &Seeds) -> Result<()> {
     seeds.write("snap_read", "data", &snapshot.encode(Dialect::V3_7))
 }
 
+/// Adds a stream of groups: alone, and as the body of a response to a transport with groups.
+fn groups(seeds: &Seeds) -> Result<()> {
+    let entry = Entry { term: 2, index: 13, data: Some("put".into()), ..Entry::default() };
+    let append = Message {
+        message_type: MessageType::APP,
+        from: MemberId(300),
+        to: MemberId(u64::MAX),
+        term: 2,
+        log_term: 2,
+        index: 12,
+        entries: vec![entry].into(),
+        ..Message::default()
+    };
+    let of_type = |message_type| Message { message_type, ..append.clone() };
+    let link_heartbeat = Message { message_type: MessageType::HEARTBEAT, ..Message::default() };
+    let messages = [
+        append.clone(),
+        link_heartbeat,
+        Message { log_term: 1, ..append.clone() },
+        of_type(MessageType::PROP),
+        of_type(MessageType::HEARTBEAT),
+    ];
+    let (mut encoder, mut queue) =
+        (groups::Encoder::new(CodecConfig::default()), WriteQueue::new());
+    // The target `stream_receive` blocks group 3.
+    for group in [3, 1 << 40].map(GroupId) {
+        for message in &messages {
+            encoder.encode(group, message, &mut queue)?;
+        }
+    }
+    let bytes = queue.copy_to_bytes(queue.len());
+    let header = vec![0; raftwire::fuzzing::stream_header_bytes()];
+    seeds.write("groups_decode", "all-kinds", &[&header[..], &bytes].concat())?;
+    let chunked = [format!("{:x}\r\n", bytes.len()).as_bytes(), &bytes, b"\r\n0\r\n\r\n"].concat();
+    for stream in [0, 1] {
+        let input = [&[stream, 1, 0xf0, 0, 9], &chunked[..]].concat();
+        seeds.write("stream_receive", &format!("groups-{stream}"), &input)?;
+    }
+    Ok(())
+}
+
+/// Adds choices for snapshots in parts: a whole one, each flaw, an early end, and two at a time.
+fn snapshot_parts(seeds: &Seeds) -> Result<()> {
+    let (open, part, end, cancel) = ([0, 0, 0], [2, 0, 30], [4, 0, 0], [6, 0, 0]);
+    let flaws = [1, 2, 3, 4, 5, 12, 18, 20].map(|flaw| [2, flaw, 30]);
+    for (name, requests) in [
+        ("whole", vec![open, part, part, part, end, end, part]),
+        ("flaws", [&[part, open, part][..], &flaws, &[[2, 0, 0], [2, 0, 99], end]].concat()),
+        ("early", vec![open, [2, 0, 9], end, part, open, [2, 0, 99], cancel, end]),
+        ("two", vec![open, [1, 0, 0], [2, 0, 99], [3, 0, 200], open, [5, 0, 0]]),
+    ] {
+        for has_groups in [0, 1] {
+            let input = [&[has_groups, 7], requests.as_flattened()].concat();
+            seeds.write("snapshot_parts", &format!("{name}-{has_groups}"), &input)?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds requests to a member. Their first byte is the row of the method in the member's table.
+fn member_requests(seeds: &Seeds) -> Result<()> {
+    let field = |tag: u8, body: &[u8]| [&[tag << 3 | 2, body.len() as u8], body].concat();
+    let range = [field(1, b"a"), field(2, b"b"), vec![0x18, 5]].concat();
+    let ops = [1, 2, 3].map(|kind| field(2, &field(kind, &range))).concat();
+    let txn = [field(1, &[8, 1, 0x1a, 1, b'a', 0x20, 3]), field(3, &field(4, &ops)), ops].concat();
+    let watch = field(1, &[field(1, b"a"), field(5, &[0, 1])].concat());
+    // A range of the key `a`, packed with gzip.
+    let packed =
+        b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xe3\x62\x4c\x04\x00\x4b\x3c\x78\xd1\x03\x00\x00\x00";
+    for (name, choices, message) in [
+        ("range", [0, 0], range),
+        ("gzip", [0, 1], packed.to_vec()),
+        ("body", [2, 2], b"\0\0\0\0\x03\x0a\x01a".to_vec()),
+        ("txn", [4, 0], txn),
+        ("watch", [6, 0], watch),
+        ("member-add", [12, 0], field(1, b"http://a:1").repeat(2)),
+    ] {
+        seeds.write("member_grpc", name, &[&choices[..], &message].concat())?;
+    }
+    let txn = r#"{"compare":[{"target":"MOD","key":"YQ==","mod_revision":"1e3"}],
+        "success":[{"requestTxn":{"failure":[{"request_put":{"key":"YQ==","lease":-7}}]}}]}"#;
+    for (name, method, text) in [
+        ("range", 0, r#"{"key":"YQ==","range_end":"Y\ng==","sort_order":"NEW","x":[null]} {"#),
+        ("txn", 4, txn),
+        ("watch", 6, r#"{"create_request":{"key":"","filters":["NOPUT",1],"prev_kv":true}}"#),
+        ("member-add", 12, r#"{"peerURLs":["http://a:1","\"}\u00e4"],"isLearner":true}"#),
+    ] {
+        seeds.write("member_json", name, &[&[method], text.as_bytes()].concat())?;
+    }
+    Ok(())
+}
+
+/// Adds configuration files in YAML, in JSON and in UTF-16.
+fn member_files(seeds: &Seeds) -> Result<()> {
+    let yaml = "name: 'a'\ndata-dir:\nsnapshot-count: 10000\nheartbeat-interval: 100\n\
+        listen-client-urls: [http://localhost:2379, \"unix://b:1\"]\n\
+        initial-cluster: a=http://localhost:2380\nauto-compaction-retention: \"1h\"\n\
+        client-transport-security:\n  auto-tls: true\n  allowed-cn:\n  - c\n\
+        feature-gates: InitialCorruptCheck=true\nlog-outputs: [stderr]\nother: 1 # comment\n";
+    let json = r#"{"name": "a", "grpc-keepalive-timeout": 2e10, "auth-token": "simple",
+        "log-rotation-config-json": "{\"maxsize\": 1}", "cors": "*", "tls-min-version": "TLS1.3"}"#;
+    let utf16: Vec<u8> = "\u{feff}name: a\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    seeds.write("member_config", "yaml", yaml.as_bytes())?;
+    seeds.write("member_config", "json", json.as_bytes())?;
+    seeds.write("member_config", "utf-16", &utf16)
+}
+
+/// Adds requests to a member and files that take the most memory for their length.
+fn member_crowds(seeds: &Seeds) -> Result<()> {
+    let filters = [&[6, 0, 0x0a, 0x83, 0x10, 0x2a, 0x80, 0x10][..], &[1; 2048]].concat();
+    seeds.write("member_grpc", "many-filters", &filters)?;
+    seeds.write("member_grpc", "many-ops", &[vec![4, 0], [0x12, 0].repeat(1025)].concat())?;
+    seeds.write("member_grpc", "many-urls", &[vec![12, 0], [0x0a, 0].repeat(2000)].concat())?;
+    for (name, op) in [("ops", "{}"), ("puts", r#"{"request_put":{"lease":"1e1"}}"#)] {
+        let text = format!("\x04{{\"success\":[{}]}}", vec![op; 129].join(","));
+        seeds.write("member_json", &format!("many-{name}"), text.as_bytes())?;
+    }
+    let above = format!("{{{}: ", "k".repeat(100)).repeat(7);
+    let keys: String = (0..500).map(|key| format!("{key:x}: 1,")).collect();
+    seeds.write(
+        "member_config",
+        "many-keys",
+        format!("{above}{{{keys}{}", "}".repeat(8)).as_bytes(),
+    )
+}
+
 fn main() -> Result<()> {
     let fuzz = Path::new(env!("CARGO_MANIFEST_DIR"));
     let seeds = Seeds { corpus: fuzz.join("corpus") };
@@ -603,6 +744,7 @@ fn main() -> Result<()> {
     crowds(&seeds)?;
     brinks(&seeds)?;
     http_brinks(&seeds)?;
+    member_crowds(&seeds)?;
     if std::env::args().any(|argument| argument == "kept") {
         return Ok(());
     }
@@ -616,5 +758,9 @@ fn main() -> Result<()> {
     logs(&seeds)?;
     databases(&seeds)?;
     http2(&seeds)?;
+    groups(&seeds)?;
+    snapshot_parts(&seeds)?;
+    member_requests(&seeds)?;
+    member_files(&seeds)?;
     choices(&seeds)
 }

@@ -1,7 +1,7 @@
 //! The macro that defines a fuzz target.
 //!
-//! `raftwire::fuzzing` has the bodies of most targets, and `raftwire_testkit::fuzzing` those for
-//! the log.
+//! `raftwire::fuzzing` has the bodies of most targets, `raftwire_testkit::fuzzing` those for
+//! the log, and `raftwire_etcd::fuzzing` those for the member.
 
 mod craft;
 
@@ -30,7 +30,13 @@ pub fn run(name: &str, input: &[u8]) {
     if name == "craft" {
         return craft::lines(input, &env);
     }
-    let mut targets = fuzzing::TARGETS.iter().chain(raftwire_testkit::fuzzing::TARGETS);
-    let (_, body) = targets.find(|(target, _)| *target == name).expect("a fuzz target");
+    let tables = [
+        fuzzing::TARGETS,
+        raftwire_testkit::fuzzing::TARGETS,
+        #[cfg(feature = "member")]
+        raftwire_etcd::fuzzing::TARGETS,
+    ];
+    let (_, body) =
+        tables.into_iter().flatten().find(|(target, _)| *target == name).expect("a fuzz target");
     body(input, &env);
 }

@@ -144,47 +144,59 @@ pub struct Outcome<M = Message> {
 /// The smallest block size, so that frames of small inputs span two blocks.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
-/// Decodes a stream that arrives in pieces of these `sizes`, and calls `take` for each frame.
-pub(super) fn decode_into<M: RaftMessage + Debug + PartialEq>(
-    stream: Stream,
-    config: &CodecConfig,
+/// Receives `bytes` in pieces of these `sizes`, and calls `decode` after each, until it fails.
+///
+/// `decode` takes all complete frames, and returns what its decoder needs next.
+pub(super) fn feed(
     mut bytes: &[u8],
     mut sizes: impl Iterator<Item = usize>,
     now: Instant,
-    mut take: impl FnMut(Frame<M>),
-) -> Outcome<M> {
-    let mut decoder = Decoder::new(stream, config.clone());
+    mut needed: Need,
+    mut decode: impl FnMut(&mut ReceiveBuffer) -> Result<Need, DecodeError>,
+) -> (ReceiveBuffer, Result<(), DecodeError>) {
     let mut received = ReceiveBuffer::new(Pool::new(PoolConfig {
         block_bytes: BLOCK_BYTES,
         ..PoolConfig::default()
     }));
-    let mut failed = None;
-    while !bytes.is_empty() && failed.is_none() {
+    while !bytes.is_empty() {
         let size = sizes.next().unwrap_or(bytes.len()).min(bytes.len());
         let (mut piece, rest) = bytes.split_at(size);
         bytes = rest;
-        while !piece.is_empty() && failed.is_none() {
-            let Ok(Space::Room(mut room)) = received.space(decoder.needed(), now) else {
+        while !piece.is_empty() {
+            let Ok(Space::Room(mut room)) = received.space(needed, now) else {
                 panic!("the input is smaller than the budget");
             };
             let count = room.remaining_mut().min(piece.len());
             assert!(count > 0, "a room has space for at least one byte");
             room.put_slice(&piece[..count]);
             piece.advance(count);
-            loop {
-                match decoder.decode(&mut received) {
-                    Ok(Some(frame)) => take(frame),
-                    Ok(None) => break,
-                    Err(error) => {
-                        failed = Some(error);
-                        break;
-                    }
-                }
+            match decode(&mut received) {
+                Ok(next) => needed = next,
+                Err(error) => return (received, Err(error)),
             }
         }
     }
+    (received, Ok(()))
+}
+
+/// Decodes a stream that arrives in pieces of these `sizes`, and calls `take` for each frame.
+pub(super) fn decode_into<M: RaftMessage + Debug + PartialEq>(
+    stream: Stream,
+    config: &CodecConfig,
+    bytes: &[u8],
+    sizes: impl Iterator<Item = usize>,
+    now: Instant,
+    mut take: impl FnMut(Frame<M>),
+) -> Outcome<M> {
+    let mut decoder = Decoder::new(stream, config.clone());
+    let (mut received, fed) = feed(bytes, sizes, now, decoder.needed(), |received| {
+        while let Some(frame) = decoder.decode(received)? {
+            take(frame);
+        }
+        Ok(decoder.needed())
+    });
     let end = decoder.finish(&received);
-    if let Some(error) = failed {
+    if let Err(error) = fed {
         assert_eq!(end, Err(error), "the decoder keeps returning its error");
         assert_eq!(
             decoder.decode(&mut received),

@@ -43,7 +43,7 @@ pub const fn stream_header_bytes() -> usize {
 /// - Three messages for each possible response, in a list that doubles. There are at most
 ///   [`RESPONSES_MAX`].
 /// - Two blocks, the pool of `Vec`s, and 4 KiB for everything else.
-fn peak_max(bytes: &[u8]) -> usize {
+pub(super) fn peak_max(bytes: &[u8]) -> usize {
     let keys = bytes.iter().filter(|byte| **byte & 0x7f == 14 << 3 | 2).count();
     let responses = 3 * size_of::<Message>() * keys.min(RESPONSES_MAX);
     // A `Vec` and the stamp of its place in the queue.

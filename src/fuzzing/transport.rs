@@ -2,13 +2,15 @@
 
 mod client;
 mod server;
+mod snapshot_parts;
 
 pub(super) use client::{client_connection, stream_receive};
 pub(super) use server::server_connection;
+pub(super) use snapshot_parts::snapshot_parts;
 
-use crate::MemberId;
 use crate::raftpb::Message;
 use crate::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
+use crate::{GroupId, MemberId};
 use std::future::{Future, pending};
 use std::io;
 use std::pin::Pin;
@@ -21,6 +23,12 @@ use tokio::sync::Notify;
 
 const ME: MemberId = MemberId(1);
 const PEER: MemberId = MemberId(2);
+
+/// A choice of at least this value gives the transport groups.
+const WITH_GROUPS: u8 = 0xf0;
+
+/// Received messages with their groups. Without groups, the group is 0.
+type Messages = Vec<(GroupId, Message)>;
 
 /// Returns the runtime of all targets. It has no real sockets.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {

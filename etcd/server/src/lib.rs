@@ -41,6 +41,9 @@ mod bootstrap;
 mod client;
 mod config;
 mod error;
+#[cfg(feature = "__fuzzing")]
+#[doc(hidden)]
+pub mod fuzzing;
 pub mod kv;
 mod member;
 pub mod messages;

@@ -1,10 +1,11 @@
 //! The client's side of a connection.
 //!
-//! For `stream_receive`, the input is four bytes of choices (stream and framing, dialect and mode, limits, and
-//! the sizes of pieces), followed by the body of a response. Properties:
+//! For `stream_receive`, the input is choices (stream and framing, dialect, mode and groups,
+//! limits, and the sizes of pieces), followed by the body of a response. Properties:
 //!
 //! - Messages and end do not depend on how the body is split.
 //! - They are those that the decoder returns for the payload that the naive parser finds.
+//! - A group that is never ready gets no appends and no proposals, and holds back nothing else.
 //! - Memory stays below [`peak_max`].
 //!
 //! For `client_connection`, the input is two bytes of choices (the requests, and the sizes of pieces), followed
@@ -15,28 +16,37 @@
 //! - Messages that were sent as requests are lost if the naive parser finds too few responses, and only then.
 //! - Memory stays below [`peak_max`].
 
-use super::{Dialer, ME, PEER, RUNTIME, Script, Sizes, is_peer_type, sizes_of, within_patience};
+use super::{
+    Dialer, ME, Messages, PEER, RUNTIME, Script, Sizes, WITH_GROUPS, is_peer_type, sizes_of,
+    within_patience,
+};
 use crate::buf::{POOLED_VECS_MAX, Pool, PoolConfig};
 use crate::codec::{CodecConfig, Limits, Mode};
 use crate::fuzzing::codecs::{self, BLOCK_BYTES, Outcome, Stream};
 use crate::fuzzing::env::Env;
+use crate::fuzzing::groups;
 use crate::fuzzing::http::naive::{self, Decoded};
 use crate::fuzzing::input::Input;
 use crate::http::{BodyError, BodyErrorKind, HeadLimits, ResponseHead};
 use crate::raftpb::{Entry, Message, MessageType, RESPONSES_MAX, RaftMessage};
 use crate::transport::{
-    BoxSocket, ConnectionError, Direction, Event, MessageHandler, Transport, TransportConfig,
+    BoxSocket, ConnectionError, Direction, Event, MessageClass, MessageHandler, Transport,
+    TransportConfig,
 };
-use crate::{ClusterId, MemberId};
+use crate::{ClusterId, GroupId, MemberId};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Notify;
+
+/// The group that is never ready.
+const BLOCKED: GroupId = GroupId(3);
 
 /// Keeps the received messages until the stream ends.
 #[derive(Default)]
 struct Receiving {
-    received: Mutex<Vec<Message>>,
+    received: Mutex<Messages>,
     /// Messages are dropped at once.
     is_dropping: bool,
     /// How many sent messages were lost.
@@ -46,10 +56,24 @@ struct Receiving {
 }
 
 impl MessageHandler<Message> for Receiving {
-    fn message(&self, _: MemberId, message: Message) {
+    fn message(&self, from: MemberId, message: Message) {
+        self.group_message(from, GroupId(0), message);
+    }
+
+    fn group_message(&self, _: MemberId, group: GroupId, message: Message) {
         if !self.is_dropping {
-            self.received.lock().unwrap_or_else(PoisonError::into_inner).push(message);
+            self.received.lock().unwrap_or_else(PoisonError::into_inner).push((group, message));
         }
+    }
+
+    fn poll_group_ready(
+        &self,
+        _: MemberId,
+        group: GroupId,
+        _: MessageClass,
+        _: &mut Context<'_>,
+    ) -> Poll<()> {
+        if group == BLOCKED { Poll::Pending } else { Poll::Ready(()) }
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -76,13 +100,14 @@ enum Framing {
 }
 
 impl Framing {
-    fn head(self) -> String {
+    fn head(self, has_groups: bool) -> String {
         let framing = match self {
             Self::Chunked => "Transfer-Encoding: chunked\r\n".to_owned(),
             Self::Length(length) => format!("Content-Length: {length}\r\n"),
             Self::UntilClose => String::new(),
         };
-        format!("HTTP/1.1 200 OK\r\nX-Server-Version: 3.6.0\r\n{framing}\r\n")
+        let dialect = if has_groups { "X-Raftwire-Dialect: groups\r\n" } else { "" };
+        format!("HTTP/1.1 200 OK\r\nX-Server-Version: 3.6.0\r\n{dialect}{framing}\r\n")
     }
 }
 
@@ -90,6 +115,7 @@ struct Case {
     stream: Stream,
     framing: Framing,
     codec: CodecConfig,
+    has_groups: bool,
 }
 
 impl Case {
@@ -102,7 +128,9 @@ impl Case {
         };
         let stream = if choice & 1 == 0 { Stream::MsgAppV2 } else { Stream::Message };
         let dialect = input.dialect();
-        let mode = if input.byte() & 1 == 0 { Mode::Strict } else { Mode::AsEtcd };
+        let choice = input.byte();
+        let has_groups = choice >= WITH_GROUPS;
+        let mode = if choice & 1 == 0 { Mode::Strict } else { Mode::AsEtcd };
         let mut limits = input.limits();
         // The transport rejects larger limits.
         let max = Limits::ETCD_BYTES_MAX;
@@ -110,17 +138,17 @@ impl Case {
         limits.frame_bytes_max = limits.frame_bytes_max.min(max);
         limits.message_bytes_max = limits.message_bytes_max.min(max);
         let codec = CodecConfig { dialect, mode, limits, ..CodecConfig::new(ME, PEER) };
-        Self { stream, framing, codec }
+        Self { stream, framing, codec, has_groups }
     }
 
     /// Receives a body that arrives in pieces of these sizes.
-    fn receive(&self, body: &[u8], sizes: Sizes, is_dropping: bool) -> (Vec<Message>, String) {
-        let input = [self.framing.head().as_bytes(), body].concat();
-        receive(self.stream, &self.codec, input, sizes, is_dropping)
+    fn receive(&self, body: &[u8], sizes: Sizes, is_dropping: bool) -> (Messages, String) {
+        let input = [self.framing.head(self.has_groups).as_bytes(), body].concat();
+        receive(self.stream, &self.codec, self.has_groups, input, sizes, is_dropping)
     }
 
     /// Returns the expected messages and end, if the bytes after the body are not read.
-    fn expected(&self, body: &[u8], env: &Env) -> (Vec<Message>, String, bool) {
+    fn expected(&self, body: &[u8], env: &Env) -> (Messages, String, bool) {
         let (payload, framed) = match self.framing {
             Framing::Chunked => {
                 let Decoded { payload, end } = naive::chunked(body);
@@ -132,9 +160,14 @@ impl Case {
                 _ => (body.to_vec(), Ok(None)),
             },
         };
-        let outcome =
-            codecs::decode_pieces(self.stream, &self.codec, &payload, std::iter::empty(), env.now);
-        let Outcome { frames, end: decoded, .. } = outcome;
+        let whole = std::iter::empty();
+        let (frames, decoded) = if self.has_groups {
+            groups::decode(&self.codec, &payload, whole, env)
+        } else {
+            let Outcome { frames, end, .. } =
+                codecs::decode_pieces(self.stream, &self.codec, &payload, whole, env.now);
+            (frames.into_iter().map(|frame| (GroupId(0), frame)).collect(), end.map(drop))
+        };
         let truncated = BodyError { kind: BodyErrorKind::Truncated, offset: body.len() as u64 };
         let end = match (decoded, framed) {
             (Err(error), _) if error.kind != crate::error::DecodeErrorKind::Truncated => {
@@ -143,21 +176,26 @@ impl Case {
             (_, Err(error)) => ConnectionError::Body(error),
             (_, Ok(None)) => ConnectionError::Body(truncated),
             (Err(error), Ok(Some(_))) => ConnectionError::Decode(error),
-            (Ok(_), Ok(Some(_))) => ConnectionError::Closed,
+            (Ok(()), Ok(Some(_))) => ConnectionError::Closed,
         };
         let has_rest = matches!(framed, Ok(Some(len)) if len < body.len());
-        let travels = |message: &Message| {
-            !message.head().is_link_heartbeat() && message.to == ME && is_peer_type(message)
+        let travels = |(group, message): &(GroupId, Message)| {
+            let may_wait = matches!(message.message_type, MessageType::APP | MessageType::PROP);
+            !message.head().is_link_heartbeat()
+                && (message.to == ME || self.has_groups)
+                && is_peer_type(message)
+                && (*group != BLOCKED || !may_wait)
         };
-        let messages = frames.into_iter().map(|frame| frame.message).filter(travels).collect();
-        (messages, format!("{end:?}"), has_rest)
+        let messages = frames.into_iter().map(|(group, frame)| (group, frame.message));
+        (messages.filter(travels).collect(), format!("{end:?}"), has_rest)
     }
 }
 
 /// Returns a transport that dials these sockets, the last first.
-fn dialing(codec: &CodecConfig, sockets: Vec<BoxSocket>) -> Transport<Message> {
+fn dialing(codec: &CodecConfig, has_groups: bool, sockets: Vec<BoxSocket>) -> Transport<Message> {
     let mut config = TransportConfig::new(ME, ClusterId(7));
     config.codec = codec.clone();
+    config.has_groups = has_groups;
     config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
     config.dial = Some(Arc::new(Dialer(Mutex::new(sockets))));
     // Once there are no more sockets, dialing takes this long.
@@ -177,10 +215,11 @@ fn silent() -> BoxSocket {
 fn receive(
     stream: Stream,
     codec: &CodecConfig,
+    has_groups: bool,
     response: Vec<u8>,
     sizes: Sizes,
     is_dropping: bool,
-) -> (Vec<Message>, String) {
+) -> (Messages, String) {
     let raft = Arc::new(Receiving { is_dropping, ..Receiving::default() });
     let path = match stream {
         Stream::MsgAppV2 => "GET /raft/stream/msgapp/1 ",
@@ -192,7 +231,7 @@ fn receive(
         Stream::MsgAppV2 => vec![silent(), script],
         Stream::Message => vec![script, silent()],
     };
-    let transport = dialing(codec, sockets);
+    let transport = dialing(codec, has_groups, sockets);
     transport.start(raft.clone(), RUNTIME.handle()).expect("it was not started");
     RUNTIME.block_on(async {
         within_patience(raft.has_ended.notified()).await;
@@ -247,7 +286,7 @@ fn post(count: usize, responses: &[u8], sizes: Sizes) -> usize {
     let raft = Arc::new(Receiving::default());
     let script = Box::new(Script::new(responses.to_vec(), sizes, Some("POST /raft ")));
     // The readers of the streams connect first.
-    let transport = dialing(&CodecConfig::default(), vec![script, silent(), silent()]);
+    let transport = dialing(&CodecConfig::default(), false, vec![script, silent(), silent()]);
     transport.start(raft.clone(), RUNTIME.handle()).expect("it was not started");
     let message = Message {
         message_type: MessageType::HEARTBEAT,
@@ -297,7 +336,9 @@ pub(in crate::fuzzing) fn client_connection(input: &[u8], env: &Env) {
     let cuts = input.sizes();
     let bytes = input.rest();
     let run = |sizes| match count {
-        0 => receive(Stream::Message, &CodecConfig::default(), bytes.to_vec(), sizes, false).1,
+        0 => {
+            receive(Stream::Message, &CodecConfig::default(), false, bytes.to_vec(), sizes, false).1
+        }
         _ => post(count, bytes, sizes).to_string(),
     };
 

@@ -1,17 +1,20 @@
 //! The server's side of a connection.
 //!
-//! The input is two bytes of choices (limits, and the sizes of pieces), followed by what a client sends.
-//! Properties:
+//! The input is two bytes of choices (limits or groups, and the sizes of pieces), followed by what a client
+//! sends. Properties:
 //!
 //! - The responses do not depend on how the input is split. There is one exception: bytes that directly follow
 //!   a request for a stream refuse the request, and later bytes end the stream.
 //! - The naive parser finds as many requests as there are responses, and the same bodies. Each response is
 //!   well-formed and complete. Nothing follows the one that ends the connection.
 //! - A stream opens only for a request that names the cluster, the members and a kind of stream.
-//! - The handler receives exactly the valid messages, each once.
+//! - The handler receives exactly the valid messages, each once and for its group.
 //! - Memory stays below [`peak_max`].
 
-use super::{Dialer, ME, PEER, RUNTIME, Script, Sizes, is_peer_type, sizes_of, within_patience};
+use super::{
+    Dialer, ME, Messages, PEER, RUNTIME, Script, Sizes, WITH_GROUPS, is_peer_type, sizes_of,
+    within_patience,
+};
 use crate::buf::{Pool, PoolConfig};
 use crate::codec::CodecConfig;
 use crate::fuzzing::codecs::{self, BLOCK_BYTES, Stream};
@@ -21,9 +24,10 @@ use crate::fuzzing::input::Input;
 use crate::http::{HeadLimits, RequestHead, ResponseHead};
 use crate::raftpb::Message;
 use crate::transport::{
-    HttpHandler, HttpRequest, HttpResponse, ResponseFuture, StreamKind, Transport, TransportConfig,
+    HttpHandler, HttpRequest, HttpResponse, MessageHandler, ResponseFuture, StreamKind, Transport,
+    TransportConfig,
 };
-use crate::{ClusterId, MemberId};
+use crate::{ClusterId, GroupId, MemberId};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 const REMOVED: MemberId = MemberId(0xdead);
@@ -42,22 +46,38 @@ impl HttpHandler for Echo {
     }
 }
 
+/// Keeps the received messages.
+#[derive(Default)]
+struct Inbox(Mutex<Messages>);
+
+impl MessageHandler<Message> for Inbox {
+    fn message(&self, from: MemberId, message: Message) {
+        self.group_message(from, GroupId(0), message);
+    }
+
+    fn group_message(&self, _: MemberId, group: GroupId, message: Message) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((group, message));
+    }
+}
+
 /// A member that accepts connections. They do not change its state.
 struct Server {
     limits: HeadLimits,
     codec: CodecConfig,
+    has_groups: bool,
     transport: Transport<Message>,
-    received: Arc<Mutex<Vec<Message>>>,
+    received: Arc<Inbox>,
 }
 
-/// A server for each choice of limits.
-static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
+/// A server for each choice of limits, and then one with groups.
+static SERVERS: LazyLock<[Server; 4]> = LazyLock::new(|| {
     let limits = HeadLimits::default();
     let small = HeadLimits { bytes_max: 512, headers_max: 8 };
     let large = HeadLimits { bytes_max: usize::MAX, ..limits };
-    [limits, small, large].map(|limits| {
+    [(limits, false), (small, false), (large, false), (limits, true)].map(|(limits, has_groups)| {
         let mut config = TransportConfig::new(ME, CLUSTER.parse().unwrap_or(ClusterId(0)));
         config.head = limits;
+        config.has_groups = has_groups;
         config.http_handler = Some(Arc::new(Echo));
         config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
         config.dial = Some(Arc::new(Dialer(Mutex::default())));
@@ -65,13 +85,9 @@ static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
         let transport = Transport::new(config).expect("the settings are valid");
         transport.add_peer(PEER, &[]).expect("it is another member");
         transport.remove_peer(REMOVED);
-        let received = Arc::new(Mutex::new(Vec::new()));
-        let list = received.clone();
-        let receive = move |_, message| {
-            list.lock().unwrap_or_else(PoisonError::into_inner).push(message);
-        };
-        transport.start(Arc::new(receive), RUNTIME.handle()).expect("it was not started");
-        Server { limits, codec, transport, received }
+        let received = Arc::new(Inbox::default());
+        transport.start(received.clone(), RUNTIME.handle()).expect("it was not started");
+        Server { limits, codec, has_groups, transport, received }
     })
 });
 
@@ -86,13 +102,13 @@ fn peak_max(bytes: &[u8]) -> usize {
 
 impl Server {
     /// Returns the responses to `input`, and the received messages.
-    fn serve(&self, input: &[u8], sizes: Sizes) -> (Vec<u8>, Vec<Message>) {
+    fn serve(&self, input: &[u8], sizes: Sizes) -> (Vec<u8>, Messages) {
         let script = Script::new(input.to_vec(), sizes, None);
         let played = script.played.clone();
         self.transport.accept(Box::new(script), None).expect("it never stops");
         RUNTIME.block_on(within_patience(played.is_dropped.notified()));
         let mut written = played.written.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut received = self.received.0.lock().unwrap_or_else(PoisonError::into_inner);
         (std::mem::take(&mut written), std::mem::take(&mut received))
     }
 
@@ -101,16 +117,22 @@ impl Server {
         Answers { responses: responses(&written, asked), messages }
     }
 
-    /// Returns the message in the body of a request, if the member must accept it.
-    fn message(&self, request: &Request) -> Option<Message> {
+    /// Returns the message in the body of a request with its group, if the member must accept it.
+    fn message(&self, request: &Request) -> Option<(GroupId, Message)> {
         let bytes = [&(request.body.len() as u64).to_be_bytes()[..], &request.body].concat();
         let (none, now) = (std::iter::empty(), tokio::time::Instant::now().into_std());
         let found = codecs::decode_pieces(Stream::Message, &self.codec, &bytes, none, now);
         let message: Message = found.frames.into_iter().next()?.message;
         let from = request.head.headers.get("X-Server-From").unwrap_or_default();
         let from = std::str::from_utf8(from).ok().and_then(|from| from.parse().ok());
-        let is_removed = message.from == REMOVED || from == Some(REMOVED);
-        (message.to == ME && is_peer_type(&message) && !is_removed).then_some(message)
+        let group = request.head.headers.get("X-Raftwire-Group").unwrap_or(b"0");
+        let group = std::str::from_utf8(group).ok()?.parse().ok()?;
+        let is_addressed = match self.has_groups {
+            true => from.is_some(),
+            false => message.to == ME && message.from != REMOVED && group == GroupId(0),
+        };
+        (is_addressed && is_peer_type(&message) && from != Some(REMOVED))
+            .then_some((group, message))
     }
 }
 
@@ -124,7 +146,7 @@ struct Response {
 #[derive(Debug)]
 struct Answers {
     responses: Vec<Response>,
-    messages: Vec<Message>,
+    messages: Messages,
 }
 
 impl Response {
@@ -206,6 +228,10 @@ impl Request {
         self.head.headers.get(name) == Some(value.as_bytes())
     }
 
+    fn has_dialect_of(&self, server: &Server) -> bool {
+        self.head.headers.get("X-Raftwire-Dialect") == server.has_groups.then_some(b"groups")
+    }
+
     /// Whether the request names everything that a stream needs.
     fn may_open(&self) -> bool {
         let major = self.head.headers.get("X-Server-Version").and_then(|text| text.first());
@@ -230,7 +256,6 @@ impl Request {
             && self.has("X-Etcd-Cluster-Id", CLUSTER)
             && self.has("X-Min-Cluster-Version", "3.0.0")
             && self.has("X-Server-Version", "3.4.23")
-            && self.head.headers.get("X-Raftwire-Dialect").is_none()
     }
 }
 
@@ -266,7 +291,7 @@ fn requests(mut input: &[u8], limits: &HeadLimits) -> (Vec<Request>, bool) {
 fn check(server: &Server, request: &Request, response: &Response) {
     let status = response.head.status;
     if response.opens_stream() {
-        return assert!(request.may_open(), "{request:?}");
+        return assert!(request.may_open() && request.has_dialect_of(server), "{request:?}");
     }
     assert!(request.is_whole || response.is_last(), "the rest of the body is not a request");
     let is_echo = response.head.headers.get(ECHO).is_some();
@@ -275,7 +300,7 @@ fn check(server: &Server, request: &Request, response: &Response) {
         assert!(request.head.method == "HEAD" || response.body == request.body, "{request:?}");
     }
     assert!(is_echo || request.path() != "/echo" || !request.is_whole, "{response:?}");
-    if request.is_message() {
+    if request.is_message() && request.has_dialect_of(server) {
         let is_accepted = request.is_whole && server.message(request).is_some();
         assert_eq!(status == 204, is_accepted, "{request:?} {response:?}");
     }
@@ -285,11 +310,16 @@ fn check(server: &Server, request: &Request, response: &Response) {
 
 pub(in crate::fuzzing) fn server_connection(input: &[u8], env: &Env) {
     let mut input = Input(input);
-    let server = &SERVERS[usize::from(input.byte()) % SERVERS.len()];
+    let choice = input.byte();
+    let server = &SERVERS[usize::from(if choice >= WITH_GROUPS { 3 } else { choice % 3 })];
     let cuts = input.sizes();
     let bytes = input.rest();
 
     let (requests, is_wrong) = requests(bytes, &server.limits);
+    // An open snapshot would outlive the connection. The target `snapshot_parts` covers it.
+    if requests.iter().any(|request| request.path().ends_with("/raftwire/snapshot/open")) {
+        return;
+    }
     let answers = |sizes| server.answers(bytes, sizes, &requests);
     let whole = answers(sizes_of(std::iter::empty()));
     let bytewise = answers(sizes_of(std::iter::repeat(1)));
@@ -320,7 +350,9 @@ pub(in crate::fuzzing) fn server_connection(input: &[u8], env: &Env) {
         assert_eq!(bytewise.responses.len(), requests.len(), "each request is answered");
     }
     let accepted = requests.iter().zip(&bytewise.responses);
-    let accepted = accepted.filter(|(_, response)| response.head.status == 204);
+    let accepted = accepted.filter(|(request, response)| {
+        response.head.status == 204 && !request.path().ends_with("/raftwire/snapshot/cancel")
+    });
     let messages: Vec<_> = accepted.filter_map(|(request, _)| server.message(request)).collect();
     assert_eq!(bytewise.messages, messages, "each accepted message is delivered once");
 

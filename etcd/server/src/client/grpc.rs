@@ -39,7 +39,7 @@ pub(super) fn read_fields<'a>(
 }
 
 /// Returns the only request of a call.
-pub(super) fn one_request(
+pub(crate) fn one_request(
     body: Bytes,
     encoding: &Encoding,
     bytes_max: usize,
@@ -80,7 +80,7 @@ fn unwrap(mut body: Bytes, encoding: &Encoding, bytes_max: usize) -> Result<Byte
 }
 
 /// Returns how many bytes [`unwrap`] keeps at most after it has unpacked a message.
-pub(super) fn unpacked_bytes(body: &[u8], bytes_max: usize) -> usize {
+pub(crate) fn unpacked_bytes(body: &[u8], bytes_max: usize) -> usize {
     match body.get(PREFIX_BYTES..) {
         Some(packed) if body.starts_with(&[1]) && announced_bytes(body) == Some(body.len()) => {
             unpacked_bytes_max(packed, bytes_max)

@@ -13,7 +13,7 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// The value of `grpc-encoding`. Each message has a flag that tells whether it is compressed that way.
 #[derive(Clone, Debug, Default)]
-pub(super) enum Encoding {
+pub(crate) enum Encoding {
     #[default]
     Identity,
     Gzip,

@@ -30,3 +30,9 @@ pub(crate) use accept::{Acceptor, Port};
 pub(crate) use grpc::status;
 pub(crate) use http::Serves;
 pub(crate) use listener::Clients;
+#[cfg(feature = "__fuzzing")]
+pub(crate) use {
+    gateway::{JsonWriter, Scanner, from_json},
+    grpc::{one_request, unpacked_bytes},
+    gzip::Encoding,
+};

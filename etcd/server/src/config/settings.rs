@@ -42,7 +42,7 @@ impl Settings {
         Self::read(args, std::env::vars_os())
     }
 
-    pub(super) fn read(
+    pub(crate) fn read(
         args: impl Iterator<Item = OsString>,
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<Self, clap::Error> {

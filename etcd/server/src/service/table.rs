@@ -46,6 +46,9 @@ pub(crate) struct Method {
     pub(super) priority: Priority,
     /// Checks the caller, decodes the requests, calls the function of the service, and encodes the responses.
     pub(super) run: Run,
+    /// Decodes a request, and encodes it again.
+    #[cfg(feature = "__fuzzing")]
+    pub(crate) recode: fn(bytes::Bytes) -> Result<Vec<u8>, Error>,
     /// Asserts that the types of the request and of the response match their descriptors.
     #[cfg(test)]
     pub(super) assert_types: [fn(&prost_reflect::MessageDescriptor); 2],
@@ -104,6 +107,11 @@ macro_rules! methods {
                 let function = |request| services.$field.$function(&caller, request);
                 methods!(@$kind function, input, $request, $response)
             }),
+            #[cfg(feature = "__fuzzing")]
+            recode: |message| {
+                <$request as super::decode::Request<$request>>::from_client(message)
+                    .map(|request| prost::Message::encode_to_vec(&request))
+            },
             #[cfg(test)]
             assert_types: {
                 use crate::messages::tests::assert_matches;
@@ -240,7 +248,7 @@ const METHODS: &[Method] = methods! {
 pub(crate) struct MethodId(usize);
 
 impl MethodId {
-    pub(super) fn all() -> impl Iterator<Item = Self> {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         (0..METHODS.len()).map(Self)
     }
 

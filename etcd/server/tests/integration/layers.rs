@@ -26,7 +26,7 @@ fn code() -> Vec<(usize, PathBuf, String)> {
     let (source, mut code) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
     for file in files(&source) {
         let top = file.strip_prefix(&source).unwrap().iter().next().unwrap().to_str().unwrap();
-        if ["lib.rs", "main.rs"].contains(&top) || file.ends_with("tests.rs") {
+        if ["lib.rs", "main.rs", "fuzzing.rs"].contains(&top) || file.ends_with("tests.rs") {
             continue;
         }
         let layer = layers().iter().position(|it| *it == top.trim_end_matches(".rs"));

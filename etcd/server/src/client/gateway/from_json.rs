@@ -16,7 +16,7 @@ const CAUSE_CHARS_MAX: usize = 200;
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
 /// Converts one object. `serde_json` limits its depth to 128.
-pub(super) fn from_json(message: &MessageDescriptor, text: &[u8]) -> Result<Bytes, Error> {
+pub(crate) fn from_json(message: &MessageDescriptor, text: &[u8]) -> Result<Bytes, Error> {
     let mut json = Deserializer::from_slice(text);
     let request = DynamicMessage::deserialize_with_options(message.clone(), &mut json, &OPTIONS);
     let request = request.or_else(|error| {

@@ -22,6 +22,8 @@ mod websocket;
 
 pub(super) use requests::{Chunks, chunks, drain};
 pub(super) use session::{Gateway, Session};
+#[cfg(feature = "__fuzzing")]
+pub(crate) use {from_json::from_json, requests::Scanner, to_json::JsonWriter};
 
 use crate::service::MethodId;
 use failure::Failure;

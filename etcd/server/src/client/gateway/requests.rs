@@ -149,16 +149,16 @@ fn invalid(cause: &str) -> Error {
 
 /// Finds the end of an object, without checking it. `serde_json` would have to begin anew after each chunk.
 #[derive(Default)]
-struct Scanner {
+pub(crate) struct Scanner {
     depth: usize,
-    items: usize,
+    pub(crate) items: usize,
     is_in_string: bool,
     is_escaped: bool,
 }
 
 impl Scanner {
     /// Takes the next byte, and returns whether the object ends with it.
-    const fn is_last(&mut self, byte: u8) -> bool {
+    pub(crate) const fn is_last(&mut self, byte: u8) -> bool {
         match byte {
             _ if self.is_escaped => self.is_escaped = false,
             b'"' => self.is_in_string = !self.is_in_string,

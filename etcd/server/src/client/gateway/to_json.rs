@@ -23,12 +23,12 @@ pub(super) type Mismatch = Box<dyn std::error::Error + Send + Sync>;
 
 /// Converts the responses of one call.
 #[derive(Debug)]
-pub(super) struct JsonWriter {
+pub(crate) struct JsonWriter {
     message: MessageDescriptor,
     /// Whether each response is a line of the form `{"result":...}`.
     is_stream: bool,
     /// The bytes that were not converted. They end after a field of a response.
-    pub(super) input: Bytes,
+    pub(crate) input: Bytes,
     /// The long messages that have begun, the outermost first.
     levels: Vec<Level>,
     output: Vec<u8>,
@@ -44,7 +44,7 @@ struct Level {
 }
 
 impl JsonWriter {
-    pub(super) const fn new(message: MessageDescriptor, is_stream: bool) -> Self {
+    pub(crate) const fn new(message: MessageDescriptor, is_stream: bool) -> Self {
         Self { message, is_stream, input: Bytes::new(), levels: Vec::new(), output: Vec::new() }
     }
 
@@ -54,7 +54,7 @@ impl JsonWriter {
     }
 
     /// Converts the input, or the beginning of a long one.
-    pub(super) fn write(&mut self) -> Result<Bytes, Mismatch> {
+    pub(crate) fn write(&mut self) -> Result<Bytes, Mismatch> {
         while !self.input.is_empty() && self.output.len() < PART_BYTES {
             match self.levels.last() {
                 Some(level) => self.write_field(&level.message.clone())?,

@@ -78,7 +78,8 @@ fn read_key<K>(
     algorithm: Algorithm,
     parse: fn(&[u8], Algorithm) -> KeyResult<K>,
 ) -> Result<Option<K>, String> {
-    let Some(file) = file else { return Ok(None) };
+    // A fuzzer must not read the files that its input names.
+    let Some(file) = file.filter(|_| !cfg!(fuzzing)) else { return Ok(None) };
     let bytes = fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let key = parse(&bytes, algorithm);
     key.map(Some).map_err(|error| format!("{file} has no key for {algorithm:?} ({error}). Check its type and curve, and remove any passphrase"))

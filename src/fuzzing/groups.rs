@@ -1,0 +1,111 @@
+//! The fuzz target for the stream of groups.
+//!
+//! The input is the header of the other stream targets, followed by the stream. Properties:
+//!
+//! - The frames, their groups and the end do not depend on how the stream is split.
+//! - The frames cover the stream without gaps. An error lies after the last frame.
+//! - The decoded messages can be encoded, and decode to the same messages of the same groups.
+//! - Memory stays below [`peak_max`].
+
+use super::carried::written;
+use super::codecs;
+use super::decode::{config, peak_max};
+use super::env::Env;
+use super::input::Input;
+use crate::GroupId;
+use crate::buf::WriteQueue;
+use crate::codec::{CodecConfig, Frame, FrameKind, Limits, groups};
+use crate::error::{DecodeError, EncodeErrorKind};
+use crate::raftpb::{Message, MessageType};
+use bytes::Buf;
+use std::iter::{empty, repeat};
+
+type Decoded = (Vec<(GroupId, Frame<Message>)>, Result<(), DecodeError>);
+
+pub(super) fn stream(input: &[u8], env: &Env) {
+    let mut input = Input(input);
+    let config = config(&mut input);
+    let cuts = input.sizes();
+    let bytes = input.rest();
+
+    let whole = decode(&config, bytes, empty(), env);
+    assert_eq!(whole, decode(&config, bytes, repeat(1), env), "whole, and byte by byte");
+    assert_eq!(whole, decode(&config, bytes, cuts, env), "whole, and in pieces");
+    let (frames, end) = whole;
+    let mut offset = 0;
+    for (_, frame) in &frames {
+        assert_eq!(frame.offset, offset, "frames have no gaps");
+        offset += frame.len;
+    }
+    match end {
+        Ok(()) => assert_eq!(offset, bytes.len() as u64, "the whole stream is decoded"),
+        Err(error) => assert!((offset..=bytes.len() as u64).contains(&error.offset), "{error}"),
+    }
+    for size in [bytes.len().max(1), 1] {
+        let peak = (env.peak_of)(&mut || {
+            assert_eq!(decode_into(&config, bytes, repeat(size), env, |_, _| {}), end);
+        });
+        let max = peak_max(bytes);
+        assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", bytes.len());
+    }
+    let unlimited = CodecConfig { limits: Limits::default(), ..config };
+    for (group, frame) in &frames {
+        survives_encoding(&unlimited, *group, frame, env);
+    }
+}
+
+/// Decodes a stream that arrives in pieces of these `sizes` and is then closed.
+pub(super) fn decode(
+    config: &CodecConfig,
+    bytes: &[u8],
+    sizes: impl Iterator<Item = usize>,
+    env: &Env,
+) -> Decoded {
+    let mut frames = Vec::new();
+    let end = decode_into(config, bytes, sizes, env, |group, frame| frames.push((group, frame)));
+    (frames, end)
+}
+
+fn decode_into(
+    config: &CodecConfig,
+    bytes: &[u8],
+    sizes: impl Iterator<Item = usize>,
+    env: &Env,
+    mut take: impl FnMut(GroupId, Frame<Message>),
+) -> Result<(), DecodeError> {
+    let mut decoder = groups::Decoder::new(config.clone());
+    let (mut received, fed) = codecs::feed(bytes, sizes, env.now, decoder.needed(), |received| {
+        while let Some(frame) = decoder.decode(received)? {
+            take(decoder.group(), frame);
+        }
+        Ok(decoder.needed())
+    });
+    let end = decoder.finish(&received);
+    if let Err(error) = fed {
+        let again = decoder.decode(&mut received).map(drop);
+        assert_eq!([end, again], [Err(error); 2], "the decoder keeps returning its error");
+    }
+    end
+}
+
+fn survives_encoding(config: &CodecConfig, group: GroupId, frame: &Frame<Message>, env: &Env) {
+    let (message, mut queue) = (&frame.message, WriteQueue::new());
+    let kind = match groups::Encoder::new(config.clone()).encode(group, message, &mut queue) {
+        Ok(kind) => kind,
+        // As on the message stream, only the encoder checks the entries of a whole `MsgApp`.
+        Err(error) => {
+            let is_whole_app =
+                (frame.kind, message.message_type) == (FrameKind::Message, MessageType::APP);
+            let is_about_size = matches!(error.kind, EncodeErrorKind::Limit { .. });
+            return assert!(is_whole_app && !is_about_size && queue.is_empty(), "{error}");
+        }
+    };
+    let (frames, end) = decode(config, &queue.copy_to_bytes(queue.len()), empty(), env);
+    let ([(found_group, found)], Ok(())) = (&frames[..], end) else {
+        panic!("one message decodes to {frames:?}, {end:?}");
+    };
+    assert_eq!(found.kind, kind);
+    if kind != FrameKind::LinkHeartbeat {
+        assert_eq!((*found_group, &found.message), (group, &written(message, config.dialect)));
+    }
+}
