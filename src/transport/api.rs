@@ -2,12 +2,12 @@
 
 use super::accept::{Listener, accept_connections, serve_connection};
 use super::config::SNAPSHOT_RATE_MIN;
-use super::context::{Spawn, TaskContext};
+use super::context::{Starter, TaskContext};
 use super::peer::Peer;
 use super::peers::Peers;
 use super::probe::Prober;
 use super::receive::StreamReader;
-use super::remotes::keep_remotes;
+use super::remotes::remove_unused_remotes;
 use super::send::{Close, Pacer, PipelineLane, PipelineWriter, Sending, SnapshotRequest};
 use super::stats::PeerStats;
 use super::url::UrlPicker;
@@ -156,19 +156,19 @@ impl<M: TransportMessage> Transport<M> {
         }
         // No task must keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
-        let spawn: Spawn = Box::new(move |task| {
-            let _ = tasks.upgrade().map(|tasks| tasks.state().spawn(|_| task));
-        });
+        let same_tasks = tasks.clone();
+        let starter = Starter {
+            task: Box::new(move |task| _ = tasks.upgrade().map(|it| it.state().spawn(|_| task))),
+            writers: Box::new(move |remote| {
+                _ = same_tasks.upgrade().map(|it| it.state().spawn_pipeline(&remote))
+            }),
+        };
         let (peers, pacer) = (self.peers.clone(), self.pacer.clone());
-        let context = TaskContext::new(self.config.clone(), peers, pacer, handler, spawn);
+        let context = TaskContext::new(self.config.clone(), peers, pacer, handler, starter);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
         self.peers.remotes().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
-        let tasks = Arc::downgrade(&self.tasks);
-        let start = move |remote: &Arc<Peer>| {
-            tasks.upgrade().ok_or(TransportError::Stopped)?.state().spawn_pipeline(remote)
-        };
-        let task = state.spawn(|context| keep_remotes(context.peers.clone(), start))?;
+        let task = state.spawn(|context| remove_unused_remotes(context.peers.clone()))?;
         state.services.push(task);
         Ok(())
     }
@@ -545,7 +545,7 @@ struct Tasks<M> {
 struct TaskState<M> {
     phase: Phase<M>,
     tasks: JoinSet<()>,
-    /// The tasks that accept connections, and the one that keeps the remotes.
+    /// The tasks that accept connections, and the one that removes unused remotes.
     services: Vec<AbortHandle>,
     /// The tasks that dial the peers, to receive their streams and to probe them.
     readers: BTreeMap<MemberId, [AbortHandle; 3]>,

@@ -22,8 +22,14 @@ use tokio::sync::Semaphore;
 /// How often a reader asks for memory while the pool has none.
 pub(crate) const MEMORY_RETRY: Duration = Duration::from_millis(1);
 
-/// Runs a future as a task of the transport. Drops it if the transport has stopped.
-pub(crate) type Spawn = Box<dyn Fn(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + Sync>;
+type Start<T> = Box<dyn Fn(T) + Send + Sync>;
+
+/// Starts tasks of the transport, unless it has stopped.
+pub(crate) struct Starter {
+    pub(crate) task: Start<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Starts the writers of a remote.
+    pub(crate) writers: Start<Arc<Peer>>,
+}
 
 /// The context that all tasks of a running transport share.
 pub(crate) struct TaskContext<M> {
@@ -44,7 +50,7 @@ pub(crate) struct TaskContext<M> {
     pub(crate) pacer: Arc<Pacer>,
     /// How many snapshots this member has begun to send.
     pub(crate) snapshots_begun: AtomicU64,
-    pub(crate) spawn: Spawn,
+    pub(crate) starter: Starter,
     /// The time for TLS handshakes with unknown addresses.
     #[cfg(feature = "tls")]
     pub(crate) strangers_share: super::accept::CpuShare,
@@ -66,7 +72,7 @@ impl<M: 'static> TaskContext<M> {
         peers: Arc<Peers>,
         pacer: Arc<Pacer>,
         handler: Arc<dyn MessageHandler<M>>,
-        spawn: Spawn,
+        starter: Starter,
     ) -> Self {
         let dial = config.dial.clone().unwrap_or_else(|| {
             let dial = TcpDial::new(config.socket, config.timeouts.connect);
@@ -84,7 +90,7 @@ impl<M: 'static> TaskContext<M> {
             parted_snapshots: PartedSnapshots::default(),
             pacer,
             snapshots_begun: AtomicU64::new(0),
-            spawn,
+            starter,
             config,
             peers,
             handler,

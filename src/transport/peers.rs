@@ -10,7 +10,6 @@ use crate::raftpb::RaftMessage;
 use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tokio::sync::Notify;
 
 /// All peers and remotes, and the members that were removed from the cluster.
 #[derive(Debug, Default)]
@@ -20,8 +19,6 @@ pub(crate) struct Peers {
     pub(crate) unknown_requests: StreamCounters,
     /// Counts the snapshots from senders that are not peers.
     pub(crate) unknown_snapshots: Arc<SnapshotCounters>,
-    /// Notified when the sender of a request becomes a remote.
-    pub(crate) remote_learned: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -177,7 +174,6 @@ impl Peers {
         };
         members.remotes.push(Remote::new(id, urls, config, true));
         drop(members);
-        self.remote_learned.notify_one();
         if let Some(unused) = unused {
             unused.peer.close(Close::AtOnce);
         }

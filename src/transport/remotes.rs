@@ -6,16 +6,15 @@
 //! Source: etcd `rafthttp/{remote,http}.go`. etcd keeps all remotes until it stops, and panics at an invalid
 //! address.
 
+use super::PeerUrl;
 use super::context::TaskContext;
 use super::identity::{PEER_URLS, SERVER_FROM};
-use super::peer::Peer;
 use super::peers::Peers;
-use super::{PeerUrl, TransportError};
 use crate::MemberId;
 use crate::http::Headers;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::sleep;
 
 /// A learned remote is removed once it has accepted no message for this long.
 const UNUSED: Duration = Duration::from_secs(60);
@@ -23,22 +22,11 @@ const UNUSED: Duration = Duration::from_secs(60);
 /// How many addresses a member may have.
 const URLS_MAX: usize = 16;
 
-/// Starts the writers of learned remotes with `start`, and removes unused ones.
-///
-/// Returns once `start` fails.
-pub(crate) async fn keep_remotes(
-    peers: Arc<Peers>,
-    start: impl Fn(&Arc<Peer>) -> Result<(), TransportError>,
-) {
-    let mut next_check = Instant::now() + UNUSED;
+/// Removes the learned remotes that are not used.
+pub(crate) async fn remove_unused_remotes(peers: Arc<Peers>) {
     loop {
-        if peers.remotes().iter().try_for_each(&start).is_err() {
-            return;
-        }
-        if timeout_at(next_check, peers.remote_learned.notified()).await.is_err() {
-            peers.remove_unused_remotes();
-            next_check += UNUSED;
-        }
+        sleep(UNUSED).await;
+        peers.remove_unused_remotes();
     }
 }
 
@@ -51,6 +39,8 @@ impl<M: 'static> TaskContext<M> {
         let urls = headers.get(PEER_URLS).and_then(parse_urls);
         if let Some(urls) = urls.filter(|_| self.identity.has_dialect_of(headers)) {
             self.peers.learn_remote(from, &urls, &self.config);
+            // The handler may answer the request before any other task runs.
+            self.peers.receiver(from).into_iter().for_each(&self.starter.writers);
         }
     }
 }

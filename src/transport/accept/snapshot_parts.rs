@@ -118,7 +118,7 @@ fn open<M: TransportMessage>(
     let input = Input { bytes: 0, checksum: 0, parts }.into();
     context.parted_snapshots.insert(key, Parted { input, outcome });
     let shared = context.clone();
-    (context.spawn)(Box::pin(async move {
+    (context.starter.task)(Box::pin(async move {
         let joined = JoinedParts { waiting, current: Bytes::new(), has_ended: false };
         let timeouts = &shared.config.timeouts;
         let incoming = Incoming {
@@ -182,7 +182,7 @@ impl AsyncRead for JoinedParts {
         room: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.current.is_empty() && !self.has_ended {
-            let canceled = || io::Error::new(io::ErrorKind::ConnectionAborted, "it was canceled");
+            let canceled = || io::Error::new(io::ErrorKind::UnexpectedEof, "it was canceled");
             self.current = ready!(self.waiting.poll_recv(cx)).ok_or_else(canceled)?;
             self.has_ended = self.current.is_empty();
         }

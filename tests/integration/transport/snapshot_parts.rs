@@ -184,8 +184,50 @@ async fn a_body_that_fails_is_never_taken_for_whole() {
     let short = SnapshotBody::new(io::Cursor::new(database(1 << 20)), (1 << 20) + 1);
     let error = send(&one, short).outcome().await.unwrap_err();
     assert!(error.to_string().contains("fewer bytes"), "{error}");
-    until(|| two.recorder.databases() == [Err(ErrorKind::ConnectionAborted)]).await;
+    until(|| two.recorder.databases() == [Err(ErrorKind::UnexpectedEof)]).await;
     assert_eq!(two.recorder.messages(), []);
+}
+
+#[tokio::test]
+async fn sends_a_file_from_its_position() {
+    let ((one, two, _), expected) = (connect(Fault::None, |_| {}), database(1 << 20));
+    let mut file = tempfile::tempfile().unwrap();
+    io::Write::write_all(&mut file, &expected).unwrap();
+    io::Seek::seek(&mut file, io::SeekFrom::Start(7)).unwrap();
+    send(&one, SnapshotBody::file(file).unwrap()).outcome().await.unwrap();
+    assert!(two.recorder.databases() == [Ok(expected[7..].to_vec())]);
+}
+
+#[tokio::test]
+async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
+    for ending in ["remove", "stop the sender", "stop the receiver"] {
+        let (one, two, link) = connect(Fault::None, |config| {
+            slow(config);
+            config.timeouts.resume = ms(100);
+        });
+        let sent = send(&one, endless());
+        until(|| link.passed.load(Relaxed) > 100_000).await;
+        match ending {
+            "remove" => one.transport.remove_peer(TWO),
+            "stop the sender" => one.transport.stop().await,
+            _ => two.transport.stop().await,
+        }
+        assert!(sent.outcome().await.is_err(), "{ending}");
+        assert_eq!(one.recorder.snapshots(), ["lost"], "{ending}");
+        two.transport.stop().await;
+        until(|| matches!(two.recorder.databases()[..], [Err(_)])).await;
+        assert_eq!(two.recorder.messages(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_peer_is_given_up_before_the_body_is_read() {
+    let network = Network::default();
+    network.set(&url("two"), Endpoint::Silent);
+    let (one, start) = (Member::start(1, &network), Instant::now());
+    one.transport.add_peer(TWO, &[url("two")]).unwrap();
+    assert!(send(&one, endless()).outcome().await.is_err());
+    assert_eq!(start.elapsed().as_secs(), 5);
 }
 
 #[tokio::test]

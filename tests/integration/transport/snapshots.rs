@@ -18,6 +18,11 @@ pub(crate) fn body(bytes: Vec<u8>) -> SnapshotBody {
     SnapshotBody::new(io::Cursor::new(bytes), len)
 }
 
+/// Sends snapshots as they are sent to etcd. `snapshot_parts` has the same cases in parts.
+fn as_one_request(config: &mut TransportConfig) {
+    config.snapshot_limits.sends_parts = false;
+}
+
 /// Waits until a condition holds. Virtual time stops while a thread blocks, so this measures real time.
 #[allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
 async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -81,7 +86,7 @@ impl Read for Failing {
 #[tokio::test(start_paused = true)]
 async fn the_peer_discards_an_incomplete_database() {
     let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair_with(&network, as_one_request).await;
     let announced = 3 * PIECE;
     let fail = || Err(io::Error::other("bad disk"));
     let cases: [(usize, End, &str); 6] = [
@@ -135,7 +140,7 @@ async fn refuses_what_cannot_be_sent() {
 async fn a_silent_peer_is_given_up() {
     let network = Network::default();
     network.set(&url("two"), Endpoint::Silent);
-    let one = Member::start(1, &network);
+    let one = Member::with(1, &network, as_one_request);
     one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     for (len, seconds, reason) in [(10, 120..=121, "ReadTimeout"), (1 << 20, 5..=7, "WriteTimeout")]
     {
@@ -153,7 +158,7 @@ async fn a_silent_peer_is_given_up() {
 async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
     for ending in ["remove", "stop the sender", "stop the receiver"] {
         let network = Network::default();
-        let [one, two] = pair(&network).await;
+        let [one, two] = pair_with(&network, as_one_request).await;
         // The reader blocks until the test ends.
         let (release, released) = std::sync::mpsc::channel::<()>();
         let reader = ReadUntil(released);
@@ -431,7 +436,9 @@ async fn a_removed_peer_loses_the_place_of_its_snapshot() {
 /// Over TCP, the kernel sends the file.
 #[tokio::test]
 async fn sends_a_file_over_tcp() {
-    let one = Member::of(default_config(1));
+    let mut config = default_config(1);
+    as_one_request(&mut config);
+    let one = Member::of(config);
     let two = Member::of(default_config(2));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();

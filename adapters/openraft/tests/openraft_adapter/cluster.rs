@@ -53,6 +53,12 @@ async fn group(hosts: &[Host], group: u64, leader: usize) -> Vec<Node> {
 impl Node {
     /// Puts a pair, and returns its index.
     async fn put(&self, key: &str, value: &str) -> u64 {
+        // A new leader takes writes once a quorum has answered it.
+        self.raft
+            .wait(WAIT)
+            .metrics(|it| it.last_quorum_acked.is_some(), "a quorum")
+            .await
+            .unwrap();
         let written = self.raft.client_write(Payload(format!("{key}={value}").into())).await;
         written.unwrap().log_id.index
     }

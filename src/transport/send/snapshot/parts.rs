@@ -6,6 +6,7 @@
 use super::Target;
 use super::pieces::{Pieces, Unread};
 use crate::buf::WriteQueue;
+use crate::http::{HeadLimits, ResponseHead};
 use crate::transport::client::{HttpClient, check_post_response, part_head};
 use crate::transport::snapshot_part::{DAMAGED, PartHead, PartKind, SNAPSHOT};
 use crate::transport::{ConnectionError, PeerUrl, SnapshotBody, TransportMessage};
@@ -13,6 +14,8 @@ use bytes::Buf;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::Read;
+use std::pin::pin;
+use std::task::Poll;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -88,6 +91,18 @@ pub(super) async fn send<M: TransportMessage>(
     }
 }
 
+/// Returns the next response if it has arrived.
+async fn ready_response(
+    client: &mut HttpClient,
+    limits: &HeadLimits,
+) -> Result<Option<ResponseHead>, Failure> {
+    let mut response = pin!(client.response(limits));
+    match poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx))).await {
+        Poll::Ready(response) => response.map(Some).map_err(Failure::Broken),
+        Poll::Pending => Ok(None),
+    }
+}
+
 /// Why a connection carries no more parts.
 enum Failure {
     /// Another connection may continue.
@@ -118,16 +133,24 @@ impl<M: TransportMessage> Sender<'_, M> {
     async fn send_on(&mut self, mut client: HttpClient, url: &PeerUrl) -> Result<(), Failure> {
         // The first part is answered before the second leaves. So a peer that refuses the snapshot gets little of it.
         let (mut written, mut window) = (0, 1);
+        let limits = &self.target.context.config.head;
         loop {
             let has_end = self.unanswered.back().is_some_and(|part| part.bytes.is_empty());
-            if written < window && written < self.unanswered.len() {
+            // Answers are read early. Otherwise a connection that breaks would lose them, and their parts be sent again.
+            let early = if written > 0 { ready_response(&mut client, limits).await? } else { None };
+            let may_write = early.is_none() && written < window;
+            if may_write && written < self.unanswered.len() {
                 self.write(&mut client, written, url).await.map_err(Failure::Broken)?;
                 written += 1;
-            } else if written < window && !has_end {
+            } else if may_write && !has_end {
                 self.read_part().await.map_err(Failure::Final)?;
             } else {
                 let is_end = has_end && self.unanswered.len() == 1;
-                self.await_answer(&mut client, is_end).await?;
+                let response = match early {
+                    Some(response) => response,
+                    None => self.await_response(&mut client, is_end).await?,
+                };
+                self.check(&mut client, &response).await?;
                 if is_end {
                     return Ok(());
                 }
@@ -172,17 +195,25 @@ impl<M: TransportMessage> Sender<'_, M> {
         timeout(within, client.socket.flush()).await.map_err(stalled)?.map_err(ConnectionError::Io)
     }
 
-    /// Waits until the peer has accepted the oldest part. It answers the end once it has saved the snapshot.
-    async fn await_answer(&self, client: &mut HttpClient, is_end: bool) -> Result<(), Failure> {
+    /// Waits for the response to the oldest part. The peer answers the end once it has saved the snapshot.
+    async fn await_response(
+        &self,
+        client: &mut HttpClient,
+        is_end: bool,
+    ) -> Result<ResponseHead, Failure> {
         let config = &self.target.context.config;
         // The slowest link that a receiver accepts needs four read timeouts for a part.
         let within = if is_end { config.timeouts.snapshot } else { config.timeouts.read * 4 };
-        let response = match timeout(within, client.response(&config.head)).await {
-            Ok(response) => response.map_err(Failure::Broken)?,
-            Err(_) if is_end => return Err(Failure::Final(ConnectionError::ReadTimeout(within))),
-            Err(_) => return Err(Failure::Broken(ConnectionError::ReadTimeout(within))),
-        };
-        let (text, _) = client.text(&response, config.timeouts.head).await;
+        match timeout(within, client.response(&config.head)).await {
+            Ok(response) => response.map_err(Failure::Broken),
+            Err(_) if is_end => Err(Failure::Final(ConnectionError::ReadTimeout(within))),
+            Err(_) => Err(Failure::Broken(ConnectionError::ReadTimeout(within))),
+        }
+    }
+
+    /// Reads the rest of a response, and checks that the peer has accepted the part.
+    async fn check(&self, client: &mut HttpClient, response: &ResponseHead) -> Result<(), Failure> {
+        let (text, _) = client.text(response, self.target.context.config.timeouts.head).await;
         let is_from_peer = response.headers.get(SNAPSHOT).is_some();
         match (is_from_peer, check_post_response(response.status, &text)) {
             (true, Ok(())) => Ok(()),
