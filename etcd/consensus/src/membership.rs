@@ -125,6 +125,8 @@ pub struct Members {
     removed: BTreeSet<u64>,
     /// The member that the last change has added, and the context of that entry.
     addition: Option<(MemberId, Bytes)>,
+    /// The member whose addresses the last change has set.
+    updated: Option<MemberId>,
     /// The last learners that were refused because of the limit of learners, oldest first.
     turned_away: Vec<(MemberId, Vec<PeerUrl>)>,
 }
@@ -169,6 +171,16 @@ impl Members {
     #[must_use]
     pub fn context(&self, id: MemberId) -> Option<&[u8]> {
         self.addition.as_ref().filter(|(added, _)| *added == id).map(|(_, context)| &context[..])
+    }
+
+    /// Returns the member whose addresses the last change has set, even if they are the same as before.
+    #[must_use]
+    pub const fn updated(&self) -> Option<MemberId> {
+        self.updated
+    }
+
+    pub(crate) const fn set_updated(&mut self, id: Option<MemberId>) {
+        self.updated = id;
     }
 
     pub(crate) fn set_addition(&mut self, addition: Option<(MemberId, Bytes)>) {

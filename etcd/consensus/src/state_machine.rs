@@ -5,6 +5,7 @@ use crate::members_tree;
 use crate::membership::Members;
 use crate::request_ids::RequestIds;
 use bytes::Bytes;
+use std::any::Any;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -141,6 +142,41 @@ pub trait StateMachine: Send + Sync + 'static {
     /// A member saves the snapshot of a leader with the data that the leader has sent.
     fn encode_members(&self, members: &Members) -> Bytes {
         members_tree::encode(members)
+    }
+
+    /// Returns a function that does what [`encode_members`](Self::encode_members) would do now.
+    ///
+    /// Another thread calls that function, and writes the snapshot file. So long data need not delay the member.
+    fn encode_members_later(&self, members: &Members) -> Box<dyn FnOnce() -> Bytes + Send> {
+        let data = self.encode_members(members);
+        Box::new(move || data)
+    }
+
+    /// Reads the volatile state from the data of a raft snapshot. Does not change the current state.
+    ///
+    /// The volatile state is the part that the files of the state machine lack. A restart takes it from the newest
+    /// snapshot, and then [replays](Self::replay) the log. By default there is none.
+    ///
+    /// # Errors
+    ///
+    /// The data is not valid.
+    fn load_volatile(&self, data: &[u8]) -> io::Result<Box<dyn Any + Send>> {
+        let _ = data;
+        Ok(Box::new(()))
+    }
+
+    /// Replaces the volatile state with one that was [loaded](Self::load_volatile), and returns the old one.
+    ///
+    /// The member's own thread calls this method before [`review`](Self::review), so it must be fast.
+    fn install_volatile(&self, loaded: Box<dyn Any + Send>) -> Box<dyn Any + Send> {
+        loaded
+    }
+
+    /// Applies an entry to the volatile state only, because the files have it already.
+    ///
+    /// A restarted member calls it for the entries from its snapshot up to [`durable_index`](Self::durable_index).
+    fn replay(&self, entry: Committed<'_>) {
+        let _ = entry;
     }
 
     /// Reads the members from what [`encode_members`](Self::encode_members) of any member has returned.

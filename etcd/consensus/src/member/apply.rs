@@ -55,6 +55,9 @@ impl<S: StateMachine> Member<S> {
             .inspect(|entry| {
                 *applied = Position::from(*entry);
                 *log_bytes += data_bytes(entry);
+                if entry.index <= self.durable_index {
+                    machine.replay(committed(entry));
+                }
             })
             .filter(|entry| entry.index > self.durable_index);
         let outcomes = &mut self.updates.applied;
@@ -95,12 +98,14 @@ impl<S: StateMachine> Member<S> {
                 self.applied = Position::from(&entry);
                 self.apply_change(&entry, &change);
                 // The state machine must see every index.
+                let changed = Committed { members: Some(&self.members), ..committed(&entry) };
                 if entry.index > self.durable_index {
                     let outcomes = &mut self.updates.applied;
                     let mut answers = Answers { ids: &self.ids, replayed: self.replayed, outcomes };
-                    let changed = Committed { members: Some(&self.members), ..committed(&entry) };
                     let entries = std::iter::once(changed);
                     self.machine.apply(entries, &mut answers).map_err(NodeError::State)?;
+                } else {
+                    self.machine.replay(changed);
                 }
                 self.find_readable();
             }
@@ -210,6 +215,7 @@ impl<S: StateMachine> Member<S> {
         entry: &Entry,
         committed: &CommittedChange,
     ) -> Result<(), ChangeRefused> {
+        self.members.set_updated(None);
         let before = self.members.clone();
         let (machine, durable_index) = (&*self.machine, self.durable_index);
         let referee = Referee { machine, learners_max: self.learners_max, durable_index };
@@ -218,6 +224,9 @@ impl<S: StateMachine> Member<S> {
         if self.raft.apply_conf_change(entry).is_err() {
             self.members = before;
             return Err(ChangeRefused::Impossible);
+        }
+        if let [MemberChange::Update { id, .. }] = committed.changes[..] {
+            self.members.set_updated(Some(id));
         }
         if committed.kind() == ChangeKind::Simple && committed.conf_change.changes.is_empty() {
             for id in self.members.leave_joint() {

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use raftwire::raftpb::{ConfState, Entry, EntryType, Message, Snapshot, SnapshotMetadata};
 use raftwire_raft::Position;
 use raftwire_storage::snap::ReceivedState;
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 
@@ -27,7 +28,12 @@ pub(super) enum JobKind<S: StateMachine> {
     /// Commits the state.
     Commit { machine: Arc<S> },
     /// Commits the state, and writes a snapshot file.
-    Save { machine: Arc<S>, snapshot: Snapshot, dir: SnapshotDir },
+    Save {
+        machine: Arc<S>,
+        metadata: SnapshotMetadata,
+        encode: Box<dyn FnOnce() -> Bytes + Send>,
+        dir: SnapshotDir,
+    },
     /// Loads the snapshot that a leader sent, and writes its file.
     Load { machine: Arc<S>, message: Message, state: ReceivedState, dir: SnapshotDir },
     /// Drops states.
@@ -55,7 +61,7 @@ enum JobResult<S: StateMachine> {
     Applied(AppliedBatch<S::Outcome>),
     Committed,
     Saved { metadata: SnapshotMetadata },
-    Loaded { message: Message, state: LoadedState<S> },
+    Loaded { message: Message, state: Box<LoadedState<S>> },
     NotLoaded { message: Message, error: io::Error },
     Dropped,
 }
@@ -63,6 +69,7 @@ enum JobResult<S: StateMachine> {
 /// The state and the members of a leader's snapshot.
 pub(super) struct LoadedState<S: StateMachine> {
     pub(super) state: S::Loaded,
+    pub(super) volatile: Box<dyn Any + Send>,
     pub(super) members: Members,
     /// The data of the snapshot.
     pub(super) data: Bytes,
@@ -133,14 +140,15 @@ impl<S: StateMachine> Job<S> {
                 machine.commit().map_err(NodeError::State)?;
                 JobResult::Committed
             }
-            JobKind::Save { machine, snapshot, dir } => {
+            JobKind::Save { machine, metadata, encode, dir } => {
+                let snapshot = Snapshot { data: Some(encode()), metadata };
                 machine.commit().map_err(NodeError::State)?;
                 dir.save(&snapshot)?;
                 JobResult::Saved { metadata: snapshot.metadata }
             }
             JobKind::Load { machine, mut message, state, dir } => {
                 match load(&*machine, &mut message, state, &dir) {
-                    Ok(state) => JobResult::Loaded { message, state },
+                    Ok(state) => JobResult::Loaded { message, state: Box::new(state) },
                     // With its old state the member would have less protection than the cluster.
                     Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                         let text = format!("the leader sent a snapshot: {error}");
@@ -179,11 +187,12 @@ fn load<S: StateMachine>(
     if ids.any(|id| members.iter().all(|(known, _)| known != *id)) {
         return Err(io::Error::other("it lacks members of the configuration"));
     }
+    let volatile = machine.load_volatile(&data)?;
     let path = file.save(metadata.index).map_err(io::Error::other)?;
     let state = machine.load(path, metadata.index)?;
     let snapshot = Snapshot { data: Some(data.clone()), metadata };
     dir.save(&snapshot).map_err(io::Error::other)?;
-    Ok(LoadedState { state, members, data, file })
+    Ok(LoadedState { state, volatile, members, data, file })
 }
 
 /// Returns an entry as the state machine sees it.
@@ -230,7 +239,7 @@ impl<S: StateMachine> Member<S> {
             JobResult::Applied(batch) => self.finish_apply_job(batch),
             JobResult::Committed => self.is_committing = false,
             JobResult::Saved { metadata } => self.finish_save_job(&metadata)?,
-            JobResult::Loaded { message, state } => self.finish_load_job(message, state),
+            JobResult::Loaded { message, state } => self.finish_load_job(message, *state),
             JobResult::NotLoaded { message, error } => self.refuse_snapshot(&message, &error),
             JobResult::Dropped => self.is_dropping = false,
         }

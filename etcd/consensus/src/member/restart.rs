@@ -36,6 +36,7 @@ pub(super) fn restart<S: StateMachine>(
                 let text = format!("the snapshot at index {index} has no valid members: {error}");
                 NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
             })?;
+            machine.install_volatile(machine.load_volatile(&data).map_err(NodeError::OpenState)?);
             install_received(machine, &**disk, &snapshot_dir.state_path(index), index)
                 .map_err(NodeError::OpenState)?;
             (Position { index, term }, conf_state, members, data)

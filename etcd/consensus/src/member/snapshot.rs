@@ -150,10 +150,9 @@ impl<S: StateMachine> Member<S> {
             return None;
         }
         self.snapshot_schedule = SnapshotSchedule { is_writing: true, ..Default::default() };
-        let data = Some(self.machine.encode_members(&self.members));
-        let snapshot = Snapshot { data, metadata: self.applied_metadata() };
+        let encode = self.machine.encode_members_later(&self.members);
         let (machine, dir) = (self.machine.clone(), self.snapshot_dir.clone());
-        Some(JobKind::Save { machine, snapshot, dir })
+        Some(JobKind::Save { machine, metadata: self.applied_metadata(), encode, dir })
     }
 
     /// Returns a job that commits the state, once in a tick.
@@ -339,7 +338,7 @@ impl<S: StateMachine> Member<S> {
         loaded.file.keep();
         self.record_snapshot(&metadata)?;
         let old = self.machine.install(loaded.state).map_err(NodeError::State)?;
-        self.drop_later(Some(old));
+        self.drop_later(Some((old, self.machine.install_volatile(loaded.volatile))));
         self.machine.review(&loaded.members, &loaded.data, std::iter::empty());
         info!(index, "installed a snapshot");
         self.set_members(loaded.members);

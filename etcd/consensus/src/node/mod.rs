@@ -312,6 +312,12 @@ impl<S: StateMachine> Node<S> {
         Some(self.running.transport.peer(peer)?.active_since?.elapsed())
     }
 
+    /// Returns the transport, for its statistics.
+    #[must_use]
+    pub fn transport(&self) -> &Transport<Message> {
+        &self.running.transport
+    }
+
     /// Registers the metrics of the member and of its transport.
     ///
     /// # Errors
