@@ -9,7 +9,7 @@
 //! | [`program`] | the program `raftwire-etcd`, with etcd's flags |
 //!
 //! Messages, log, snapshots and database have etcd's formats. The member refuses data and entries
-//! that need a feature which it lacks, such as the v2 API.
+//! that need a feature which it lacks, such as those of a newer etcd.
 //!
 //! # Inside
 //!

@@ -15,7 +15,7 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// The random part of a simple token has so many letters.
 const RANDOM_LETTERS: usize = 16;
 /// How much of a name a log line has.
-const LOGGED_CHARS_MAX: usize = 256;
+pub(crate) const LOGGED_CHARS_MAX: usize = 256;
 
 /// Returns the hash of a new password, as an entry has it.
 pub(crate) async fn hash(member: &Member, password: String) -> Result<String, Error> {
@@ -40,8 +40,15 @@ pub(crate) async fn log_in(
     result
 }
 
-async fn try_log_in(member: &Member, name: &str, mut password: Vec<u8>) -> Result<String, Error> {
-    password.truncate(PASSWORD_BYTES_MAX);
+/// Returns whether a password has this hash of bcrypt.
+pub(crate) async fn verify(member: &Member, password: &[u8], hash: &[u8]) -> Result<bool, Error> {
+    let (password, hash) =
+        (password[..password.len().min(PASSWORD_BYTES_MAX)].to_vec(), hash.to_vec());
+    let verify = move || bcrypt::verify(password, str::from_utf8(&hash).ok()?).ok();
+    Ok(compute(member, verify).await? == Some(true))
+}
+
+async fn try_log_in(member: &Member, name: &str, password: Vec<u8>) -> Result<String, Error> {
     let stored = || -> Result<_, Error> {
         let auth = &member.cluster().auth;
         Ok((auth.user_with_password(name.as_bytes())?.password.clone(), auth.revision))
@@ -49,9 +56,7 @@ async fn try_log_in(member: &Member, name: &str, mut password: Vec<u8>) -> Resul
     member.read().await?;
     loop {
         let (checked, _) = stored()?;
-        let (hash, password) = (checked.clone(), password.clone());
-        let verify = move || bcrypt::verify(password, str::from_utf8(&hash).ok()?).ok();
-        if compute(member, verify).await? != Some(true) {
+        if !verify(member, &password, &checked).await? {
             return Err(Error::AuthFailed);
         }
         // The password may have changed meanwhile. Then nobody gets the token, and the new one is checked.

@@ -13,6 +13,7 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_bolt::Snapshot;
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
+use raftwire_v2::Store;
 use rustix::fs::{Access, access};
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -119,7 +120,8 @@ fn check_pages(path: &Path) -> Result<(), NodeError> {
     checked.map_err(|error| NodeError::OpenState(io_error(path, &error.into())))
 }
 
-fn describe(config: &Config, Contents { owner, last, version, has_joint_change, .. }: &Contents) {
+fn describe(config: &Config, contents: &Contents) {
+    let Contents { owner, last, version, has_joint_change, v2_dump, has_v2_entry, .. } = contents;
     let (dir, member, cluster) =
         (config.data_dir(), MemberId(owner.member), ClusterId(owner.cluster));
     line(
@@ -143,6 +145,17 @@ fn describe(config: &Config, Contents { owner, last, version, has_joint_change, 
             "no release can take the directory back, because its log has a joint change of members. \
             Restore a backup for etcd",
         ),
+        _ if *has_v2_entry || Store::load(v2_dump).is_ok_and(|store| store.has_user_data()) => {
+            let has_3_4 = version.is_some_and(|it| it < ClusterVersion::LAST_WITH_V2);
+            let releases = if has_3_4 { "3.4 or 3.5" } else { "3.5" };
+            line(
+                "etcd",
+                format_args!(
+                    "etcd {releases} can take the directory back. No later release can, because the \
+                    snapshot or the log has keys or users of the v2 API"
+                ),
+            );
+        }
         Some((_, releases)) => {
             line("etcd", format_args!("etcd {releases} can take the directory back"));
         }

@@ -4,8 +4,9 @@
 
 use super::stored_log::Log;
 use crate::config::Config;
-use crate::state::unsupported::{Unsupported, check_v2_store, value};
+use crate::state::unsupported::{Unsupported, value};
 use crate::state::{ClusterVersion, check_database, cluster_id, io_error};
+use bytes::Bytes;
 use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
@@ -44,6 +45,9 @@ pub(super) struct Contents {
     pub(super) is_from_etcd: bool,
     /// Whether the log has a change of members that etcd cannot apply.
     pub(super) has_joint_change: bool,
+    /// The v2 store in the newest snapshot, and whether the log after it has a request of a client for that store.
+    pub(super) v2_dump: Bytes,
+    pub(super) has_v2_entry: bool,
 }
 
 /// A database that was checked.
@@ -93,8 +97,6 @@ impl DataDir {
         damage.map_or(Ok(()), |damage| Err(NodeError::OpenState(damage)))?;
 
         let refuse = |why: &Unsupported, what: String| NodeError::OpenState(why.refuse(what));
-        check_v2_store(snapshot.data.as_deref().unwrap_or_default())
-            .map_err(|why| refuse(&why, format!("the snapshot at index {from}")))?;
         let newest = log.snapshots.last().map_or(0, |record| record.index);
         if index < newest {
             // The member may have stopped before it had installed the database that a leader sent.
@@ -141,6 +143,8 @@ impl DataDir {
                 is_from_etcd: database.as_ref().is_some_and(|database| database.is_from_etcd),
                 version: database.and_then(|database| database.version),
                 has_joint_change: log.joint_change > from,
+                has_v2_entry: log.v2_entry > from,
+                v2_dump: snapshot.data.unwrap_or_default(),
             })),
         }
     }

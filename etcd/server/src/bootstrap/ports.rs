@@ -25,6 +25,9 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+/// How long the message of a snapshot may be with `--enable-v2`. It has the whole v2 store, and 64 MiB of history.
+const V2_SNAPSHOT_BYTES_MAX: u64 = 512 << 20;
+
 /// Why a port cannot be used.
 #[derive(Debug, Error)]
 pub(super) enum PortsError {
@@ -67,6 +70,7 @@ struct Open {
 pub(super) struct Ports {
     peer_tls: Option<Tls>,
     config: PortsConfig,
+    has_v2: bool,
     /// The sockets that nobody serves yet.
     waiting: Vec<Open>,
     _binder: Binder,
@@ -179,8 +183,9 @@ impl Ports {
         for open in waiting.iter().filter(|it| it.serves.is_none()) {
             info!(address = open.bound.address, "accepting members");
         }
+        let has_v2 = config.service.enable_v2;
         let (peer_tls, config) = (protection.members, config.ports.clone());
-        Ok(Self { peer_tls, config, waiting, _binder: binder })
+        Ok(Self { peer_tls, config, has_v2, waiting, _binder: binder })
     }
 
     /// Returns the TLS with which this member connects to others.
@@ -220,6 +225,9 @@ impl Ports {
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
+            if self.has_v2 {
+                transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
+            }
         })
     }
 

@@ -11,7 +11,7 @@ use crate::config::{Config, ConfigError, Settings};
 use crate::member::{Member, Release};
 use crate::peer::PeerHandler;
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
-use crate::tasks::{InitialCheckError, publish, publish_again};
+use crate::tasks::{InitialCheckError, publish, publish_again, v2};
 use raftwire_consensus::{NodeError, StartOptions};
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -81,7 +81,7 @@ fn run(config: &Config) -> Result<(), StartError> {
         "max-wals" = config.founding.max_wals,
         "max-snapshots" = config.founding.max_snapshots,
         "force-new-cluster" = config.founding.force_new_cluster,
-        "v2-deprecation" = "write-only",
+        "v2-deprecation" = if config.service.enable_v2 { "not-yet" } else { "write-only" },
         "client-threads" = config.client_threads,
         "memory-limit" = config.host.memory_bytes,
         "settings" = config.origins(),
@@ -174,6 +174,7 @@ async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), 
         }
     };
     check_version(config, member.cluster().version)?;
+    v2::warn_at_start(member);
     info!("ready to serve client requests");
     ports.serve_clients(parts)?;
     systemd::notify(systemd::READY);

@@ -1,6 +1,6 @@
 //! Reads what the check of a data directory must know about its log. Changes no byte.
 
-use crate::state::entry;
+use crate::state::entry::{self, Meaning};
 use crate::state::unsupported::Unsupported;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
@@ -20,6 +20,8 @@ pub(super) struct Log {
     pub(super) last: u64,
     /// The index of the last joint change of members.
     pub(super) joint_change: u64,
+    /// The index of the last request for the v2 store that may add a key.
+    pub(super) v2_entry: u64,
     /// The snapshots that are committed, oldest first.
     pub(super) snapshots: Vec<SnapshotRecord>,
     /// The entries that the member cannot apply, with their indexes.
@@ -89,6 +91,9 @@ impl Log {
         }
         if entry.entry_type != EntryType::NORMAL {
             return;
+        }
+        if matches!(entry::read_for_v2(data), Some(Meaning::V2(request)) if request.may_create()) {
+            self.v2_entry = index;
         }
         let checked =
             if index <= applied { entry::check_applied(data) } else { entry::check(data) };

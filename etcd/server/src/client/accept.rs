@@ -91,7 +91,7 @@ impl Acceptor {
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
     ) {
         let answer = move |request| std::future::ready(answer(request).map(Body::new));
-        let serve = move |socket, _| serve_http1(socket, BytesMut::new(), answer.clone());
+        let serve = move |socket, _| serve_http1(socket, BytesMut::new(), false, answer.clone());
         Self { endpoint, ..self }.accept(port, serve).await;
     }
 

@@ -5,9 +5,11 @@ use super::access::Access;
 use super::gateway::{self, Chunks, Gateway, Session, drain};
 use super::health;
 use super::http1::respond;
+use super::v2;
 use crate::config::files_max;
 use crate::member::Member;
 use crate::service::Dispatcher;
+use crate::service::v2::LastPassword;
 use crate::state::ETCD_VERSION;
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::http::request::Parts;
@@ -38,6 +40,8 @@ pub(super) struct Site {
     pub(super) access: Access,
     /// `None` with `--enable-grpc-gateway=false`.
     pub(super) gateway: Option<Arc<Gateway>>,
+    /// `None` without `--enable-v2`.
+    pub(super) v2: Option<v2::Port>,
     /// Whether the common name of a certificate is the name of a user.
     pub(super) certificates_name_users: bool,
 }
@@ -48,11 +52,18 @@ pub(super) struct Http {
     serves: Serves,
     pub(super) remote: Remote,
     session: OnceLock<Arc<Session>>,
+    last_password: LastPassword,
 }
 
 impl Http {
-    pub(super) const fn new(site: Arc<Site>, serves: Serves, remote: Remote) -> Self {
-        Self { site, serves, remote, session: OnceLock::new() }
+    pub(super) fn new(site: Arc<Site>, serves: Serves, remote: Remote) -> Self {
+        Self {
+            site,
+            serves,
+            remote,
+            session: OnceLock::new(),
+            last_password: LastPassword::default(),
+        }
     }
 
     pub(super) fn serves_grpc(&self) -> bool {
@@ -83,6 +94,12 @@ impl Http {
                 let new = || Arc::new(Session::new(gateway.clone(), self.remote.address));
                 let session = self.session.get_or_init(new).clone();
                 Box::pin(gateway::answer(session, Request::from_parts(head, body))).await
+            }
+            None if head.uri.path().starts_with("/v2/") => {
+                let port = self.site.v2.as_ref().filter(|_| self.serves != Serves::Grpc);
+                let name = self.remote.common_name.as_deref();
+                let name = name.filter(|_| self.site.certificates_name_users);
+                Box::pin(v2::answer(port, head, body, name, &self.last_password)).await
             }
             None => {
                 drain(body).await;

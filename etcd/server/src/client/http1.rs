@@ -27,10 +27,12 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// Answers requests with HTTP/1.1. `received` has the first bytes of the client.
 ///
-/// After an upgrade it returns, and [`hyper::upgrade::on`] has the socket.
+/// After an upgrade it returns, and [`hyper::upgrade::on`] has the socket. With `capitalizes`, the names of header
+/// fields are written as by Go, such as `X-Etcd-Index`.
 pub(crate) async fn serve_http1<F: Future<Output = Response<Body>>>(
     socket: BoxSocket,
     received: BytesMut,
+    capitalizes: bool,
     answer: impl Fn(Request<Incoming>) -> F,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let ((reader, writer), is_download) = (split(socket), Arc::new(AtomicBool::new(false)));
@@ -46,6 +48,7 @@ pub(crate) async fn serve_http1<F: Future<Output = Response<Body>>>(
     });
     let mut builder = Builder::new();
     builder
+        .title_case_headers(capitalizes)
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIME_MAX)
         .max_buf_size(HEAD_BYTES_MAX);
@@ -74,7 +77,7 @@ mod tests {
             let ((mut client, server), begin) = (duplex(1 << 20), Instant::now());
             client.write_all(head.as_bytes()).await.unwrap();
             let answer = |_| async { Response::new(Body::empty()) };
-            serve_http1(Box::new(server), BytesMut::new(), answer).await.unwrap_err();
+            serve_http1(Box::new(server), BytesMut::new(), false, answer).await.unwrap_err();
             assert_eq!(begin.elapsed(), time);
         }
     }

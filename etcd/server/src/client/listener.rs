@@ -6,6 +6,7 @@ use super::gateway::{Gateway, chunks};
 use super::http::{Http, Serves, Site};
 use super::http1::{HEAD_TIME_MAX, serve_http1};
 use super::http2::Http2;
+use super::v2;
 use crate::auth::Connection;
 use crate::config::ClientConfig;
 use crate::service::Dispatcher;
@@ -64,8 +65,11 @@ impl Clients {
             Arc::new(Gateway::new(dispatcher.clone(), calls.clone(), memory, config.streams_max))
         });
         let access = Access::new(config);
+        let has_v2 = dispatcher.member.config.enable_v2;
+        let v2 =
+            has_v2.then(|| v2::Port::new(dispatcher.clone(), limits.budget.clone(), calls.clone()));
         Self {
-            site: Arc::new(Site { dispatcher, access, gateway, certificates_name_users }),
+            site: Arc::new(Site { dispatcher, access, gateway, v2, certificates_name_users }),
             acceptor: Acceptor::default(),
             limits,
             stopping: CancellationToken::new(),
@@ -97,7 +101,8 @@ impl Clients {
         let http = Arc::new(Http::new(self.site.clone(), serves, remote));
         if !received.starts_with(PREFACE) {
             let answer = |request: Request<Incoming>| http.clone().answer(request.map(chunks));
-            serve_http1(socket, received, answer).await?;
+            // Scripts for the v2 API look for header fields with their capitals.
+            serve_http1(socket, received, self.site.v2.is_some(), answer).await?;
             http.finish().await;
             return Ok(());
         }

@@ -9,6 +9,7 @@
 //! gateway    the methods with JSON
 //! access     the allowed hosts and web pages
 //! health     the paths of the probes
+//! v2         the v2 API
 //! http       all paths that are not for gRPC
 //! http2      passes the requests of a connection on
 //! listener   Clients: tells HTTP/1.1 from HTTP/2, and stops
@@ -25,6 +26,7 @@ mod http1;
 mod http2;
 mod listener;
 mod stall;
+mod v2;
 
 pub(crate) use accept::{Acceptor, Port};
 pub(crate) use grpc::status;

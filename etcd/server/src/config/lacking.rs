@@ -38,7 +38,7 @@ const fn group(
 #[rustfmt::skip]
 const REFUSED: &[Group] = &[
     group("proxy", &["off"], "is no proxy"),
-    group("experimental-enable-v2v3", &[], "has no v2 API"),
+    group("experimental-enable-v2v3", &[], "does not keep v2 keys in the v3 store. See --enable-v2"),
 ];
 
 #[rustfmt::skip]
@@ -53,7 +53,7 @@ const IGNORED: &[Group] = &[
     group("discovery-proxy", &[], "has no v2 discovery"),
     group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
         &[], "is no proxy"),
-    group("enable-v2? v2-deprecation", OFF, "has no v2 API, and refuses data that has its keys"),
+    group("v2-deprecation", &[], "keeps all v2 keys, and serves them only with --enable-v2"),
     group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
     group("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
     group("grpc-keepalive-min-time", &[], "answers every ping of a client"),

@@ -152,10 +152,21 @@ fn in_plain_form(
 
 /// Says what etcd 3.7 says about its deprecated flags.
 fn warn_of_deprecated(all: &[Given], warnings: &mut Vec<String>) -> Result<(), clap::Error> {
-    // In etcd 3.5, this value keeps the store of the v2 API.
-    if let Some(stage) = all.iter().find(|it| it.flag == "v2-deprecation" && it.text == "not-yet") {
-        let etcd = r#"invalid value "not-yet" for flag -v2-deprecation: invalid value "not-yet""#;
-        return Err(invalid(format!("{etcd}. The v2 store is gone. Remove {}", stage.origin)));
+    // Only etcd 3.5 has the stage `not-yet`, and needs it for the v2 API.
+    let v2 = all.iter().find(|it| it.flag == "enable-v2" && it.text == "true");
+    match (all.iter().find(|it| it.flag == "v2-deprecation"), v2) {
+        (Some(stage), None) if stage.text == "not-yet" => {
+            let etcd =
+                r#"invalid value "not-yet" for flag -v2-deprecation: invalid value "not-yet""#;
+            return Err(invalid(format!("{etcd}. Remove {}, or add --enable-v2", stage.origin)));
+        }
+        (Some(stage), Some(v2)) if stage.text != "not-yet" => {
+            return Err(invalid(format!(
+                "{} and {} are mutually exclusive",
+                v2.origin, stage.origin
+            )));
+        }
+        _ => {}
     }
     let used = DEPRECATED.iter().filter(|(flag, _)| all.iter().any(|it| it.flag == *flag));
     warnings.extend(used.map(|(_, text)| (*text).to_owned()));

@@ -158,6 +158,9 @@ pub(crate) struct ServiceConfig {
     #[arg(default_value = "10m", value_parser = |text: &str| duration(text).map(progress_period))]
     #[arg(help_heading = "Clients")]
     pub(crate) progress_period: Duration,
+    /// Serve the v2 API under /v2/. The cluster then stays below the version 3.6
+    #[arg(long, help_heading = "Clients")]
+    pub(crate) enable_v2: bool,
     #[command(flatten, next_help_heading = "Cluster")]
     pub(crate) versions: versions::VersionConfig,
     #[command(flatten, next_help_heading = "Authentication")]

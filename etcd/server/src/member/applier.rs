@@ -1,9 +1,9 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
+use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
-use crate::state::unsupported::check_v2_store;
-use crate::state::{ClusterVersion, Reply, State, entry, io_error, is_slow, v2_dump};
+use crate::state::{ClusterVersion, Reply, State, entry, io_error, is_slow, v2_members};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
@@ -11,6 +11,7 @@ use raftwire_consensus::{Answers, ChangeRules, Committed, Members, StateMachine,
 use raftwire_mvcc::messages::{PutResponse, RangeRequest};
 use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
 use raftwire_storage::disk::Disk;
+use std::any::Any;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -201,6 +202,7 @@ impl StateMachine for Applier {
     ) -> io::Result<()> {
         let (mut applied, mut now) = (lock(&self.applied), self.now());
         let (begin, mut count, mut last) = (now, 0, None);
+        self.state.v2.set_time(unix_nanos());
         for committed in entries {
             (count, last) = (count + 1, committed.request);
             // Such a request is slow, so this is not the member's thread.
@@ -281,24 +283,41 @@ impl StateMachine for Applier {
     }
 
     fn encode_members(&self, members: &Members) -> Bytes {
-        v2_dump::encode(members, &self.state.cluster().published())
+        self.encode_members_later(members)()
+    }
+
+    fn encode_members_later(&self, members: &Members) -> Box<dyn FnOnce() -> Bytes + Send> {
+        let mut dump = self.state.v2.lock().dump();
+        v2_members::complete(&mut dump, members, &self.state.cluster().published());
+        Box::new(move || dump.to_json().into())
     }
 
     fn decode_members(&self, data: &[u8]) -> io::Result<Members> {
-        Ok(v2_dump::decode(data)?)
+        Ok(v2_members::members(&load_v2(data)?)?)
     }
 
-    fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
-        check_v2_store(data).map_err(|unsupported| unsupported.refuse("the snapshot"))
+    fn load_volatile(&self, data: &[u8]) -> io::Result<Box<dyn Any + Send>> {
+        Ok(Box::new(load_v2(data)?))
+    }
+
+    fn install_volatile(&self, mut loaded: Box<dyn Any + Send>) -> Box<dyn Any + Send> {
+        if let Some(store) = loaded.downcast_mut() {
+            std::mem::swap(&mut *self.state.v2.lock(), store);
+        }
+        loaded
+    }
+
+    fn replay(&self, entry: Committed<'_>) {
+        self.state.v2.replay(entry, || self.state.rules());
     }
 
     fn review<'a>(
         &self,
         members: &Members,
-        data: &[u8],
+        _data: &[u8],
         requests: impl Iterator<Item = &'a Bytes>,
     ) {
-        self.state.correct_cluster(members, data, requests);
+        self.state.correct_cluster(members, requests);
     }
 
     fn install(&self, (store, file): Self::Loaded) -> io::Result<Self::Loaded> {
@@ -309,6 +328,11 @@ impl StateMachine for Applier {
         *applied = store.saved_index().map_err(io::Error::other)?.0;
         Ok((self.state.replace(store)?, file))
     }
+}
+
+fn load_v2(dump: &[u8]) -> io::Result<raftwire_v2::Store> {
+    raftwire_v2::Store::load(dump)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -3,6 +3,7 @@
 use super::budget::Budgets;
 use super::release::Release;
 use super::server::{Server, message_bytes_max};
+use super::v2::Times;
 use crate::config::{Host, ServiceConfig};
 use crate::error::Error;
 use crate::state::auth::ROOT;
@@ -34,6 +35,7 @@ pub(crate) struct Member {
     pub(crate) leaderless: Notify,
     /// Is set when the member finds that its data is damaged.
     pub(crate) damage: SetOnce<()>,
+    pub(crate) times: Times,
 }
 
 impl Member {
@@ -44,7 +46,7 @@ impl Member {
         state.set_stores_checkpoints(config.upkeep.gates.stores_checkpoints());
         let chosen = config.versions.minor().map(ClusterVersion::of_minor);
         Self {
-            release: Release::new(chosen, node),
+            release: Release::new(chosen, config.enable_v2, node),
             id: node.id,
             cluster_id: node.cluster.0,
             timeout: node.request_timeout,
@@ -53,6 +55,7 @@ impl Member {
             budgets: Budgets::new(host),
             leaderless: Notify::new(),
             damage: SetOnce::new(),
+            times: Times::new(),
             server,
         }
     }

@@ -13,6 +13,7 @@
 //! membership   changes of the members
 //! quorum       refuses those that would endanger the quorum
 //! release      which release of etcd the member counts as
+//! v2           whether the cluster may have the v2 API
 //! ```
 
 pub(crate) mod alarms;
@@ -27,6 +28,7 @@ pub(crate) mod quorum;
 mod release;
 mod server;
 mod turns;
+pub(crate) mod v2;
 
 pub use applier::{Applied, Applier, Digest};
 pub(crate) use budget::{Permit, Share};

@@ -1,13 +1,14 @@
 //! The release that this member counts as, when a leader decides the version of the cluster.
 //!
 //! A leader gives the cluster the version of its oldest member. This member could run any version, so it
-//! leaves the choice to the members of etcd. There are three exceptions:
+//! leaves the choice to the members of etcd. There are four exceptions:
 //!
 //! | exception | the member counts as |
 //! |---|---|
 //! | `RAFTWIRE_CLUSTER_VERSION` is set | that release |
 //! | a downgrade has lowered the version | the target, so that the downgrade can end |
 //! | it may have replaced the last etcd of the cluster's version | that version, so that this etcd can return |
+//! | it [keeps the v2 API](super::Member::keeps_v2) | at most 3.5, whatever the rows above say |
 
 use crate::state::{Cluster, ClusterVersion};
 use raftwire_consensus::NodeConfig;
@@ -26,7 +27,7 @@ pub(crate) struct Release {
     /// The release that `RAFTWIRE_CLUSTER_VERSION` names.
     pub(crate) chosen: Option<ClusterVersion>,
     is_holding: AtomicBool,
-    /// Whether `chosen` may be below a version of the cluster that this member has not received yet.
+    /// Whether `chosen`, or the limit of the v2 API, may be below a version of the cluster that this member has not received yet.
     is_unconfirmed: AtomicBool,
     file: PathBuf,
 }
@@ -38,9 +39,9 @@ impl Release {
         File::open(dir.join("member"))?.sync_all()
     }
 
-    pub(super) fn new(chosen: Option<ClusterVersion>, node: &NodeConfig) -> Self {
+    pub(super) fn new(chosen: Option<ClusterVersion>, serves_v2: bool, node: &NodeConfig) -> Self {
         let file = node.dir.join(HOLD_FILE);
-        let is_unconfirmed = (chosen.is_some() && node.join).into();
+        let is_unconfirmed = ((chosen.is_some() || serves_v2) && node.join).into();
         Self { chosen, is_holding: file.exists().into(), is_unconfirmed, file }
     }
 
@@ -57,7 +58,7 @@ impl Release {
     }
 
     /// Returns the release that this member counts as, or `None` if it leaves the choice to the others.
-    pub(crate) fn counts_as(&self, cluster: &Cluster) -> Option<ClusterVersion> {
+    pub(super) fn counts_as(&self, cluster: &Cluster) -> Option<ClusterVersion> {
         let version = cluster.decided_version();
         match self.chosen {
             // A leader of etcd 3.5 would take an older member for a downgrade.

@@ -52,7 +52,7 @@ pub(super) fn answer(member: &Member) -> Option<String> {
     if member.release.is_unconfirmed() {
         return None;
     }
-    let release = member.release.counts_as(&member.cluster());
+    let release = member.counts_as();
     let older = release.filter(|it| *it < ClusterVersion::NEWEST).map(|it| it.to_string());
     let mut versions = member.versions(older.as_deref().unwrap_or(ETCD_VERSION));
     versions["raftwire"] = if release.is_some() { HOLDS } else { FOLLOWS }.into();
@@ -64,7 +64,7 @@ impl Others {
     pub(crate) async fn claims(&self) -> Vec<Claim> {
         let answers = self.ask(Request::get(VERSION).body(Bytes::new()), ANSWER_TIME_MAX).await;
         let claims = answers.into_iter().map(|(_, answer)| Claim::read(answer?.body()));
-        let own = Claim::Raftwire(self.member.release.counts_as(&self.member.cluster()));
+        let own = Claim::Raftwire(self.member.counts_as());
         claims.map(|claim| claim.unwrap_or(Claim::Unknown)).chain([own]).collect()
     }
 }

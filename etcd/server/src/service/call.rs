@@ -6,6 +6,7 @@ use super::health::Check;
 use super::scrape;
 use super::services::Services;
 use super::table::{Method, MethodId, Priority, ServedBy};
+use super::v2::V2;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::{Member, Permit, leadership};
@@ -49,6 +50,7 @@ impl Method {
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     pub(crate) member: Arc<Member>,
+    pub(crate) v2: V2,
     services: Arc<Services>,
     metrics: Metrics,
 }
@@ -57,7 +59,8 @@ impl Dispatcher {
     pub(crate) fn new(member: Arc<Member>, leader: Arc<LeaderClient>) -> Self {
         let metrics =
             scrape::register(&member).expect("the names of the metrics are valid and differ");
-        Self { services: Arc::new(Services::new(&member, leader)), metrics, member }
+        let v2 = V2::new(member.clone(), leader.clone());
+        Self { services: Arc::new(Services::new(&member, leader)), v2, metrics, member }
     }
 
     /// Calls a method. `read` returns its requests, and runs only if the call is admitted.

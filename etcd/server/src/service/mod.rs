@@ -8,6 +8,7 @@
 //! table            a row for each method
 //! call             admits a request, calls its method, and counts it
 //! scrape           the metrics as text
+//! v2               the v2 API, which has no row in the table
 //! ```
 
 mod auth;
@@ -30,6 +31,7 @@ mod services;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod v2;
 mod watch;
 
 pub(crate) use call::{Dispatcher, Metadata};

@@ -9,7 +9,8 @@ use super::file::{io_error, open};
 use super::request::Operation;
 use super::txn::{LEVELS_USUAL, without_outer_ranges, without_reads};
 use super::unsupported::Unsupported;
-use super::v2_dump;
+use super::v2_members;
+use super::v2_store::V2Store;
 use crate::error::Error as Refusal;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use bytes::Bytes;
@@ -35,6 +36,7 @@ pub(crate) struct State {
     pub(crate) store: Store,
     /// The file of the store.
     pub(crate) file: PathBuf,
+    pub(crate) v2: V2Store,
     cluster: RwLock<Arc<Cluster>>,
     /// Copies of what `cluster` has, so that a request needs no lock while there are no users and no alarms.
     auth_revision: AtomicU64,
@@ -79,6 +81,7 @@ impl State {
         let state = Self {
             store,
             file: file.to_owned(),
+            v2: V2Store::default(),
             cluster: RwLock::new(Arc::new(cluster)),
             auth_revision: AtomicU64::default(),
             has_alarm: AtomicBool::default(),
@@ -144,17 +147,16 @@ impl State {
 
     /// Takes the members and the version from where etcd 3.4 and 3.5 keep them.
     ///
-    /// `requests` are those between the snapshot with this `dump` and the last applied entry.
+    /// `requests` are those between the snapshot and the last applied entry. The v2 store is that of the snapshot.
     pub(crate) fn correct_cluster<'a>(
         &self,
         members: &Members,
-        dump: &[u8],
         requests: impl Iterator<Item = &'a Bytes>,
     ) {
         if self.cluster().decided_version().is_some_and(|it| !it.has_members_in_snapshot()) {
             return;
         }
-        let mut published = v2_dump::decode_published(dump);
+        let mut published = v2_members::published(&self.v2.lock());
         for operation in requests.filter_map(entry::read_published) {
             match operation {
                 Operation::ClusterVersion(set) => {
@@ -213,11 +215,20 @@ impl State {
         let entry = self.store.begin_entry(index, term);
         if let Some(members) = members {
             self.change_cluster(|cluster| cluster.set_members(&self.store, members));
+            self.v2.set_members(members);
         }
         let data = request.map_or(&[][..], |data| data);
         let (id, mut operation) = match meaning {
             Meaning::Nothing => return Ok(None),
             Meaning::Operation(id, operation) => (id, operation),
+            Meaning::V2(request) => {
+                let reply = match self.v2.apply(&request, || self.rules()) {
+                    _ if !is_awaited(request.id) => return Ok(None),
+                    Some(outcome) => Err(outcome.into_reply()),
+                    None => Ok(Reply::Done { revision: self.store.revision() }),
+                };
+                return Ok(Some((request.id, reply)));
+            }
             Meaning::Control(id, control) => {
                 let reply = self.control(*control, data, now).map_err(Refusal::into_reply);
                 let reply = reply.map(|()| Reply::Done { revision: self.store.revision() });
@@ -307,6 +318,7 @@ impl State {
 
     fn execute(&self, operation: Operation, now: Duration) -> Result<Reply, Error> {
         let store = &self.store;
+        self.v2.follow(&operation);
         match operation {
             Operation::Put(put) => return store.put(&put).map(Reply::Put),
             Operation::DeleteRange(range) => {

@@ -4,7 +4,7 @@ use super::alarms::Alarms;
 use super::auth::Auth;
 use super::cluster_version::ClusterVersion;
 use super::request::MemberAttributes;
-use super::v2_dump::Published;
+use super::v2_members::Published;
 use crate::messages::ClusterMember;
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -189,7 +189,7 @@ fn key(id: MemberId) -> Bytes {
 }
 
 /// Returns the JSON that Go writes, which escapes more characters than it must.
-pub(super) fn json(value: &impl Serialize) -> String {
+pub(crate) fn json(value: &impl Serialize) -> String {
     // JSON can hold all values of the types in this module.
     let text = serde_json::to_string(value).unwrap_or_default();
     ['<', '>', '&', '\u{2028}', '\u{2029}']

@@ -3,6 +3,7 @@
 //! The log does not name patch releases. Where they apply an entry differently, the member follows etcd 3.4.23, which
 //! Debian has, and the newest patch releases of 3.5, 3.6 and 3.7.
 
+use raftwire_v2::Release;
 use std::fmt;
 
 /// The etcd release that clients see. They choose features by it.
@@ -17,6 +18,9 @@ impl ClusterVersion {
     pub(crate) const UNDECIDED: Self = Self(3, 0);
     /// The newest version that this member understands.
     pub(crate) const NEWEST: Self = Self(3, 7);
+
+    /// The last release that has the v2 API.
+    pub(crate) const LAST_WITH_V2: Self = Self(3, 5);
 
     pub(crate) const fn of_minor(minor: u32) -> Self {
         Self(3, minor)
@@ -45,11 +49,16 @@ impl ClusterVersion {
         self > Self::UNDECIDED && self < Self(3, 5)
     }
 
-    /// Returns whether versions and attributes must be written as [`V2Request`](super::V2Request)s.
+    /// Returns whether versions and attributes must be written as requests of the v2 API.
     ///
     /// etcd 3.4 panics at the v3 form of these entries. The first releases of 3.7 panic at the v2 form.
     pub(crate) fn needs_v2_requests(self) -> bool {
         self.is_before_3_5()
+    }
+
+    /// Returns the rules for the requests of the v2 API.
+    pub(super) fn v2_release(self) -> Release {
+        if self.is_before_3_5() { Release::V3_4 } else { Release::V3_5 }
     }
 
     /// Returns whether etcd 3.4 can still take over a directory, and will then read its log.

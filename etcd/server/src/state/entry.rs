@@ -12,10 +12,11 @@ use super::request::{
 };
 use super::txn::{TxnSize, decode_txn};
 use super::unsupported::{Unsupported, check_version};
-use super::v2_request::V2Request;
+use super::v2_request;
 use super::wire::{Malformed, decode_flat, fields, last_bytes, last_number};
 use crate::messages::AlarmRequest;
 use bytes::Bytes;
+use raftwire_v2::Request as V2Request;
 
 /// How deep the transactions of an entry may be. etcd 3.7 decodes only half as many levels.
 pub(super) const LEVELS_MAX: usize = 10_000;
@@ -32,6 +33,8 @@ pub(crate) enum Meaning {
     Nothing,
     /// A request for which the public type [`Operation`] has no variant, and its id.
     Control(u64, Box<Control>),
+    /// A request for the store of the v2 API.
+    V2(Box<V2Request>),
 }
 
 /// A request about alarms, users or a downgrade.
@@ -56,7 +59,7 @@ impl From<Malformed> for Unsupported {
 
 /// Reads the data of an entry, in the format of any release. Transactions may have `levels_max` levels.
 pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupported> {
-    if let Some(old) = V2Request::read(data) {
+    if let Some(old) = v2_request::read(data) {
         return read_old(old);
     }
     let (mut id, mut meaning) = (0, None);
@@ -74,7 +77,7 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
     match meaning {
         Some(Meaning::Operation(_, operation)) => Ok(Meaning::Operation(id, operation)),
         Some(Meaning::Control(_, control)) => Ok(Meaning::Control(id, control)),
-        Some(Meaning::Nothing) => Ok(Meaning::Nothing),
+        Some(other) => Ok(other),
         None => {
             let tags = fields(data).flatten().map(|field| field.tag);
             Err(Unsupported::Operation(tags.filter(|tag| *tag != HEADER).take(8).collect()))
@@ -109,16 +112,24 @@ pub(crate) fn check(data: &Bytes) -> Result<(), Unsupported> {
 }
 
 /// Checks an entry that the database has already. Only the v2 store is not in the database.
-pub(crate) fn check_applied(data: &[u8]) -> Result<(), Unsupported> {
-    match V2Request::read(data).map(read_old) {
-        Some(Err(Unsupported::V2)) => Err(Unsupported::V2),
+pub(crate) fn check_applied(data: &Bytes) -> Result<(), Unsupported> {
+    match v2_request::read(data).map(read_old) {
+        Some(Err(why @ Unsupported::KeyDepth(_))) => Err(why),
         _ => Ok(()),
     }
 }
 
+/// Returns the meaning of an entry if it may concern the v2 store. Decodes no other entry.
+pub(crate) fn read_for_v2(data: &Bytes) -> Option<Meaning> {
+    let may_concern = fields(data).flatten().any(|field| matches!(field.tag, V2 | 1300 | 1301));
+    may_concern.then(|| read(data, 0))?.ok()
+}
+
 fn read_old(request: V2Request) -> Result<Meaning, Unsupported> {
-    let id = request.id;
-    Ok(request.operation()?.map_or(Meaning::Nothing, |operation| Meaning::Operation(id, operation)))
+    Ok(match v2_request::operation(&request)? {
+        Some(operation) => Meaning::Operation(request.id, operation),
+        None => Meaning::V2(Box::new(request)),
+    })
 }
 
 /// Reads the request in a field of `data`. Returns `None` if the tag is unknown.
@@ -236,7 +247,7 @@ mod tests {
     fn refuses_what_the_member_lacks() {
         for (tag, request, expected) in [
             (1300, &b"\x0a\x053.8.0"[..], Unsupported::Version("3.8.0".into())),
-            (2, b"\x12\x03PUT\x1a\x04/1/a", Unsupported::V2),
+            (2, b"\x12\x03GET\x1a\x04/1/a", Unsupported::Malformed),
             (12, b"", Unsupported::Operation(vec![12])),
             (4, b"\x0a\x7f", Unsupported::Malformed),
             (6, &nested(130), Unsupported::Depth(130)),

@@ -11,7 +11,8 @@
 //! entry             decides what an entry means
 //! cluster           the members, with the alarms and the users
 //! versions          the versions of the cluster and of the file, and downgrades
-//! v2_dump           the members and the version in a snapshot
+//! v2_members        the members and the version in the v2 store
+//! v2_store          the store of the v2 API, which only the snapshots and the log keep
 //! file              opens the database
 //! checks            alarms and rights refuse an operation
 //! apply             State: executes an entry
@@ -32,15 +33,16 @@ mod request;
 mod tests;
 pub(crate) mod txn;
 pub(crate) mod unsupported;
-pub(crate) mod v2_dump;
-mod v2_request;
+pub(crate) mod v2_members;
+pub(crate) mod v2_request;
+pub(crate) mod v2_store;
 mod versions;
 pub(crate) mod wire;
 
 pub(crate) use alarms::alarm_name;
 pub use apply::Reply;
 pub(crate) use apply::State;
-pub(crate) use cluster::Cluster;
+pub(crate) use cluster::{Cluster, json as go_json};
 pub(crate) use cluster_version::ClusterVersion;
 pub use cluster_version::ETCD_VERSION;
 pub(crate) use file::{check_database, database_options, io_error};
@@ -50,4 +52,3 @@ pub use request::{
     ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,
     Operation, RequestHeader,
 };
-pub(crate) use v2_request::V2Request;

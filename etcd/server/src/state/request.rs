@@ -3,6 +3,7 @@
 use super::auth::tags;
 use super::cluster_version::ClusterVersion;
 use super::txn::{RANGE_END, TxnSize};
+use super::v2_request;
 use super::wire::{Field, fields, has_bytes};
 use crate::messages::{
     CompactionRequest, DowngradeInfo, EntryHeader, LeaseCheckpointRequest, LeaseGrantRequest,
@@ -120,6 +121,8 @@ pub(crate) enum Proposal {
     Operation(Operation),
     /// Any other request, encoded with its tag.
     Control(Bytes),
+    /// A request of the v2 API. Its entry has no header, and so names no user.
+    V2(Arc<raftwire_v2::Request>),
 }
 
 impl Proposal {
@@ -150,6 +153,7 @@ impl Proposal {
         match self {
             Self::Operation(operation) => operation.encoded_len(),
             Self::Control(field) => field.len(),
+            Self::V2(request) => request.encoded_len(),
         }
     }
 
@@ -164,6 +168,11 @@ impl Proposal {
         match self {
             Self::Operation(operation) => operation.encode(out),
             Self::Control(field) => out.extend_from_slice(field),
+            Self::V2(request) => {
+                // Only a buffer that cannot grow makes this fail.
+                let _ = raftwire_v2::Request { id, ..(**request).clone() }.encode(out);
+                return;
+            }
         }
         message::encode(HEADER, &header, out);
     }
@@ -180,7 +189,9 @@ pub(crate) fn is_slow(request: &[u8]) -> bool {
     // This does not look at a put, because the operation is the first field. Only a tag above that of the header
     // may come after it.
     let mut fields = fields(request).flatten().filter(|field| field.tag != u64::from(HEADER));
-    let Some(Field { tag, bytes: Some(operation), .. }) = fields.next() else { return false };
+    let Some(Field { tag, bytes: Some(operation), .. }) = fields.next() else {
+        return v2_request::is_slow(request);
+    };
     match u32::try_from(tag) {
         Ok(5) => has_bytes(operation, RANGE_END),
         Ok(6) => TxnSize::of(operation).is_ok_and(|size| size.has_range),

@@ -9,6 +9,7 @@
 //! tally         decides whose data is wrong
 //! checks        etcd's checks of hashes, which raise an alarm
 //! damage        finds damage in this member, and contains it
+//! v2            expires the keys of the v2 API, and warns about that API
 //! ```
 
 mod checkpoints;
@@ -18,6 +19,7 @@ mod damage;
 mod expiry;
 mod publish;
 mod tally;
+pub(crate) mod v2;
 mod versions;
 
 pub(crate) use checks::{InitialCheckError, check_initially};
@@ -35,6 +37,7 @@ pub(crate) async fn run(member: &Member, others: &Others) {
     tokio::join!(
         versions::run(member, others),
         expiry::run(member),
+        v2::run(member),
         checkpoints::run(member),
         compaction::run(member),
         checks::run_periodic(member, others),

@@ -4,10 +4,8 @@ use crate::error::Error;
 use crate::member::{self, Member};
 use crate::peer::{Claim, Others};
 use crate::state::{
-    ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, V2Request,
+    ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, v2_request,
 };
-use bytes::BytesMut;
-use prost::Message;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -79,22 +77,14 @@ pub(super) async fn propose(
     operation: Operation,
     form: Form,
 ) -> Result<(), Error> {
-    let proposal = match (form, V2Request::new(&operation)) {
-        (Form::Old, Some(request)) => return propose_old(member, request).await,
+    let proposal = match (form, v2_request::old_form(&operation)) {
+        (Form::Old, Some(request)) => Proposal::V2(request.into()),
+        // The v2 store of a member that skips an entry would have another index.
+        (Form::Harmless, Some(request)) if member.keeps_v2() => Proposal::V2(request.into()),
         (Form::Harmless, _) => Proposal::harmless_to_3_4(&operation),
         _ => operation.into(),
     };
     member::propose(member, None, proposal).await.map(drop)
-}
-
-async fn propose_old(member: &Member, mut request: V2Request) -> Result<(), Error> {
-    let bytes = request.encoded_len();
-    let encode = move |id, out: &mut BytesMut| {
-        request.id = id;
-        out.extend_from_slice(&request.encode_to_vec());
-    };
-    member.in_time(member.server.node.propose(bytes, encode)).await??;
-    Ok(())
 }
 
 #[cfg(test)]

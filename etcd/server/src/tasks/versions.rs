@@ -37,7 +37,9 @@ async fn decide(member: &Member, others: &Others) {
         // A new leader may not have applied the last version yet.
         if !is_final() && member.read().await.is_ok() {
             let (cluster, claims) = (member.cluster(), others.claims().await);
-            if let Some(version) = next(cluster.version, cluster.downgrade_target(), &claims) {
+            let next = next(cluster.version, cluster.downgrade_target(), &claims);
+            let loses_v2 = |it: &_| *it > ClusterVersion::LAST_WITH_V2 && member.keeps_v2();
+            if let Some(version) = next.filter(|it| !loses_v2(it)) {
                 let form = if version.is_decided() {
                     Form::of(version)
                 } else {

@@ -147,6 +147,13 @@ fn each_source_takes_values_as_people_type_them() {
 }
 
 #[test]
+fn the_v2_api_needs_the_first_stage_of_its_deprecation() {
+    assert!(parse(&["--enable-v2", "--v2-deprecation=not-yet"]).is_ok());
+    let error = parse(&["--enable-v2", "--v2-deprecation=write-only"]).unwrap_err();
+    assert!(error.contains("--enable-v2 and --v2-deprecation are mutually exclusive"), "{error}");
+}
+
+#[test]
 fn each_source_refuses_an_ambiguous_value_by_name() {
     for (flag, value, reason) in [
         ("max-txn-ops", "010", "as octal"),

@@ -17,9 +17,6 @@ use std::process::Command;
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// A request of the v2 API that puts the key `a`.
-const V2_PUT: &[u8] = b"\x08\x07\x12\x03PUT\x1a\x04/1/a\x22\x01v";
-
 /// A small data directory, as etcd may leave it after a crash.
 #[derive(Default)]
 struct Data {
@@ -89,15 +86,15 @@ fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
     let value = |value| Data { value: Some(value), ..Default::default() };
     let entry = |entry, applied| Data { entry, applied, ..Default::default() };
     let newer = ["cluster", "clusterVersion", "3.8.0"];
-    let v2_keys = r#"{"Root":{"Children":{"1":{"Children":{"a":{"Value":"v"}}}}}}"#;
+    let deep_key =
+        prost::Message::encode_to_vec(&raftwire_v2::Request::put("/1".repeat(10_001), "v"));
     for (data, reason) in [
         (value(newer), "3.8.0"),
         (value(["meta", "storageVersion", "3.8.0"]), "3.8.0"),
         (entry(UNKNOWN, 1), "entry 2 of the log: its operation is unknown"),
         (entry(b"\xff", 1), "cannot be decoded"),
         // The database never has the keys of the v2 API.
-        (entry(V2_PUT, 2), "v2 API"),
-        (Data { snapshot: Some(v2_keys), applied: 1, ..Default::default() }, "v2 API"),
+        (entry(deep_key.leak(), 2), "v2 API has 10001 levels"),
         (Data { snapshot: Some("{}"), is_received: true, ..value(newer) }, "3.8.0"),
     ] {
         let dir = data.write();

@@ -146,11 +146,13 @@ fn the_log_goes_to_each_output_and_a_full_disk_stops_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (file, stdout) = (dir.path().join("etcd.log"), dir.path().join("stdout"));
     let mut command = member(&dir.path().join("data"));
-    command.arg(format!("--log-outputs=stdout, {}, /dev/full", file.display())).arg("--enable-v2");
+    command
+        .arg(format!("--log-outputs=stdout, {}, /dev/full", file.display()))
+        .arg("--enable-pprof");
     // `Started` finds the address in standard error, which gets the lines that /dev/full refuses.
     Started::new(command.stdout(std::fs::File::create(&stdout).unwrap())).stop();
     for log in [file, stdout].map(|path| std::fs::read_to_string(path).unwrap()) {
-        assert!(log.contains("ignored --enable-v2") && log.contains("serving client"), "{log}");
+        assert!(log.contains("ignored --enable-pprof") && log.contains("serving client"), "{log}");
     }
     let mut command = member(&dir.path().join("other"));
     command.arg("--log-format=console").arg("--log-output").arg(dir.path().join("no/such"));

@@ -1,0 +1,92 @@
+//! Finds the user of a request of the v2 API, and checks the rights.
+
+use super::V2;
+use super::auth::{GUEST, Source};
+use super::records::{ROOT, Role, User};
+use crate::auth::login::{self, LOGGED_CHARS_MAX};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use sha2::{Digest, Sha256};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tracing::warn;
+
+/// A digest of the last right password on a connection, and of its hash. So not each request needs bcrypt.
+#[derive(Debug, Default)]
+pub(crate) struct LastPassword(Mutex<Option<[u8; 32]>>);
+
+/// What a request says about its user.
+#[derive(Clone, Copy)]
+pub(crate) struct Credentials<'a> {
+    /// The field `Authorization`, or nothing.
+    pub(crate) authorization: &'a [u8],
+    /// The common name of the client's certificate, if that stands for a user.
+    pub(crate) common_name: Option<&'a str>,
+    pub(crate) last_password: &'a LastPassword,
+}
+
+impl LastPassword {
+    fn lock(&self) -> MutexGuard<'_, Option<[u8; 32]>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl V2 {
+    /// Returns whether the client may see and change users, roles and members.
+    pub(crate) async fn is_root(&self, credentials: Credentials<'_>) -> bool {
+        let has_role = |user: User| user.roles().iter().any(|role| role == ROOT);
+        !self.has_auth() || self.log_in(credentials).await.is_some_and(has_role)
+    }
+
+    /// Returns whether the client may read or write a key while the authentication is on.
+    pub(crate) async fn may_access(
+        &self,
+        credentials: Credentials<'_>,
+        key: &[u8],
+        writes: bool,
+        is_recursive: bool,
+    ) -> bool {
+        let Some(user) = self.log_in(credentials).await else {
+            // As in etcd, a guest needs no prefix for a recursive request.
+            let allows = |role: Role| role.allows(key, writes, false);
+            return credentials.authorization.is_empty()
+                && self.role(GUEST, Source::Memory).await.is_ok_and(allows);
+        };
+        for role in user.roles() {
+            if self
+                .role(role, Source::Memory)
+                .await
+                .is_ok_and(|it| it.allows(key, writes, is_recursive))
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the user of the password, or else of the certificate.
+    async fn log_in(&self, credentials: Credentials<'_>) -> Option<User> {
+        if credentials.authorization.is_empty() {
+            return self.user(credentials.common_name?, Source::Memory).await.ok();
+        }
+        let (scheme, encoded) = credentials.authorization.split_at_checked(b"Basic ".len())?;
+        let pair = BASE64_STANDARD
+            .decode(encoded)
+            .ok()
+            .filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
+        let mut parts = pair.splitn(2, |byte| *byte == b':');
+        let (name, password) = (str::from_utf8(parts.next()?).ok()?, parts.next()?);
+        let user = self.user(name, Source::Memory).await.ok()?;
+        let digest = Some(
+            Sha256::new().chain_update(&user.password).chain_update(password).finalize().into(),
+        );
+        let is_known = *credentials.last_password.lock() == digest;
+        if !is_known
+            && !login::verify(&self.member, password, user.password.as_bytes()).await.ok()?
+        {
+            let user: String = name.chars().take(LOGGED_CHARS_MAX).collect();
+            warn!(user, "incorrect password for the v2 API");
+            return None;
+        }
+        *credentials.last_password.lock() = digest;
+        Some(user)
+    }
+}

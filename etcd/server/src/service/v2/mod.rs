@@ -1,0 +1,89 @@
+//! The v2 API, without its HTTP.
+//!
+//! ```text
+//! keys      reads, writes and watches keys
+//! members   the members, and the statistics
+//! records   users and roles, as the store has them
+//! auth      changes users and roles
+//! access    finds the user of a request, and checks the rights
+//! ```
+
+mod access;
+pub(crate) mod auth;
+mod keys;
+mod members;
+mod records;
+
+pub(crate) use access::{Credentials, LastPassword};
+pub(crate) use keys::Answer;
+pub(crate) use records::from_json;
+
+use super::cluster::Cluster;
+use crate::error::Error;
+use crate::member::{Member, propose_entry};
+use crate::peer::LeaderClient;
+use crate::state::Proposal;
+use crate::state::v2_store::Outcome;
+use raftwire_v2::{Code, Event, LimitError, Request, Store};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, MutexGuard};
+use tokio::sync::Semaphore;
+
+/// How many long lists are prepared at a time. Each keeps an old version of its directories alive.
+const LONG_LISTS: usize = 2;
+
+/// The v2 API of a member.
+#[derive(Debug)]
+pub(crate) struct V2 {
+    pub(crate) member: Arc<Member>,
+    cluster: Cluster,
+    /// Whether this process has made sure that the directories for users and roles exist.
+    has_auth_dirs: AtomicBool,
+    long_lists: Arc<Semaphore>,
+}
+
+/// Why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("{0}")]
+    Store(#[from] raftwire_v2::Error),
+    #[error("{0}")]
+    Member(#[from] Error),
+    #[error("{0}")]
+    Limit(#[from] LimitError),
+    /// A request about members, users or roles is invalid. `status` is that of HTTP.
+    #[error("{message}")]
+    Refused { status: u16, message: String },
+}
+
+impl Failure {
+    pub(crate) fn refused(status: u16, message: impl Into<String>) -> Self {
+        Self::Refused { status, message: message.into() }
+    }
+
+    fn has_code(&self, code: Code) -> bool {
+        matches!(self, Self::Store(error) if error.code == code)
+    }
+}
+
+impl V2 {
+    pub(super) fn new(member: Arc<Member>, leader: Arc<LeaderClient>) -> Self {
+        let cluster = Cluster { member: member.clone(), leader };
+        let long_lists = Arc::new(Semaphore::new(LONG_LISTS));
+        Self { member, cluster, has_auth_dirs: AtomicBool::new(false), long_lists }
+    }
+
+    fn store(&self) -> MutexGuard<'_, Store> {
+        self.member.state().v2.lock()
+    }
+
+    /// Executes a request through the log, and returns the index of its entry too.
+    ///
+    /// As in etcd, the alarms and the quota of the database do not apply.
+    async fn propose(&self, request: Arc<Request>) -> Result<(Arc<Event>, u64), Failure> {
+        self.store().check_limits(&request)?;
+        let applied = propose_entry(&self.member, None, Proposal::V2(request)).await?;
+        let outcome = applied.reply.err().and_then(Outcome::of_reply);
+        Ok((outcome.ok_or(Error::UnexpectedReply)??, applied.index))
+    }
+}

@@ -1,0 +1,105 @@
+//! The store of the v2 API. The database does not have it: a start loads it from the snapshot, and replays the log.
+//!
+//! Each member keeps it, also without `--enable-v2`, because the snapshots of all members must have its keys.
+
+use super::cluster_version::ClusterVersion;
+use super::entry::{self, Meaning};
+use super::request::Operation;
+use super::{v2_members, v2_request};
+use raftwire::MemberId;
+use raftwire_consensus::{Committed, Members};
+use raftwire_v2::{Event, Release, Request, Store};
+use std::io;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The store behind its lock. No user of the lock walks a directory, except to delete it.
+#[derive(Debug, Default)]
+pub(crate) struct V2Store {
+    store: Mutex<Store>,
+    /// The time from which new events count their TTLs, in nanoseconds since 1970. It changes no key.
+    now: AtomicI64,
+}
+
+/// The result of a request in the log, on its way to the client.
+#[derive(Debug, thiserror::Error)]
+#[error("the result of a request of the v2 API")]
+pub(crate) struct Outcome(Result<Arc<Event>, raftwire_v2::Error>);
+
+impl V2Store {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Store> {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_time(&self, now: i64) {
+        self.now.store(now, Ordering::Relaxed);
+    }
+
+    /// Applies a request. `version` returns that of the cluster, for a store that has none.
+    pub(super) fn apply(
+        &self,
+        request: &Request,
+        version: impl FnOnce() -> ClusterVersion,
+    ) -> Option<Outcome> {
+        // The releases differ only in updates. During a replay, only the store has the version of that time.
+        let release = match request.prev_exist {
+            Some(true) => {
+                let stored = v2_members::version(&self.lock());
+                stored.unwrap_or_else(version).v2_release()
+            }
+            _ => Release::V3_5,
+        };
+        self.lock().apply(request, release, self.now.load(Ordering::Relaxed)).map(Outcome)
+    }
+
+    /// Takes over the members after a change.
+    pub(super) fn set_members(&self, members: &Members) {
+        let mut store = self.lock();
+        for request in v2_members::changes(&store, members) {
+            store.apply(&request, Release::V3_5, 0);
+        }
+    }
+
+    /// Takes over a new version, or the attributes of a member. Other operations do not concern this store.
+    pub(super) fn follow(&self, operation: &Operation) {
+        let Some(request) = v2_request::old_form(operation) else { return };
+        let mut store = self.lock();
+        match operation {
+            // A removed member may have published itself too late.
+            Operation::MemberAttributes(set)
+                if !v2_members::has_member(&store, MemberId(set.member_id)) => {}
+            _ => drop(store.apply(&request, Release::V3_5, 0)),
+        }
+    }
+
+    /// Applies an entry that the database has already.
+    pub(crate) fn replay(
+        &self,
+        committed: Committed<'_>,
+        version: impl FnOnce() -> ClusterVersion,
+    ) {
+        committed.members.inspect(|members| self.set_members(members));
+        match committed.request.and_then(entry::read_for_v2) {
+            Some(Meaning::V2(request)) => drop(self.apply(&request, version)),
+            Some(Meaning::Operation(_, operation)) => self.follow(&operation),
+            _ => {}
+        }
+    }
+}
+
+impl Outcome {
+    /// Wraps the outcome as the result of an entry. The public enums of that result cannot get a variant for it.
+    pub(super) fn into_reply(self) -> raftwire_mvcc::Error {
+        raftwire_bolt::Error::Io(io::Error::other(self)).into()
+    }
+
+    /// Unwraps what [`into_reply`](Self::into_reply) has returned.
+    pub(crate) fn of_reply(
+        reply: raftwire_mvcc::Error,
+    ) -> Option<Result<Arc<Event>, raftwire_v2::Error>> {
+        let raftwire_mvcc::Error::Database(raftwire_bolt::Error::Io(io)) = reply else {
+            return None;
+        };
+        io.downcast::<Self>().ok().map(|outcome| outcome.0)
+    }
+}
