@@ -33,4 +33,5 @@ mod sim;
 mod stolen_ids;
 mod support;
 mod upkeep;
+mod v2;
 mod versions;

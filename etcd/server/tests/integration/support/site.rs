@@ -104,6 +104,12 @@ impl Site {
         self.running.as_ref().map(|(program, _)| *program)
     }
 
+    /// Returns a file of the running process in `/proc`, such as `status`.
+    pub(crate) fn proc_file(&self, name: &str) -> String {
+        let (_, child) = self.running.as_ref().expect("the member runs");
+        fs::read_to_string(format!("/proc/{}/{name}", child.id())).unwrap()
+    }
+
     /// Starts a program, and does not wait for it.
     pub(crate) fn start(&mut self, program: Program) {
         assert_eq!(self.program(), None);

@@ -1,0 +1,253 @@
+//! The v2 API in a cluster that has only raftwire.
+
+use super::{FORM, JSON, Watcher, ask, basic, index, must, restart, start, web};
+use crate::gateway::web::{Web, soon};
+use crate::support::site::Program::Raftwire;
+use crate::support::site::{Site, lead};
+use crate::support::until;
+use raftwire::tls::Tls;
+use raftwire_testkit::authority::Authority;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+const ALL: &str = "GET /v2/keys/?recursive=true&quorum=true";
+
+fn alone(flags: &[&str]) -> Site {
+    let [mut site] = Site::founders(["a"], &[&["--enable-v2", "--bcrypt-cost=4"], flags].concat());
+    start(&mut site, Raftwire);
+    site.wait_for_version("3.5");
+    site
+}
+
+fn wait_for_log(site: &Site, text: &str) {
+    until(text, || site.log().contains(text).then_some(()));
+}
+
+fn remove_flag(site: &mut Site) {
+    site.flags.retain(|flag| flag != "--enable-v2");
+}
+
+#[test]
+fn keys_history_and_ttls_survive_a_kill_with_and_without_a_snapshot() {
+    for count in ["--snapshot-count=7", "--snapshot-count=10000"] {
+        let mut site = alone(&[count]);
+        (0..20).for_each(|key| drop(must(&site, &format!("PUT /v2/keys/dir/{key}"), "value=%FF<")));
+        must(&site, "DELETE /v2/keys/dir/3?prevValue=%FF%3C", "");
+        let (keys, before) = (must(&site, ALL, ""), index(&site));
+        must(&site, "PUT /v2/keys/short", "ttl=2");
+        restart(&mut site, Signal::KILL, Raftwire);
+        let mut history = Watcher::new(&web(&site), "/v2/keys/dir/3?wait=true&waitIndex=8", &[]);
+        assert!(history.next().unwrap().contains("compareAndDelete"));
+        until("the key expires", || (must(&site, ALL, "") == keys).then_some(()));
+        // The put, the attributes of the member, and the expiry.
+        assert_eq!(index(&site), before + 3);
+    }
+}
+
+#[test]
+fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
+    let flags = ["--enable-v2", "--snapshot-count=5", "--snapshot-catchup-entries=1"];
+    let mut sites = Site::founders(["a", "b", "c"], &flags);
+    remove_flag(&mut sites[2]);
+    sites.iter_mut().for_each(|site| site.start(Raftwire));
+    sites.iter().for_each(|site| site.wait_for_version("3.5"));
+    lead(&sites, 0);
+    assert_eq!(ask(&sites[1], "GET /v2/stats/leader", "").status(), 403);
+    assert_eq!(
+        must(&sites[0], "GET /v2/stats/leader", "")["followers"].as_object().unwrap().len(),
+        2
+    );
+    sites[2].end(Signal::TERM);
+    (0..30).for_each(|_| drop(must(&sites[1], "POST /v2/keys/queue", "value=v")));
+    start(&mut sites[2], Raftwire);
+    wait_for_log(&sites[2], "installed a snapshot");
+    (0..30).for_each(|_| drop(must(&sites[1], "POST /v2/keys/queue", "value=v")));
+    for line in ["GET /v2/keys/queue", "PUT /v2/keys/a", "GET /v2/members"] {
+        let response = ask(&sites[2], line, "");
+        assert_eq!((response.status().as_u16(), &**response.body()), (404, "404 page not found\n"));
+    }
+    sites[2].flags.push("--enable-v2".to_owned());
+    restart(&mut sites[2], Signal::TERM, Raftwire);
+    assert_eq!(index(&sites[2]), index(&sites[0]));
+    assert_eq!(must(&sites[2], ALL, ""), must(&sites[0], ALL, ""));
+}
+
+#[test]
+fn the_version_rises_only_without_keys_and_without_the_flag() {
+    let mut site = alone(&[]);
+    must(&site, "PUT /v2/keys/_hidden", "value=v");
+    remove_flag(&mut site);
+    site.wrapper = vec!["env".into(), "RAFTWIRE_CLUSTER_VERSION=3.7".into()];
+    restart(&mut site, Signal::TERM, Raftwire);
+    wait_for_log(&site, "stays below the version 3.6, because it has keys or users of the v2 API");
+    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let checked = check.args(["check", "--data-dir"]).arg(site.data_dir()).output().unwrap();
+    assert!(String::from_utf8_lossy(&checked.stdout).contains("etcd 3.5 can take"), "{checked:?}");
+
+    site.flags.push("--enable-v2".to_owned());
+    restart(&mut site, Signal::TERM, Raftwire);
+    assert_eq!(must(&site, "DELETE /v2/keys/_hidden", "")["prevNode"]["value"], "v");
+    site.wait_for_version("3.5");
+    remove_flag(&mut site);
+    restart(&mut site, Signal::TERM, Raftwire);
+    site.wait_for_version("3.7");
+
+    site.flags.push("--enable-v2".to_owned());
+    restart(&mut site, Signal::TERM, Raftwire);
+    wait_for_log(&site, "ignored --enable-v2");
+    let refused = ask(&site, "PUT /v2/keys/a", "");
+    assert!(refused.status() == 404 && refused.body().contains("3.4 or 3.5"), "{refused:?}");
+}
+
+#[test]
+fn the_users_of_v3_protect_the_members_but_not_the_keys() {
+    let mut site = alone(&[]);
+    for (route, body) in [
+        ("auth/user/add", r#"{"name":"root","password":"p"}"#),
+        ("auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("auth/enable", "{}"),
+    ] {
+        assert_eq!(web(&site).post(route, body).0, 200, "{route}");
+    }
+    assert!(!site.log().contains("the v2 API is open"));
+    restart(&mut site, Signal::TERM, Raftwire);
+    wait_for_log(&site, "the v2 API is open");
+    must(&site, "PUT /v2/keys/a", "value=v");
+    let added =
+        web(&site).ask("POST /v2/members", &[JSON], r#"{"peerURLs":["http://127.0.0.1:1"]}"#);
+    assert_eq!(added.status(), 500);
+    assert_eq!(must(&site, "GET /v2/members", "")["members"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn no_path_and_no_name_leaves_its_directory() {
+    let site = alone(&[]);
+    must(&site, "PUT /v2/auth/users/root", r#"{"user":"root","password":"p"}"#);
+    must(&site, "PUT /v2/auth/enable", "");
+    for line in ["GET /v2/keys/%2e%2e/2/users/root", "GET /v2/keys/..%2F2%2Fenabled"] {
+        assert_eq!(ask(&site, line, "").status(), 404, "{line}");
+    }
+    // A guest writes a key that looks like a user.
+    let hash = bcrypt::hash("q", 4).unwrap();
+    must(&site, "PUT /v2/keys/fake", &format!(r#"value={{"user":"root","password":"{hash}"}}"#));
+    for (user, status) in [("../../1/fake:q", 401), (":q", 401), ("root:q", 401), ("root:p", 200)] {
+        let response = web(&site).ask("GET /v2/auth/users", &[("authorization", &basic(user))], "");
+        assert_eq!(response.status(), status, "{user}");
+    }
+    assert_eq!(ask(&site, "PUT /v2/keys/0/members/1f/attributes", "value={}").status(), 400);
+}
+
+#[test]
+fn a_certificate_names_its_user_unless_the_request_has_a_password() {
+    let (mut site, authority) = (alone(&[]), Authority::new());
+    must(&site, "PUT /v2/auth/users/root", r#"{"user":"root","password":"p"}"#);
+    must(&site, "PUT /v2/auth/enable", "");
+    authority.member();
+    let address = site.client_address.clone();
+    site.flags.push(format!("--listen-client-urls=http://{address},https://{address}"));
+    for (flag, file) in [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")] {
+        site.flags.push(format!("--{flag}-file={}", authority.path(file).display()));
+    }
+    let status = |name: &str, field: &str| {
+        let mut config = authority.issue(name, &["a"]);
+        config.handshake_timeout *= 10;
+        let request = format!("GET /v2/auth/users HTTP/1.1\r\nHost: a\r\n{field}\r\n");
+        let (tls, mut line) = (Tls::new(config).unwrap(), [0; 12]);
+        soon(async {
+            let socket = tokio::net::TcpStream::connect(&address).await.unwrap();
+            let mut socket = tls.connect(socket, "127.0.0.1").await.unwrap();
+            socket.write_all(request.as_bytes()).await.unwrap();
+            socket.read_exact(&mut line).await.unwrap();
+        });
+        String::from_utf8_lossy(&line[9..]).into_owned()
+    };
+    restart(&mut site, Signal::TERM, Raftwire);
+    assert_eq!(status("root", ""), "401");
+    site.flags.push("--client-cert-auth".to_owned());
+    restart(&mut site, Signal::TERM, Raftwire);
+    let wrong = format!("Authorization: {}\r\n", basic("root:q"));
+    assert_eq!(
+        [status("root", ""), status("ann", ""), status("root", &wrong)],
+        ["200", "401", "401"]
+    );
+}
+
+#[test]
+fn limits_have_clear_errors_and_long_responses_arrive_whole() {
+    let site = alone(&["--host-whitelist=127.0.0.1,localhost", "--cors=http://page"]);
+    let value = |bytes| format!("value={}", "v".repeat(bytes));
+    for (key, form, cause) in [
+        ("/d".repeat(1001), value(1), "more than 1000 levels"),
+        ("/a".to_owned(), value(2 << 20), "request is too large"),
+        ("/a".to_owned(), value(7 << 20), "POST too large"),
+    ] {
+        let response = ask(&site, &format!("PUT /v2/keys{key}"), &form);
+        assert!(response.status() == 400 && response.body().contains(cause), "{response:?}");
+    }
+    for web in [web(&site), Web { is_http2: true, ..web(&site) }] {
+        let mut watcher = Watcher::new(&web, "/v2/keys/long?wait=true&recursive=true", &[]);
+        let put =
+            web.ask("POST /v2/keys/long", &[FORM, ("origin", "http://page")], &value(1 << 20));
+        assert_eq!(put.headers()["access-control-allow-origin"], "http://page");
+        assert_eq!((watcher.next().as_ref(), watcher.next()), (Some(put.body()), None));
+        let [list, head] =
+            ["GET", "HEAD"].map(|it| web.ask(&format!("{it} /v2/keys/long"), &[], ""));
+        assert!(
+            list.body().len() > 1 << 20 && list.body().ends_with("}}\n") && head.body().is_empty()
+        );
+        assert_eq!(head.headers()["content-length"], list.body().len().to_string());
+        assert_eq!(web.ask("GET /v2/keys/", &[("host", "other")], "").status(), 421);
+    }
+}
+
+#[test]
+fn ten_thousand_watchers_take_bounded_memory_and_a_slow_one_delays_nobody() {
+    const WATCHERS: usize = 10_000;
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let site = alone(&[]);
+    let kib = || {
+        let status = site.proc_file("status");
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap()
+    };
+    let wait_for_watchers = |count: usize| {
+        until("the watchers", || {
+            (must(&site, "GET /v2/stats/store", "")["watchers"] == count).then_some(())
+        });
+    };
+    let watch = |target: &str| {
+        let mut socket = TcpStream::connect(&site.client_address).unwrap();
+        socket
+            .write_all(format!("GET /v2/keys{target} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())
+            .unwrap();
+        // The head says that the member has accepted the connection, so its backlog cannot overflow.
+        socket.peek(&mut [0]).unwrap();
+        socket
+    };
+    let before = kib();
+    let waiting: Vec<_> = (0..WATCHERS).map(|_| watch("/all?wait=true")).collect();
+    wait_for_watchers(WATCHERS);
+    let each = (kib() - before).div_ceil(WATCHERS);
+    println!("{each} KiB for each watcher");
+    assert!(each <= 32, "{each}");
+
+    // The first stream is never read. It ends when it has fallen behind.
+    let _slow = watch("/busy?wait=true&stream=true");
+    let mut fast = Watcher::new(&web(&site), "/v2/keys/busy?wait=true&stream=true", &[]);
+    for _ in 0..40 {
+        let put = ask(&site, "PUT /v2/keys/busy", &format!("value={}", "v".repeat(1 << 20)));
+        assert!(fast.next().as_ref() == Some(put.body()));
+    }
+    drop(fast);
+    wait_for_watchers(WATCHERS);
+
+    must(&site, "PUT /v2/keys/all", "value=awake");
+    for socket in waiting {
+        assert!(BufReader::new(socket).lines().any(|line| line.unwrap().contains("awake")));
+    }
+    wait_for_watchers(0);
+}

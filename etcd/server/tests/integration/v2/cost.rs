@@ -1,0 +1,75 @@
+//! Compares the CPU time of a put with that of etcd 3.5. docs/v2.md has the command.
+
+use super::start;
+use crate::support::site::{Program, Site};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::thread;
+
+const CLIENTS: u32 = 64;
+const PUTS_PER_CLIENT: u32 = 1500;
+const KEYS_PER_CLIENT: u32 = 100;
+const VALUE_BYTES: usize = 256;
+
+fn client(address: &str, id: u32) {
+    let mut socket = BufReader::new(TcpStream::connect(address).unwrap());
+    let form = format!("value={}", "v".repeat(VALUE_BYTES));
+    let rest = format!(
+        "HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
+        form.len()
+    );
+    for put in 0..PUTS_PER_CLIENT {
+        let request = format!("PUT /v2/keys/load/{id}/{} {rest}", put % KEYS_PER_CLIENT);
+        socket.get_mut().write_all(request.as_bytes()).unwrap();
+        let lines = socket.by_ref().lines().map(Result::unwrap);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        assert!(head[0].starts_with("HTTP/1.1 20"), "{head:?}");
+        let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: ")).unwrap();
+        socket.read_exact(&mut vec![0; length.parse().unwrap()]).unwrap();
+    }
+}
+
+fn cpu_seconds(site: &Site) -> f64 {
+    // The fields 14 and 15 have the times of the program and of the kernel.
+    let stat = site.proc_file("stat");
+    let fields = stat.rsplit(") ").next().unwrap().split(' ').skip(11).take(2);
+    fields.map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>()
+        / rustix::param::clock_ticks_per_second() as f64
+}
+
+/// Returns the microseconds that all members together take for a put. The clients use all members.
+fn measure<const N: usize>(names: [&str; N], program: Program) -> f64 {
+    let mut sites = Site::founders(
+        names,
+        &["--enable-v2", "--heartbeat-interval=100", "--election-timeout=1000"],
+    );
+    sites[1..].iter_mut().for_each(|site| site.start(program));
+    start(&mut sites[0], program);
+    sites.iter().for_each(|site| site.wait_for_version("3.5"));
+    let before: f64 = sites.iter().map(cpu_seconds).sum();
+    thread::scope(|scope| {
+        for (id, site) in (0..CLIENTS).zip(sites.iter().cycle()) {
+            scope.spawn(move || client(&site.client_address, id));
+        }
+    });
+    (sites.iter().map(cpu_seconds).sum::<f64>() - before) * 1e6
+        / f64::from(CLIENTS * PUTS_PER_CLIENT)
+}
+
+fn compare<const N: usize>(names: [&str; N]) {
+    let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| measure(names, it));
+    println!("{N} members: etcd {theirs:.1} µs, raftwire {ours:.1} µs, ratio {:.2}", ours / theirs);
+    assert!(ours <= theirs / 3.0);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, and a release build in RAFTWIRE_SERVER"]
+fn one_member_takes_at_most_a_third_of_the_time_of_etcd() {
+    compare(["a"]);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, and a release build in RAFTWIRE_SERVER"]
+fn three_members_take_at_most_a_third_of_the_time_of_etcd() {
+    compare(["a", "b", "c"]);
+}

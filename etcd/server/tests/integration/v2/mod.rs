@@ -1,0 +1,149 @@
+//! The v2 API.
+//!
+//! | file | tests |
+//! |---|---|
+//! | `alone.rs` | members of raftwire: restarts, snapshots, versions, rights and limits |
+//! | `compare.rs` | the same requests to etcd and to raftwire |
+//! | `etcdctl.rs` | the output of etcdctl 3.4 |
+//! | `mixed.rs` | a cluster with etcd |
+//! | `cost.rs` | the CPU time of a put |
+
+#![cfg(target_os = "linux")]
+
+mod alone;
+mod compare;
+mod cost;
+mod etcdctl;
+mod mixed;
+
+use crate::gateway::web::{Fields, Web, soon};
+use crate::support::site::{Program, Site};
+use crate::support::until;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use http_body_util::BodyExt;
+use hyper::Response;
+use hyper::body::Incoming;
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::snap;
+use rustix::process::Signal;
+use serde_json::Value;
+use std::fs;
+use std::io::BufRead;
+use tonic::body::Body;
+
+const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
+const JSON: (&str, &str) = ("content-type", "application/json");
+
+fn web(site: &Site) -> Web {
+    Web { address: site.client_address.clone(), is_http2: false }
+}
+
+/// Starts a program, and waits until it serves clients.
+fn start(site: &mut Site, program: Program) {
+    site.start(program);
+    until("the member serves clients", || site.versions());
+}
+
+fn restart(site: &mut Site, signal: Signal, program: Program) {
+    site.end(signal);
+    start(site, program);
+}
+
+/// Sends a request such as `PUT /v2/keys/a`, with a form.
+fn ask(site: &Site, line: &str, form: &str) -> Response<String> {
+    web(site).ask(line, &[FORM], form)
+}
+
+/// Returns the JSON of a request that must succeed.
+#[track_caller]
+fn must(site: &Site, line: &str, form: &str) -> Value {
+    let response = ask(site, line, form);
+    assert!(response.status().is_success(), "{line}: {response:?}");
+    response.body().parse().unwrap_or_default()
+}
+
+/// Returns the index of the store, once the member has all that was written.
+fn index(site: &Site) -> u64 {
+    let response = until("a read", || {
+        Some(ask(site, "GET /v2/keys/?quorum=true", "")).filter(|it| it.status() == 200)
+    });
+    response.headers()["x-etcd-index"].to_str().unwrap().parse().unwrap()
+}
+
+fn basic(user_and_password: &str) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
+}
+
+/// Returns the v2 store in a snapshot with all that was written. The member needs a low `--snapshot-count`.
+fn dump(site: &Site) -> String {
+    let wanted = index(site);
+    until("a snapshot", || {
+        // Each such read is an entry of the log.
+        index(site);
+        let files = fs::read_dir(site.data_dir().join("member/snap")).unwrap().flatten();
+        let newest =
+            files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).max()?;
+        let dump =
+            String::from_utf8(snap::read(&OsDisk::new(), &newest).ok()?.data?.into()).unwrap();
+        dump.contains(&format!(r#""CurrentIndex":{wanted},"#)).then_some(dump)
+    })
+}
+
+/// Removes what depends on the time or on chance, and the reads that etcd makes for itself. Keeps all other bytes.
+fn timeless(json: &str) -> String {
+    // The older Go of etcd 3.4 has no short form for a backspace.
+    let mut text = json.replace(r"\u0008", r"\b");
+    for (begin, end) in [
+        (r#""expiration":""#, '"'),
+        (r#""ExpireTime":"2"#, '"'),
+        (r#""ExpireTime":"1"#, '"'),
+        (r#""ttl":"#, ','),
+        (r#""getsSuccess":"#, ','),
+        (r#""getsFail":"#, ','),
+        ("$2a$10$", '\\'),
+    ] {
+        let mut parts = text.split(begin);
+        let first = parts.next().unwrap().to_owned();
+        text = parts.fold(first, |done, part| {
+            let (value, rest) = part.split_at(part.find(end).unwrap());
+            // The tests use TTLs of many minutes.
+            let ttl = value.parse::<u64>().ok().filter(|_| begin.contains("ttl"));
+            format!("{done}{begin}{}{rest}", ttl.map_or(0, |ttl| ttl.div_ceil(1000)))
+        });
+    }
+    text
+}
+
+/// The lines of a watcher.
+struct Watcher {
+    response: Response<Incoming>,
+    text: Vec<u8>,
+}
+
+impl Watcher {
+    /// Waits for the head of the response.
+    fn new(web: &Web, target: &str, fields: Fields<'_>) -> Self {
+        Self {
+            response: soon(web.send(&format!("GET {target}"), fields, Body::empty())),
+            text: Vec::new(),
+        }
+    }
+}
+
+impl Iterator for Watcher {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        // A search from the beginning after each chunk would be slow for a long line.
+        let mut has_line = self.text.contains(&b'\n');
+        while !has_line {
+            let chunk = soon(self.response.body_mut().frame())?.unwrap().into_data().unwrap();
+            has_line = chunk.contains(&b'\n');
+            self.text.extend_from_slice(&chunk);
+        }
+        let mut line = String::new();
+        let length = self.text.as_slice().read_line(&mut line).unwrap();
+        self.text.drain(..length);
+        Some(line)
+    }
+}
