@@ -20,7 +20,6 @@ use crate::{GroupId, MemberId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::marker::PhantomData;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -45,7 +44,7 @@ impl<M: RaftMessage<Entry: Send> + Send + 'static> TransportMessage for M {}
 /// drop, so the embedder must call `stop`.
 pub struct Transport<M> {
     config: Arc<TransportConfig>,
-    peers: Arc<Peers>,
+    pub(super) peers: Arc<Peers>,
     pacer: Arc<Pacer>,
     tasks: Arc<Tasks<M>>,
 }
@@ -119,8 +118,8 @@ impl<M: RaftMessage> Transport<M> {
     ///
     /// A task on a runtime with one thread needs no burst, because the writers run only once it yields.
     #[must_use]
-    pub fn burst(&self) -> Burst<'_, M> {
-        Burst { peers: &self.peers, messages: PhantomData }
+    pub const fn burst(&self) -> Burst<'_, M> {
+        Burst { transport: self }
     }
 }
 

@@ -113,6 +113,9 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     /// Use this if appends may wait, for example for a slow disk. After `Pending` the transport stops reading the
     /// `msgapp` stream, and still delivers heartbeats and all other messages. Appends keep their order.
     ///
+    /// If the sockets stay full for the leader's [write timeout](super::Timeouts::write), it closes that stream and loses
+    /// the appends in its queue. Later ones may then overtake those in the old socket, which raft tolerates.
+    ///
     /// While its `msgapp` stream is closed, etcd sends appends on the `message` stream. Those are dropped after
     /// `Pending`, and [`Event::Dropped`] reports them.
     fn poll_append_ready(&self, from: MemberId, cx: &mut Context<'_>) -> Poll<()> {

@@ -1,6 +1,6 @@
 //! The leader's side of a stream of appends.
 //!
-//! The stream has no task. It sends while openraft polls it for results, so dropping it stops everything.
+//! The stream has no task. It sends while openraft polls it for results, so nothing is sent after it is dropped.
 
 use crate::calls::{Call, REQUESTS_MAX};
 use crate::client::{Target, broken, read_answer};
@@ -13,6 +13,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use openraft::{EntryPayload, RPCTypes};
 use raftwire::raftpb::MessageType;
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -21,11 +22,16 @@ use tokio::time::{Instant, Sleep, sleep};
 /// A request is divided after this many bytes, so that the follower answers within the timeout.
 const REQUEST_BYTES: usize = 1 << 20;
 
-/// No further request is sent while this many bytes are unanswered.
-const UNANSWERED_BYTES_MAX: usize = 8 << 20;
+/// No further request is sent while as many bytes are unanswered as the window has. It grows with each answer. So a
+/// stream that runs into its timeout leaves little in the queue, in front of the next one.
+const WINDOW_BYTES_MIN: usize = 256 << 10;
+const WINDOW_BYTES_MAX: usize = 8 << 20;
 
 /// What an entry counts besides its payload.
 const ENTRY_BYTES: usize = 32;
+
+/// No request has more entries.
+pub(crate) const ENTRIES_MAX: usize = REQUEST_BYTES / ENTRY_BYTES;
 
 type Item<C> = Result<StreamAppendResult<C>, RPCError<C>>;
 
@@ -41,11 +47,12 @@ pub(crate) struct Appends<'a, C: TypeConfig, S> {
     message_type: MessageType,
     /// `None` once it has ended.
     input: Option<S>,
-    /// The rest of a request that was divided.
-    rest: Option<AppendEntriesRequest<C>>,
+    /// The rest of a request that was divided, or that found no room in the queue.
+    rest: VecDeque<AppendEntriesRequest<C>>,
     call: Call,
     unanswered: VecDeque<Unanswered>,
     unanswered_bytes: usize,
+    window_bytes: usize,
     timeout: Duration,
     /// When the next answer is due.
     deadline: Pin<Box<Sleep>>,
@@ -64,10 +71,11 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
             target,
             message_type,
             input: Some(input),
-            rest: None,
+            rest: VecDeque::new(),
             call: target.open(),
             unanswered: VecDeque::new(),
             unanswered_bytes: 0,
+            window_bytes: WINDOW_BYTES_MIN,
             timeout,
             deadline: Box::pin(sleep(timeout)),
         }
@@ -88,10 +96,12 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item<C>>> {
         while self.unanswered.len() < REQUESTS_MAX
-            && self.unanswered_bytes < UNANSWERED_BYTES_MAX
+            && self.unanswered_bytes < self.window_bytes
             && let Some(request) = self.next_request(cx)
         {
-            self.send(request)?;
+            if self.send(request)?.is_break() {
+                break;
+            }
         }
         if self.unanswered.is_empty() {
             return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
@@ -106,8 +116,8 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
 
     /// Returns the next request if there is one now.
     fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
-        if self.rest.is_some() {
-            return self.rest.take();
+        if !self.rest.is_empty() {
+            return self.rest.pop_front();
         }
         let Poll::Ready(next) = self.input.as_mut()?.poll_next_unpin(cx) else { return None };
         if next.is_none() {
@@ -116,7 +126,10 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
         next
     }
 
-    fn send(&mut self, mut request: AppendEntriesRequest<C>) -> Result<(), RPCError<C>> {
+    fn send(
+        &mut self,
+        mut request: AppendEntriesRequest<C>,
+    ) -> Result<ControlFlow<()>, RPCError<C>> {
         let (mut count, mut bytes) = (0, 0);
         while let Some(entry) = request.entries.get(count).filter(|_| bytes < REQUEST_BYTES) {
             if let EntryPayload::Normal(data) = &entry.payload {
@@ -128,16 +141,28 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
             let entries = request.entries.split_off(count);
             let (vote, leader_commit) = (request.vote, request.leader_commit);
             let prev_log_id = append::last_log_id(&request);
-            self.rest = Some(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit });
+            self.rest.push_front(AppendEntriesRequest {
+                vote,
+                prev_log_id,
+                entries,
+                leader_commit,
+            });
         }
-        self.target.send(&self.call, append::request(self.message_type, &request))?;
+        match self.target.send(&self.call, append::request(self.message_type, &request)) {
+            // The queue is full. The next answer shows that it has room again.
+            Err(RPCError::Network(_)) if !self.unanswered.is_empty() => {
+                self.rest.push_front(request);
+                return Ok(ControlFlow::Break(()));
+            }
+            sent => sent?,
+        }
         if self.unanswered.is_empty() {
             self.renew_deadline();
         }
         let (prev, last) = (request.prev_log_id, append::last_log_id(&request));
         self.unanswered.push_back(Unanswered { prev, last, bytes });
         self.unanswered_bytes += bytes;
-        Ok(())
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Checks that `result` belongs to the last of the next `count` requests. It does not if a message was lost.
@@ -150,8 +175,9 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
             Err(StreamAppendError::HigherVote(_)) => true,
         });
         let position = position.filter(|_| fits).ok_or_else(|| broken("a message was lost"))?;
-        self.unanswered_bytes -=
-            self.unanswered.drain(..=position).map(|it| it.bytes).sum::<usize>();
+        let bytes: usize = self.unanswered.drain(..=position).map(|it| it.bytes).sum();
+        self.unanswered_bytes -= bytes;
+        self.window_bytes = (self.window_bytes + bytes).min(WINDOW_BYTES_MAX);
         self.renew_deadline();
         Ok(result)
     }

@@ -25,6 +25,9 @@ use std::marker::PhantomData;
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// The node sends its answer before it confirms the transfer of a snapshot. After this long, that answer is lost.
+const SNAPSHOT_ANSWER: Duration = Duration::from_secs(5);
+
 /// Sends the requests of one group to one node. openraft creates it through a [`Network`](crate::Network).
 pub struct Client<C, D> {
     target: Target<C>,
@@ -93,7 +96,8 @@ impl<C: TypeConfig> Target<C> {
         let sent = host.transport.send_snapshot_in(*group, peer, &request, body);
         let sent = CancelOnDrop(sent.map_err(unreachable)?);
         sent.0.outcome().await.map_err(unreachable)?;
-        read_answer(call.answers.recv().await, wire::read_snapshot_answer)
+        let answer = timeout(SNAPSHOT_ANSWER, call.answers.recv()).await;
+        read_answer(answer.ok().flatten(), wire::read_snapshot_answer)
     }
 }
 

@@ -18,7 +18,10 @@ use tokio::runtime::Handle;
 /// One port, and the connections to all other hosts. All groups of a host have the same node id.
 ///
 /// A host dials a node once one of its groups sends to that node, or has accepted it as the leader. It goes on until
-/// [`remove_peer`](Transport::remove_peer) of its [`transport`](Self::transport) is called. All clones are the same host.
+/// [`remove_peer`](Transport::remove_peer) of its [`transport`](Self::transport) is called. That also refuses the node
+/// in all groups, until `add_peer` names it again. So call it only for a host that has left for good.
+///
+/// All clones are the same host.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub(crate) id: MemberId,

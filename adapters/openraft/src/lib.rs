@@ -42,7 +42,8 @@
 //! | the state machine's `SnapshotData` | [`SnapshotData`] | `Bytes`, `Vec<u8>`, `Cursor<Vec<u8>>` |
 //!
 //! A received payload is a slice of a block of 256 KiB, and keeps that block alive. All blocks together have a
-//! [budget](raftwire::buf::PoolConfig). So copy the few bytes that a state machine keeps for long.
+//! [budget](raftwire::buf::PoolConfig). When it is used up, the host receives nothing. So a state machine and a
+//! log in memory must copy the payloads that they keep. [`MemoryLog`] does.
 //!
 //! # Timeouts
 //!

@@ -1,9 +1,11 @@
 //! A log in memory.
 
+use crate::TypeConfig;
+use bytes::BytesMut;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
-use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
+use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 use std::collections::VecDeque;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -68,14 +70,13 @@ impl<C: RaftTypeConfig<Entry: Clone>> RaftLogReader<C> for MemoryLog<C> {
     }
 }
 
-impl<C: RaftTypeConfig<Entry: Clone>> RaftLogStorage<C> for MemoryLog<C> {
+impl<C: TypeConfig<D: Clone>> RaftLogStorage<C> for MemoryLog<C> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
         let log = self.log();
-        let last_log_id =
-            log.entries.back().map(|entry| entry.log_id()).or_else(|| log.purged.clone());
-        Ok(LogState { last_purged_log_id: log.purged.clone(), last_log_id })
+        let last_log_id = log.entries.back().map(|entry| entry.log_id()).or(log.purged);
+        Ok(LogState { last_purged_log_id: log.purged, last_log_id })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -83,7 +84,7 @@ impl<C: RaftTypeConfig<Entry: Clone>> RaftLogStorage<C> for MemoryLog<C> {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
-        self.log().vote = Some(vote.clone());
+        self.log().vote = Some(*vote);
         Ok(())
     }
 
@@ -91,7 +92,22 @@ impl<C: RaftTypeConfig<Entry: Clone>> RaftLogStorage<C> for MemoryLog<C> {
     where
         I: IntoIterator<Item = C::Entry> + Send,
     {
-        self.log().entries.extend(entries);
+        let mut log = self.log();
+        let start = log.entries.len();
+        log.entries.extend(entries);
+        // A received payload would keep its whole block alive. All copies share one allocation.
+        let len = |entry: &C::Entry| match &entry.payload {
+            EntryPayload::Normal(data) => data.as_ref().len(),
+            _ => 0,
+        };
+        let mut copies = BytesMut::with_capacity(log.entries.range(start..).map(len).sum());
+        for entry in log.entries.range_mut(start..) {
+            if let EntryPayload::Normal(data) = &mut entry.payload {
+                copies.extend_from_slice(data.as_ref());
+                *data = copies.split().freeze().into();
+            }
+        }
+        drop(log);
         callback.io_completed(Ok(()));
         Ok(())
     }

@@ -1,11 +1,12 @@
 //! Passes the requests of other nodes to the raft of a group, and sends its answers.
 
+use crate::appends::ENTRIES_MAX;
 use crate::calls::REQUESTS_MAX;
 use crate::host::Link;
-use crate::types::{SnapshotData, TypeConfig};
+use crate::types::{LogId, SnapshotData, TypeConfig, Vote, member_id};
 use crate::wire::{self, append};
 use futures_util::{FutureExt, StreamExt, stream};
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::storage::RaftStateMachine;
 use openraft::{Raft, Snapshot};
 use raftwire::MemberId;
@@ -33,6 +34,20 @@ const NOT_VALID: &str = "the request is not valid";
 struct Caller {
     peer: MemberId,
     number: MemberId,
+}
+
+/// A node may only speak for itself. openraft would become the leader if a committed vote named it.
+fn is_own(vote: Vote, peer: MemberId) -> bool {
+    member_id(vote.leader_id.node_id) == peer
+}
+
+fn read_append<C: TypeConfig>(peer: MemberId, message: Message) -> Option<AppendEntriesRequest<C>> {
+    let message = Some(message).filter(|message| message.entries.len() <= ENTRIES_MAX)?;
+    append::read_request(message).filter(|request| is_own(request.vote, peer))
+}
+
+fn read_vote<C: TypeConfig>(peer: MemberId, message: &Message) -> Option<VoteRequest<C>> {
+    wire::read_vote_request(message).filter(|request| is_own(request.vote, peer))
 }
 
 impl Link {
@@ -168,7 +183,7 @@ impl<C: TypeConfig, S: RaftStateMachine<C>> Shared<C, S> {
         let raft = &self.raft;
         Some(match request.message_type {
             MessageType::HEARTBEAT => {
-                let request = append::read_request(request)?;
+                let request = read_append(peer, request)?;
                 let (prev, last) = (request.prev_log_id, append::last_log_id(&request));
                 let result = raft.append_entries(request).await;
                 let result = result.map(|response| response.into_stream_result(prev, last));
@@ -178,11 +193,11 @@ impl<C: TypeConfig, S: RaftStateMachine<C>> Shared<C, S> {
                 result.map_or_else(wire::failure, |result| append::answer(1, &result))
             }
             MessageType::VOTE => {
-                let result = raft.vote(wire::read_vote_request(&request)?).await;
+                let result = raft.vote(read_vote(peer, &request)?).await;
                 result.map_or_else(wire::failure, |response| wire::vote_answer(&response))
             }
             MessageType::PRE_VOTE => {
-                let result = raft.pre_vote(wire::read_vote_request(&request)?).await;
+                let result = raft.pre_vote(read_vote(peer, &request)?).await;
                 result.map_or_else(wire::failure, |response| wire::vote_answer(&response))
             }
             MessageType::TRANSFER_LEADER => {
@@ -204,7 +219,7 @@ impl<C: TypeConfig, S: RaftStateMachine<C, SnapshotData: SnapshotData>> MessageH
             wire::ANSWER => self.0.link.calls.answer(peer, message),
             // `save_snapshot` has installed it.
             MessageType::SNAP => {}
-            MessageType::APP => match append::read_request(message) {
+            MessageType::APP => match read_append(peer, message) {
                 Some(request) => self.append(caller, request),
                 None => self.0.link.answer(caller, wire::failure(NOT_VALID)),
             },
@@ -226,7 +241,11 @@ impl<C: TypeConfig, S: RaftStateMachine<C, SnapshotData: SnapshotData>> MessageH
         reader: &mut SnapshotReader,
     ) -> io::Result<()> {
         let Shared { link, raft, .. } = &*self.0;
-        let read = wire::read_snapshot_request::<C>(request);
+        // openraft panics at a snapshot that is newer than its leader.
+        let read = wire::read_snapshot_request::<C>(request).filter(|(vote, meta)| {
+            let fits = |id: LogId| id.leader_id <= vote.leader_id && id.index < u64::MAX;
+            is_own(*vote, peer) && vote.committed && meta.last_log_id.is_none_or(fits)
+        });
         let (vote, meta) = read.ok_or_else(|| io::Error::other(NOT_VALID))?;
         let snapshot = S::SnapshotData::receive(reader)?;
         // Only the end shows that the leader has not failed or canceled.

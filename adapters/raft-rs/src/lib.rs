@@ -31,6 +31,10 @@
 //! }
 //! let mut ready = node.ready();
 //! raftwire_raft_rs::send(&transport, &mut node, ready.take_messages());
+//! // Save the snapshot, the entries and the hard state of `ready`, and apply its committed entries.
+//! raftwire_raft_rs::send(&transport, &mut node, ready.take_persisted_messages());
+//! let mut light = node.advance(ready);
+//! raftwire_raft_rs::send(&transport, &mut node, light.take_messages());
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
@@ -46,7 +50,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole, Storage};
 use raftwire::raftpb::{Dialect, RaftMessage};
 use raftwire::transport::{
-    Event, MessageHandler, SnapshotBody, SnapshotReader, Transport, TransportConfig,
+    Burst, Event, MessageHandler, SnapshotBody, SnapshotReader, Transport, TransportConfig,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
 use std::{fmt, io};
@@ -163,12 +167,14 @@ pub fn send<S: Storage>(
     node: &mut RawNode<S>,
     messages: impl IntoIterator<Item = Message>,
 ) {
-    send_in(transport, GroupId(0), node, messages);
+    send_in(&transport.burst(), GroupId(0), node, messages);
 }
 
 /// Does what [`send`] does, for a node of `group`. The transport needs [`has_groups`](TransportConfig::has_groups).
+///
+/// Pass the same [burst](Transport::burst) for all groups that are ready, so that their messages leave in one write.
 pub fn send_in<S: Storage>(
-    transport: &Transport<Message>,
+    burst: &Burst<'_, Message>,
     group: GroupId,
     node: &mut RawNode<S>,
     messages: impl IntoIterator<Item = Message>,
@@ -176,10 +182,11 @@ pub fn send_in<S: Storage>(
     for message in messages {
         let peer = MemberId(message.to);
         if message.msg_type == MessageType::MsgSnapshot {
-            if transport.send_snapshot_in(group, peer, &message, SnapshotBody::empty()).is_err() {
+            let body = SnapshotBody::empty();
+            if burst.transport().send_snapshot_in(group, peer, &message, body).is_err() {
                 node.report_snapshot(peer.0, SnapshotStatus::Failure);
             }
-        } else if transport.send_in(group, peer, &message).is_err() {
+        } else if burst.send_in(group, peer, &message).is_err() {
             node.report_unreachable(peer.0);
         }
     }

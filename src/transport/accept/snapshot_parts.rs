@@ -84,13 +84,16 @@ pub(super) async fn answer<M: TransportMessage>(
 ) -> Result<(), HttpResponse> {
     let head = head.ok_or_else(|| HttpResponse::error(400, "invalid snapshot header"))?;
     let key = (origin.named, head.id, origin.is_peer);
+    let all = || context.parted_snapshots.all();
+    // The sender may have become a peer since it opened the snapshot.
+    let known_key = if all().contains_key(&key) { key } else { (key.0, key.1, false) };
     let parted = match kind {
         PartKind::Open => return open(context, origin, key),
         PartKind::Cancel => {
-            context.parted_snapshots.all().remove(&key);
+            all().remove(&known_key);
             return Ok(());
         }
-        PartKind::Part | PartKind::End => context.parted_snapshots.all().get(&key).cloned(),
+        PartKind::Part | PartKind::End => all().get(&known_key).cloned(),
     };
     let parted = parted.ok_or_else(|| HttpResponse::error(404, "unknown snapshot"))?;
     // With room for the whole part, its pieces need not be joined.

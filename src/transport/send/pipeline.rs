@@ -30,7 +30,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true };
 
@@ -76,7 +76,16 @@ impl<M: TransportMessage> PipelineWriter<M> {
         let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
         let url = peer.urls().current()?;
         let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &url))?;
-        Some(Attached { context, peer, lane, number, url, batch: None, client: None })
+        Some(Attached {
+            context,
+            peer,
+            lane,
+            number,
+            url,
+            batch: None,
+            client: None,
+            was_answered: false,
+        })
     }
 
     /// Sends messages until the lane is closed.
@@ -85,7 +94,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
     pub(crate) async fn run(self, opened: oneshot::Receiver<Attached<M>>) {
         let mut opened = opened.await.ok();
         let queue = self.peer.pipeline(self.lane);
-        let mut failures = Failures::default();
+        let (mut failures, mut pause) = (Failures::default(), Duration::ZERO);
         loop {
             let updated = self.peer.urls_updated();
             let Some(mut attached) = opened.take().or_else(|| self.attach()) else {
@@ -96,13 +105,27 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 continue;
             };
             let number = attached.number;
-            let mut sending = pin!(attached.send_batches(&mut failures));
-            // Closing the queue wakes this task, whatever it waits for.
-            poll_fn(|cx| match queue.is_attached(number) {
-                true => sending.as_mut().poll(cx),
-                false => Poll::Ready(()),
-            })
-            .await;
+            {
+                let mut sending = pin!(attached.send_batches(&mut failures));
+                // Closing the queue wakes this task, whatever it waits for.
+                poll_fn(|cx| match queue.is_attached(number) {
+                    true => sending.as_mut().poll(cx),
+                    false => Poll::Ready(()),
+                })
+                .await;
+            }
+            let (was_answered, config) = (attached.was_answered, &self.context.config);
+            drop(attached);
+            // All groups hear of each loss. While the lane is closed, only a group that sends gets an error.
+            if config.has_groups && !queue.is_closed() {
+                let redial = &config.redial;
+                pause = if was_answered {
+                    Duration::ZERO
+                } else {
+                    (pause * 2).max(redial.wait_min).min(redial.wait_max)
+                };
+                let _ = timeout(pause, self.peer.closed()).await;
+            }
         }
     }
 }
@@ -119,6 +142,8 @@ pub(crate) struct Attached<M: TransportMessage> {
     batch: Option<TakenBatch>,
     /// The connection, and when it was last used.
     client: Option<(HttpClient, Instant)>,
+    /// Whether the peer has accepted a message since the lane was opened.
+    was_answered: bool,
 }
 
 impl<M: TransportMessage> Attached<M> {
@@ -147,7 +172,7 @@ impl<M: TransportMessage> Attached<M> {
             }
             let (error, is_answered) = match self.send_batch().await {
                 Ok(None) => {
-                    *failures = Failures::default();
+                    (*failures, self.was_answered) = (Failures::default(), true);
                     continue;
                 }
                 Ok(Some(refusal)) => (refusal, true),

@@ -17,6 +17,7 @@ use std::future::pending;
 use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -122,6 +123,27 @@ async fn a_lost_answer_ends_the_stream() {
 }
 
 #[tokio::test]
+async fn a_new_stream_sends_one_large_request_before_an_answer() {
+    let (mut client, mut follower) = connect().await;
+    let large = |index| {
+        let mut request = append(index);
+        request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
+        request
+    };
+    let taken = Arc::new(AtomicUsize::new(0));
+    let counted = taken.clone();
+    let input = stream::iter((5..9).map(large)).inspect(move |_| _ = counted.fetch_add(1, Relaxed));
+    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
+    assert!(results.next().now_or_never().is_none());
+    assert_eq!(taken.load(Relaxed), 1);
+    let first = follower.requests.recv().await.unwrap();
+    follower.acknowledge(&first, 1);
+    assert_eq!(results.next().await, Some(Ok(Ok(Some(log_id(5))))));
+    assert!(results.next().now_or_never().is_none());
+    assert_eq!(taken.load(Relaxed), 3);
+}
+
+#[tokio::test]
 async fn calls_time_out_but_an_idle_stream_does_not() {
     let (mut client, _follower) = connect().await;
     let vote = client.pre_vote(VoteRequest::new(Vote::new(4, 1), None), within(20)).await;
@@ -160,6 +182,15 @@ async fn a_snapshot_succeeds_once_it_is_installed() {
     assert!(early.unwrap_err().to_string().contains("Network::serve"));
 
     network.serve(&raft);
+    // A snapshot is newer than its leader, or the vote names another node than the sender.
+    for vote in [Vote::new_committed(2, 1), Vote::new(3, 1), Vote::new_committed(3, 2)] {
+        let refused = client.full_snapshot(vote, snapshot(), pending(), within(60_000)).await;
+        assert!(refused.unwrap_err().to_string().contains("not valid"), "{vote}");
+    }
+    let of_receiver = AppendEntriesRequest { vote: Vote::new_committed(3, 2), ..append(5) };
+    let refused = client.append_entries(of_receiver, within(60_000)).await;
+    assert!(refused.unwrap_err().to_string().contains("not valid"));
+
     let installed = client.full_snapshot(vote, snapshot(), pending(), within(60_000)).await;
     assert_eq!(installed.unwrap().vote, vote);
     assert_eq!(store.0.lock().unwrap().pairs["color"], "blue");
