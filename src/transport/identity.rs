@@ -66,6 +66,15 @@ impl Identity {
         if self.has_groups { StreamCodec::Groups(kind) } else { kind.into() }
     }
 
+    /// Returns the member that a `POST` names in a header. Only with groups does a message not name it.
+    pub(crate) fn posted_to(&self, to: MemberId) -> Option<MemberId> {
+        self.has_groups().then_some(to)
+    }
+
+    pub(crate) fn has_groups(&self) -> bool {
+        self.dialect.is_some_and(|dialect| dialect.ends_with("groups"))
+    }
+
     /// Whether the headers of a peer name the same dialect.
     pub(crate) fn has_dialect_of(&self, headers: &Headers) -> bool {
         headers.get(DIALECT) == self.dialect.map(str::as_bytes)

@@ -3,7 +3,7 @@
 //! The stream has no task. It sends while openraft polls it for results, so nothing is sent after it is dropped.
 
 use crate::calls::{Call, REQUESTS_MAX};
-use crate::client::{Target, broken, read_answer};
+use crate::client::{Target, broken};
 use crate::types::{LogId, TypeConfig};
 use crate::wire::append;
 use futures_util::{Stream, StreamExt, stream};
@@ -107,7 +107,7 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
             return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
         }
         if let Poll::Ready(answer) = self.call.answers.poll_recv(cx) {
-            let (count, result) = read_answer(answer, append::read_answer)?;
+            let (count, result) = self.target.read_answer(answer, append::read_answer)?;
             return Poll::Ready(Some(self.answered(count, result)));
         }
         ready!(self.deadline.as_mut().poll(cx));

@@ -54,7 +54,29 @@ impl<C: TypeConfig> Target<C> {
         self.check()?;
         let Link { host, group, .. } = &self.link;
         request.to = MemberId(call.number);
-        host.transport.send_in(*group, member_id(self.node), &request).map_err(not_sent)
+        host.transport.send_in(*group, member_id(self.node), &request).map_err(
+            |error| match error {
+                SendError::QueueFull => broken(error),
+                _ => self.lost(&error.to_string()),
+            },
+        )
+    }
+
+    fn lost(&self, what: &str) -> RPCError<C> {
+        unreachable(self.link.host.fallback.explain(member_id(self.node), what))
+    }
+
+    /// Returns what `read` finds in an answer. There is no answer if a request was lost.
+    pub(crate) fn read_answer<T>(
+        &self,
+        answer: Option<Message>,
+        read: fn(&Message) -> Option<T>,
+    ) -> Result<T, RPCError<C>> {
+        let answer = answer.ok_or_else(|| self.lost("messages to the node were lost"))?;
+        match wire::read_failure(&answer) {
+            Some(failure) => Err(unreachable(failure)),
+            None => read(&answer).ok_or_else(|| broken("the answer is not valid")),
+        }
     }
 
     fn check(&self) -> Result<(), RPCError<C>> {
@@ -78,7 +100,7 @@ impl<C: TypeConfig> Target<C> {
         let (mut call, within) = (self.open(), option.soft_ttl());
         self.send(&call, request)?;
         let answer = timeout(within, call.answers.recv()).await;
-        read_answer(answer.map_err(|_| self.timed_out(action, within))?, read)
+        self.read_answer(answer.map_err(|_| self.timed_out(action, within))?, read)
     }
 
     /// Sends a snapshot, and returns the vote that the node had after it has installed or refused it.
@@ -97,7 +119,7 @@ impl<C: TypeConfig> Target<C> {
         let sent = CancelOnDrop(sent.map_err(unreachable)?);
         sent.0.outcome().await.map_err(unreachable)?;
         let answer = timeout(SNAPSHOT_ANSWER, call.answers.recv()).await;
-        read_answer(answer.ok().flatten(), wire::read_snapshot_answer)
+        self.read_answer(answer.ok().flatten(), wire::read_snapshot_answer)
     }
 }
 
@@ -117,22 +139,6 @@ fn unreachable<C: TypeConfig>(reason: impl ToString) -> RPCError<C> {
 /// Returns an error after which openraft may try again at once.
 pub(crate) fn broken<C: TypeConfig>(reason: impl ToString) -> RPCError<C> {
     RPCError::Network(NetworkError::from_string(reason))
-}
-
-fn not_sent<C: TypeConfig>(error: SendError) -> RPCError<C> {
-    if error == SendError::QueueFull { broken(error) } else { unreachable(error) }
-}
-
-/// Returns what `read` finds in an answer. There is no answer if a request was lost.
-pub(crate) fn read_answer<C: TypeConfig, T>(
-    answer: Option<Message>,
-    read: fn(&Message) -> Option<T>,
-) -> Result<T, RPCError<C>> {
-    let answer = answer.ok_or_else(|| unreachable("messages to the node were lost"))?;
-    match wire::read_failure(&answer) {
-        Some(failure) => Err(unreachable(failure)),
-        None => read(&answer).ok_or_else(|| broken("the answer is not valid")),
-    }
 }
 
 impl<C, D> Client<C, D> {

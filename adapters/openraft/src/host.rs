@@ -2,6 +2,7 @@
 
 use crate::calls::Calls;
 use crate::client::Client;
+use crate::fallback::Fallback;
 use crate::server::{Idle, Server};
 use crate::types::{NodeAddress, SnapshotData, TypeConfig, member_id};
 use openraft::storage::RaftStateMachine;
@@ -27,12 +28,13 @@ pub struct Host {
     pub(crate) id: MemberId,
     pub(crate) transport: Transport<Message>,
     pub(crate) runtime: Handle,
+    pub(crate) fallback: Arc<Fallback>,
     router: Arc<GroupRouter<Message>>,
     url: PeerUrl,
 }
 
 impl Host {
-    /// Starts a host with the default settings, which listens at `address`. With port 0 the system chooses one.
+    /// Starts a host with the default settings, which listens at `address`, such as `10.0.0.1:2380`. With port 0 the system chooses one.
     ///
     /// Hosts with another `cluster` are refused.
     ///
@@ -66,15 +68,22 @@ impl Host {
         mut config: TransportConfig,
         listener: TcpListener,
     ) -> Result<Self, TransportError> {
+        if config.id == member_id(u64::MAX) {
+            return Err(TransportError::Config(
+                "node u64::MAX and member 0 are reserved: use member_id of another node",
+            ));
+        }
         let no_url = TransportError::Config("set urls, so that a new node can answer its leader");
         let (id, url) = (config.id, config.urls.first().ok_or(no_url)?.clone());
         let no_runtime = |_| TransportError::Config("start a host within a tokio runtime");
         let runtime = Handle::try_current().map_err(no_runtime)?;
         config.has_groups = true;
-        let (transport, router) = (Transport::new(config)?, Arc::new(GroupRouter::new()));
+        let transport = Transport::new(config)?;
+        let fallback = Arc::new(Fallback::new(transport.clone()));
+        let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
         transport.start(router.clone(), &runtime)?;
         transport.serve(listener)?;
-        Ok(Self { id, transport, runtime, router, url })
+        Ok(Self { id, transport, runtime, fallback, router, url })
     }
 
     /// Returns the address of this host, for its node in a membership.
@@ -102,7 +111,7 @@ impl Host {
         self.router.remove(group);
     }
 
-    /// Closes the port and all connections. Dropping a host does not, because its groups refer to it.
+    /// Closes the port and all connections. Dropping a host does not, because its handlers refer to it.
     pub async fn stop(&self) {
         self.transport.stop().await;
     }

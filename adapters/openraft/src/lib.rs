@@ -61,6 +61,7 @@
 mod appends;
 mod calls;
 mod client;
+mod fallback;
 mod host;
 mod memory_log;
 mod server;

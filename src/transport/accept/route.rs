@@ -66,6 +66,7 @@ pub(super) fn route(
     check_method(request, "POST")?;
     check_sender(request, identity)
         .and_then(|()| check_dialect(request, identity))
+        .and_then(|()| check_receiver(request, identity))
         .map_err(|refused| refused.with_cluster(identity))?;
     Ok(endpoint)
 }
@@ -125,6 +126,15 @@ fn check_sender(request: &RequestHead, identity: &Identity) -> Result<(), HttpRe
         return Err(HttpResponse::error(412, "cluster ID mismatch"));
     }
     Ok(())
+}
+
+/// With groups, only this header shows that a `POST` has reached another member than it was meant for.
+fn check_receiver(request: &RequestHead, identity: &Identity) -> Result<(), HttpResponse> {
+    let to = request.headers.get(RAFT_TO).filter(|_| identity.has_groups());
+    match to.is_none_or(|to| to == identity.id_text.as_bytes()) {
+        true => Ok(()),
+        false => Err(HttpResponse::error(412, "to field mismatch")),
+    }
 }
 
 fn check_dialect(request: &RequestHead, identity: &Identity) -> Result<(), HttpResponse> {

@@ -36,9 +36,9 @@ pub(crate) fn stream_request(
 
 /// Returns the head of a request that carries one message, in two parts. The length of the message goes
 /// between them.
-pub(crate) fn message_head(identity: &Identity, url: &PeerUrl) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn message_head(identity: &Identity, to: MemberId, url: &PeerUrl) -> (Vec<u8>, Vec<u8>) {
     let headers = [("Content-Length", ""), ("Content-Type", "application/protobuf")];
-    let head = request_head(identity, "POST /raft", &headers, None, url);
+    let head = request_head(identity, "POST /raft", &headers, identity.posted_to(to), url);
     let length = "Content-Length: ";
     let at = head.find(length).map_or(head.len(), |start| start + length.len());
     let (before, after) = head.split_at(at);
@@ -53,9 +53,13 @@ pub(crate) fn probe_request(url: &PeerUrl) -> Vec<u8> {
 }
 
 /// Returns the head of a request that carries a snapshot.
-pub(crate) fn snapshot_head(identity: &Identity, group: GroupId, url: &PeerUrl) -> Vec<u8> {
+pub(crate) fn snapshot_head(
+    identity: &Identity,
+    to: (MemberId, GroupId),
+    url: &PeerUrl,
+) -> Vec<u8> {
     let headers = [("Transfer-Encoding", "chunked"), ("Content-Type", "application/octet-stream")];
-    post_head(identity, "/raft/snapshot", &headers, group, url)
+    post_head(identity, "/raft/snapshot", &headers, to, url)
 }
 
 /// Returns the head of a request that carries a part of a snapshot, with `bytes` in its body.
@@ -64,23 +68,24 @@ pub(crate) fn part_head(
     kind: PartKind,
     part: PartHead,
     bytes: usize,
-    group: GroupId,
+    to: (MemberId, GroupId),
     url: &PeerUrl,
 ) -> Vec<u8> {
     let headers = [("Content-Length", &*bytes.to_string()), (SNAPSHOT, &part.to_string())];
-    post_head(identity, kind.path(), &headers, group, url)
+    post_head(identity, kind.path(), &headers, to, url)
 }
 
 fn post_head(
     identity: &Identity,
     path: &str,
     headers: &[(&str, &str)],
-    group: GroupId,
+    (to, group): (MemberId, GroupId),
     url: &PeerUrl,
 ) -> Vec<u8> {
     let (mut headers, group_text) = (headers.to_vec(), group.to_string());
     headers.extend((group != GroupId(0)).then_some((GROUP, &*group_text)));
-    request_head(identity, &format!("POST {path}"), &headers, None, url).into_bytes()
+    request_head(identity, &format!("POST {path}"), &headers, identity.posted_to(to), url)
+        .into_bytes()
 }
 
 /// Returns the head of a request, in the order in which Go writes the headers.
@@ -217,7 +222,10 @@ mod tests {
             let line = format!("GET /raft/stream/{kind}/");
             (line, stream_request(&member, kind.into(), MemberId(2), &url))
         };
-        let snapshot = ("POST /raft/snapshot".to_owned(), snapshot_head(&member, GroupId(0), &url));
+        let snapshot = (
+            "POST /raft/snapshot".to_owned(),
+            snapshot_head(&member, (MemberId(2), GroupId(0)), &url),
+        );
         for (line, request) in StreamKind::ALL.map(stream).into_iter().chain([snapshot]) {
             let ours = format!("User-Agent: raftwire/{}\r\n", env!("CARGO_PKG_VERSION"));
             let expected = captured(&line)

@@ -75,7 +75,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
     pub(crate) fn attach(&self) -> Option<Attached<M>> {
         let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
         let url = peer.urls().current()?;
-        let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &url))?;
+        let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &peer, &url))?;
         Some(Attached {
             context,
             peer,
@@ -167,7 +167,7 @@ impl<M: TransportMessage> Attached<M> {
                 return;
             };
             if url != self.url {
-                self.queue().set_encoder(self.number, encoder(&self.context, &url));
+                self.queue().set_encoder(self.number, encoder(&self.context, &self.peer, &url));
                 self.url = url;
             }
             let (error, is_answered) = match self.send_batch().await {
@@ -286,8 +286,8 @@ impl<M: TransportMessage> Attached<M> {
     }
 }
 
-fn encoder<M>(context: &TaskContext<M>, url: &PeerUrl) -> Encoder {
-    let head = message_head(&context.identity, url);
+fn encoder<M>(context: &TaskContext<M>, peer: &Peer, url: &PeerUrl) -> Encoder {
+    let head = message_head(&context.identity, peer.id, url);
     Encoder::Request(RequestEncoder::new(context.config.codec.clone(), head))
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn open<M: TransportMessage>(
 ) -> Result<Option<HttpClient>, ConnectionError> {
     let Target { context, peer, group } = *target;
     let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
-    let request = part_head(&context.identity, PartKind::Open, head, 0, group, url);
+    let request = part_head(&context.identity, PartKind::Open, head, 0, (peer.id, group), url);
     let mut client = HttpClient::dial(context, peer, url).await?;
     let response = client.get(&request, &config.head, config.timeouts.head).await?;
     if response.headers.get(SNAPSHOT).is_none() {
@@ -45,7 +45,7 @@ pub(super) async fn cancel<M: TransportMessage>(target: &Target<'_, M>, id: u64)
     let Target { context, peer, group } = *target;
     let Some(url) = peer.urls().current() else { return };
     let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
-    let request = part_head(&context.identity, PartKind::Cancel, head, 0, group, &url);
+    let request = part_head(&context.identity, PartKind::Cancel, head, 0, (peer.id, group), &url);
     if let Ok(mut client) = HttpClient::dial(context, peer, &url).await {
         let _ = client.get(&request, &config.head, config.timeouts.head).await;
     }
@@ -178,10 +178,10 @@ impl<M: TransportMessage> Sender<'_, M> {
         position: usize,
         url: &PeerUrl,
     ) -> Result<(), ConnectionError> {
-        let Target { context, group, .. } = *self.target;
+        let Target { context, peer, group } = *self.target;
         let Part { head, bytes } = &self.unanswered[position];
         let kind = if bytes.is_empty() { PartKind::End } else { PartKind::Part };
-        let head = part_head(&context.identity, kind, *head, bytes.len(), group, url);
+        let head = part_head(&context.identity, kind, *head, bytes.len(), (peer.id, group), url);
         context.pacer.admit(bytes.len()).await;
         let within = context.config.timeouts.write;
         let stalled = |_| ConnectionError::WriteTimeout(within);

@@ -60,7 +60,7 @@ pub(super) async fn send<M: TransportMessage>(
     let client = HttpClient::dial(context, peer, url).await?;
     let progress = ProgressTimeout::new(config.timeouts.write);
     let mut request = RequestWriter { client, progress, pacer: &context.pacer };
-    let head = snapshot_head(&context.identity, group, url);
+    let head = snapshot_head(&context.identity, (peer.id, group), url);
     let written = request.write_all(head, envelope, body).await;
     // The peer may refuse the request early, and then closes the connection.
     let within = match &written {

@@ -1,0 +1,56 @@
+//! Handles what belongs to no group of a host, so that a caller learns why its call has failed.
+
+use crate::wire;
+use raftwire::raftpb::Message;
+use raftwire::transport::{Event, MessageHandler, Transport};
+use raftwire::{GroupId, MemberId};
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+#[derive(Debug)]
+pub(crate) struct Fallback {
+    transport: Transport<Message>,
+    /// Why requests to a peer fail. The entry goes when a stream opens.
+    errors: Mutex<HashMap<MemberId, String>>,
+}
+
+impl Fallback {
+    pub(crate) fn new(transport: Transport<Message>) -> Self {
+        Self { transport, errors: Mutex::default() }
+    }
+
+    fn errors(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
+        self.errors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `what` has happened, with the last error of the connection to `peer`.
+    pub(crate) fn explain(&self, peer: MemberId, what: &str) -> String {
+        self.errors().get(&peer).map_or_else(|| what.to_owned(), |error| format!("{what}: {error}"))
+    }
+}
+
+impl MessageHandler<Message> for Fallback {
+    fn message(&self, peer: MemberId, message: Message) {
+        self.group_message(peer, GroupId(0), message);
+    }
+
+    fn group_message(&self, peer: MemberId, group: GroupId, message: Message) {
+        if message.message_type != wire::ANSWER {
+            let failure = wire::failure(format!("the node has no group {}", group.0));
+            let _ = self.transport.send_in(group, peer, &Message { to: message.to, ..failure });
+        }
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        match event {
+            Event::NotPosted { peer, error } => {
+                let mut errors = self.errors();
+                // Strangers come and go.
+                errors.retain(|known, _| self.transport.peer(*known).is_some());
+                errors.insert(*peer, error.to_string());
+            }
+            Event::Opened { peer, .. } => drop(self.errors().remove(peer)),
+            _ => {}
+        }
+    }
+}
