@@ -20,8 +20,14 @@ pub(crate) const FIXED: [&str; 3] = ["/", CLUSTER, KEYS];
 /// How many levels a new key may have. etcd can load a snapshot with so many.
 const NEW_LEVELS_MAX: usize = 1000;
 
+/// The limit for the levels of a new key times its length. Each directory on the way keeps its whole path.
+const NEW_PATHS_BYTES_MAX: usize = 2 << 20;
+
 /// How long the JSON of all nodes may become.
 const BYTES_MAX: usize = 256 << 20;
+
+/// How long the JSON of the users and roles may become in a full store. Without authentication, anybody can add them.
+const AUTH_BYTES_MAX: usize = 32 << 20;
 
 /// Why a member must not propose a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,6 +36,12 @@ pub enum LimitError {
     /// The path has too many levels.
     #[error("the key has more than {NEW_LEVELS_MAX} levels")]
     Depth,
+    /// The directories on the path would take too much memory.
+    #[error("the levels of the key times its length exceed {} MiB: shorten it", NEW_PATHS_BYTES_MAX >> 20)]
+    Paths,
+    /// The store would become too large together with the writes that are not applied yet.
+    #[error("the writes in progress may fill the v2 store: try again later")]
+    Busy,
     /// The store would become too large.
     #[error("the v2 store would take more than {} MiB as JSON: delete keys", BYTES_MAX >> 20)]
     Full,
@@ -203,27 +215,45 @@ impl Store {
 
     /// Checks a request before it is proposed. [`apply`](Self::apply) has no limits, because etcd has none.
     ///
+    /// Returns how many bytes the request may add. `pending_bytes` is that sum for the requests that are not applied yet.
+    ///
     /// # Errors
     ///
     /// The request would make the tree too deep or too large.
-    pub fn check_limits(&self, request: &Request) -> Result<(), LimitError> {
-        if !matches!(request.method(), Some(Method::Put | Method::Post)) {
-            return Ok(());
+    pub fn check_limits(
+        &self,
+        request: &Request,
+        pending_bytes: usize,
+    ) -> Result<usize, LimitError> {
+        let may_create = request.may_create();
+        let sets_value = request.method() == Some(Method::Put) && !request.value.is_empty();
+        if !may_create && !sets_value {
+            return Ok(0);
         }
-        // Clients do not see the first level.
-        let levels = path::levels(&request.path);
-        if levels > NEW_LEVELS_MAX + 1 && request.may_create() {
-            return Err(LimitError::Depth);
-        }
-        // Each directory on the way may be new, and has its whole path.
-        let (path_bytes, value_bytes) =
-            (json::text_bytes(&request.path), json::text_bytes(&request.value));
-        let added = value_bytes + (levels + 1) * (NODE_BYTES + path_bytes);
+        let value_bytes = json::text_bytes(&request.value);
+        let added = value_bytes + if may_create { new_nodes_bytes(&request.path)? } else { 0 };
+        let wanted = added.saturating_add(pending_bytes);
         // Locks and registrations must be renewable in a full store.
         let is_shorter = |old: &[u8]| value_bytes <= json::text_bytes(old);
-        let fits = self.tree.bytes() + added <= BYTES_MAX
-            || self.value(&request.path).is_some_and(is_shorter);
-        if fits { Ok(()) } else { Err(LimitError::Full) }
+        let room = BYTES_MAX.saturating_sub(self.tree.bytes());
+        if wanted <= room
+            || self.value(&request.path).is_some_and(is_shorter)
+            || self.fits_auth(&request.path, wanted)
+        {
+            return Ok(added);
+        }
+        Err(if added <= room { LimitError::Busy } else { LimitError::Full })
+    }
+
+    /// Returns whether a path belongs to the users and roles, and these have room for more `bytes`.
+    fn fits_auth(&self, path: &[u8], bytes: usize) -> bool {
+        let dir = AUTH.as_bytes();
+        if path != dir && path::below(dir, path).is_none() {
+            return false;
+        }
+        let nodes = self.tree.root().find(dir).into_iter().flat_map(|dir| dir.all());
+        let mut sizes = std::iter::once(bytes).chain(nodes.map(Node::bytes));
+        sizes.try_fold(AUTH_BYTES_MAX, usize::checked_sub).is_some()
     }
 
     pub(crate) fn find(&self, path: &[u8]) -> Result<&Arc<Node>, Error> {
@@ -237,4 +267,17 @@ impl Store {
     pub(crate) fn error(&self, code: Code, cause: impl Into<Vec<u8>>) -> Error {
         Error { code, cause: cause.into(), index: self.index }
     }
+}
+
+/// Returns an upper bound for the JSON of a new key without its value. Each directory on the way may be new.
+fn new_nodes_bytes(path: &[u8]) -> Result<usize, LimitError> {
+    // Clients do not see the first level.
+    let (levels, path_bytes) = (path::levels(path), json::text_bytes(path));
+    if levels > NEW_LEVELS_MAX + 1 {
+        return Err(LimitError::Depth);
+    }
+    if levels.saturating_mul(path_bytes) > NEW_PATHS_BYTES_MAX {
+        return Err(LimitError::Paths);
+    }
+    Ok((levels + 1) * (NODE_BYTES + path_bytes))
 }

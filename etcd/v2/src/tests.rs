@@ -163,7 +163,7 @@ fn the_deepest_tree_needs_no_large_stack() {
     let run = || {
         let (mut store, deep) = (Store::new(), "/1".repeat(1200));
         let request = Request::put(deep.clone(), "v");
-        assert_eq!(store.check_limits(&request), Err(LimitError::Depth));
+        assert_eq!(store.check_limits(&request, 0), Err(LimitError::Depth));
         apply(&mut store, &request).unwrap();
         let mut loaded = Store::load(&store.dump().to_json()).unwrap();
         assert_eq!(loaded.value(deep.as_bytes()), Some(&b"v"[..]));
@@ -187,8 +187,36 @@ fn a_full_store_takes_only_what_adds_nothing() {
         (Request::put("/1/a", value), Ok(())),
         (Request::new(Method::Delete, "/1/a"), Ok(())),
     ] {
-        assert_eq!(store.check_limits(&request), expected, "{:?}", request.path);
+        assert_eq!(store.check_limits(&request, 0).map(drop), expected, "{:?}", request.path);
     }
+}
+
+#[test]
+fn a_full_store_takes_users_and_new_ttls() {
+    let mut store = Store::new();
+    put(&mut store, "/1/dir/a", "v");
+    store.tree.insert(Node::new(b"/1/large"[..].into(), Some(vec![b'<'; 43 << 20].into()), 1));
+    for (request, expected) in [
+        (Request::put("/1/b", "v"), Err(LimitError::Full)),
+        (Request::put("/2x", "v"), Err(LimitError::Full)),
+        (Request { prev_exist: Some(true), ..Request::put("/1/dir", "") }, Ok(())),
+        (Request { is_dir: true, ..Request::put("/2", "") }, Ok(())),
+        (Request::put("/2/users/a", "v"), Ok(())),
+        (Request::put("/2/users/a", "<".repeat(6 << 20)), Err(LimitError::Full)),
+    ] {
+        assert_eq!(store.check_limits(&request, 0).map(drop), expected, "{:?}", request.path);
+    }
+}
+
+#[test]
+fn counts_the_writes_in_progress_and_the_paths_of_new_directories() {
+    let (store, request) = (Store::new(), Request::put("/1/a", "v"));
+    assert!(store.check_limits(&request, 255 << 20).unwrap() > 0);
+    assert_eq!(store.check_limits(&request, 256 << 20), Err(LimitError::Busy));
+    let deep =
+        |first: usize| Request::put(format!("/1/{}{}", "n".repeat(first), "/d".repeat(999)), "");
+    assert!(store.check_limits(&deep(1), 0).is_ok());
+    assert_eq!(store.check_limits(&deep(60_000), 0), Err(LimitError::Paths));
 }
 
 #[test]

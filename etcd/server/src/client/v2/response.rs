@@ -10,7 +10,7 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
-use raftwire_v2::Code;
+use raftwire_v2::{Code, LimitError};
 use tonic::body::Body;
 use tracing::warn;
 
@@ -84,6 +84,9 @@ pub(super) fn redirect(request: &Parts, path: &[u8]) -> Response<Body> {
 pub(super) fn key_error(failure: Failure) -> Response<Body> {
     let error = match failure {
         Failure::Store(error) => error,
+        Failure::Limit(LimitError::Busy) => {
+            raftwire_v2::Error::new(Code::Internal, failure.to_string())
+        }
         Failure::Limit(_) | Failure::Member(Error::RequestTooLarge) => {
             raftwire_v2::Error::new(Code::InvalidField, failure.to_string())
         }

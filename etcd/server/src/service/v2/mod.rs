@@ -1,6 +1,7 @@
 //! The v2 API, without its HTTP.
 //!
 //! ```text
+//! pending   counts what the writes in progress may add
 //! keys      reads, writes and watches keys
 //! members   the members, and the statistics
 //! records   users and roles, as the store has them
@@ -12,6 +13,7 @@ mod access;
 pub(crate) mod auth;
 mod keys;
 mod members;
+mod pending;
 mod records;
 
 pub(crate) use access::{Credentials, LastPassword};
@@ -24,6 +26,7 @@ use crate::member::{Member, propose_entry};
 use crate::peer::LeaderClient;
 use crate::state::Proposal;
 use crate::state::v2_store::Outcome;
+use pending::Pending;
 use raftwire_v2::{Code, Event, LimitError, Request, Store};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
@@ -40,6 +43,7 @@ pub(crate) struct V2 {
     /// Whether this process has made sure that the directories for users and roles exist.
     has_auth_dirs: AtomicBool,
     long_lists: Arc<Semaphore>,
+    pending: Pending,
 }
 
 /// Why a request has no answer.
@@ -70,7 +74,8 @@ impl V2 {
     pub(super) fn new(member: Arc<Member>, leader: Arc<LeaderClient>) -> Self {
         let cluster = Cluster { member: member.clone(), leader };
         let long_lists = Arc::new(Semaphore::new(LONG_LISTS));
-        Self { member, cluster, has_auth_dirs: AtomicBool::new(false), long_lists }
+        let pending = Pending::new(member.timeout);
+        Self { member, cluster, has_auth_dirs: AtomicBool::new(false), long_lists, pending }
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -81,8 +86,10 @@ impl V2 {
     ///
     /// As in etcd, the alarms and the quota of the database do not apply.
     async fn propose(&self, request: Arc<Request>) -> Result<(Arc<Event>, u64), Failure> {
-        self.store().check_limits(&request)?;
-        let applied = propose_entry(&self.member, None, Proposal::V2(request)).await?;
+        let admitted = self.pending.admit(&self.store(), &request)?;
+        let applied = propose_entry(&self.member, None, Proposal::V2(request)).await;
+        admitted.end();
+        let applied = applied?;
         let outcome = applied.reply.err().and_then(Outcome::of_reply);
         Ok((outcome.ok_or(Error::UnexpectedReply)??, applied.index))
     }
