@@ -154,6 +154,13 @@ pub trait StateMachine: Send + Sync + 'static {
         Box::new(move || data)
     }
 
+    /// Returns whether [`encode_members`](Self::encode_members) would take long now. By default it does not.
+    ///
+    /// If so, a job encodes the snapshot for a follower, with [`encode_members_later`](Self::encode_members_later).
+    fn is_slow_to_encode(&self) -> bool {
+        false
+    }
+
     /// Reads the volatile state from the data of a raft snapshot. Does not change the current state.
     ///
     /// The volatile state is the part that the files of the state machine lack. A restart takes it from the newest
@@ -280,6 +287,7 @@ pub(crate) mod tests {
         pub(crate) gate: Mutex<()>,
         pub(crate) state: Mutex<TallyState>,
         pub(crate) told: Told,
+        pub(crate) is_slow_to_encode: std::sync::atomic::AtomicBool,
         /// The name of the thread that has applied the last request.
         pub(crate) last_thread: Mutex<String>,
     }
@@ -318,7 +326,8 @@ pub(crate) mod tests {
             let state = if file.exists() { TallyState::read(&file)? } else { Default::default() };
             let (gate, durable_index) = (Mutex::default(), state.index);
             let (state, told, last_thread) = (Mutex::new(state), Told::default(), Mutex::default());
-            Ok(Self { file, durable_index, gate, state, told, last_thread })
+            let is_slow_to_encode = false.into();
+            Ok(Self { file, durable_index, gate, state, told, is_slow_to_encode, last_thread })
         }
     }
 
@@ -331,6 +340,10 @@ pub(crate) mod tests {
         type Outcome = u64;
         type Snapshot = TallyState;
         type Loaded = (TallyState, PathBuf);
+
+        fn is_slow_to_encode(&self) -> bool {
+            self.is_slow_to_encode.load(std::sync::atomic::Ordering::Relaxed)
+        }
 
         fn apply<'a>(
             &self,

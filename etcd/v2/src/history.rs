@@ -31,6 +31,10 @@ impl History {
         self.events.push_back(event);
     }
 
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn first_index(&self) -> u64 {
         self.events.front().map_or(0, |event| event.index)
     }

@@ -109,6 +109,12 @@ impl Store {
         }
     }
 
+    /// Returns about how long the keys and the history are in the JSON of a [`Dump`].
+    #[must_use]
+    pub const fn dump_bytes(&self) -> usize {
+        self.tree.bytes() + self.history.bytes()
+    }
+
     /// Returns whether the store descends from a dump without a history, as raftwire 0.1.0 wrote it.
     ///
     /// Such a dump always has the index 1. So the members of one cluster may count differently.

@@ -34,6 +34,8 @@ pub(super) enum JobKind<S: StateMachine> {
         encode: Box<dyn FnOnce() -> Bytes + Send>,
         dir: SnapshotDir,
     },
+    /// Encodes the data of a snapshot for followers.
+    Encode { metadata: SnapshotMetadata, encode: Box<dyn FnOnce() -> Bytes + Send> },
     /// Loads the snapshot that a leader sent, and writes its file.
     Load { machine: Arc<S>, message: Message, state: ReceivedState, dir: SnapshotDir },
     /// Drops states.
@@ -61,6 +63,7 @@ enum JobResult<S: StateMachine> {
     Applied(AppliedBatch<S::Outcome>),
     Committed,
     Saved { metadata: SnapshotMetadata },
+    Encoded(Snapshot),
     Loaded { message: Message, state: Box<LoadedState<S>> },
     NotLoaded { message: Message, error: io::Error },
     Dropped,
@@ -82,6 +85,7 @@ impl<S: StateMachine> std::fmt::Debug for Job<S> {
             JobKind::Apply { .. } => "Job(apply)",
             JobKind::Commit { .. } => "Job(commit)",
             JobKind::Save { .. } => "Job(save)",
+            JobKind::Encode { .. } => "Job(encode)",
             JobKind::Load { .. } => "Job(load)",
             JobKind::Drop(..) => "Job(drop)",
         })
@@ -145,6 +149,9 @@ impl<S: StateMachine> Job<S> {
                 machine.commit().map_err(NodeError::State)?;
                 dir.save(&snapshot)?;
                 JobResult::Saved { metadata: snapshot.metadata }
+            }
+            JobKind::Encode { metadata, encode } => {
+                JobResult::Encoded(Snapshot { data: Some(encode()), metadata })
             }
             JobKind::Load { machine, mut message, state, dir } => {
                 match load(&*machine, &mut message, state, &dir) {
@@ -222,7 +229,9 @@ impl<S: StateMachine> Member<S> {
         if self.raft.received_snapshot().is_some() {
             return None;
         }
-        self.offer_snapshot();
+        if let Some(job) = self.offer_snapshot() {
+            return Some(Job(job));
+        }
         // A snapshot is taken between two slow requests, however many of them wait.
         let job = self.load_job().or_else(|| self.save_job()).or_else(|| self.commit_job());
         job.or_else(|| self.apply_job()).or_else(|| self.drop_job()).map(Job)
@@ -239,6 +248,7 @@ impl<S: StateMachine> Member<S> {
             JobResult::Applied(batch) => self.finish_apply_job(batch),
             JobResult::Committed => self.finish_commit_job(),
             JobResult::Saved { metadata } => self.finish_save_job(&metadata)?,
+            JobResult::Encoded(snapshot) => self.finish_encode_job(snapshot),
             JobResult::Loaded { message, state } => self.finish_load_job(message, *state),
             JobResult::NotLoaded { message, error } => self.refuse_snapshot(&message, &error),
             JobResult::Dropped => self.is_dropping = false,

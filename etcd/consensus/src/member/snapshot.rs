@@ -6,6 +6,7 @@
 //!     ─▶ write the record to the log, drop old segments and entries
 //! a follower needs entries that were dropped
 //!     ─▶ offer: keep the state of this moment
+//!     ─▶ job, only if the data is long: encode it
 //!     ─▶ raft sends the message, and the caller sends the state
 //! a leader sent a snapshot
 //!     ─▶ job: load the state, write the snapshot file ─▶ raft accepts the message
@@ -64,6 +65,8 @@ pub(super) struct SentSnapshots<T> {
     current: Option<CurrentSnapshot<T>>,
     /// The followers to which a snapshot is on its way.
     receivers: Vec<MemberId>,
+    /// Whether a job encodes the data of the current snapshot. Raft does not have that snapshot yet.
+    is_encoding: bool,
 }
 
 struct CurrentSnapshot<T> {
@@ -76,7 +79,7 @@ struct CurrentSnapshot<T> {
 
 impl<T> Default for SentSnapshots<T> {
     fn default() -> Self {
-        Self { current: None, receivers: Vec::new() }
+        Self { current: None, receivers: Vec::new(), is_encoding: false }
     }
 }
 
@@ -105,18 +108,35 @@ impl<S: StateMachine> Member<S> {
     /// Makes a snapshot if raft has asked for one, because a follower needs it.
     ///
     /// Raft asks again if this call does not make it, and also sends it only when it asks again.
-    pub(super) fn offer_snapshot(&mut self) {
+    /// Returns a job if the data is long.
+    pub(super) fn offer_snapshot(&mut self) -> Option<JobKind<S>> {
         let index = self.applied.index;
         // Under load a job applies entries most of the time. Raft's request for a snapshot waits until that job has ended.
-        if self.is_applying || !self.raft.take_snapshot_request() || !self.is_state_exact() {
-            return;
+        let is_busy = self.is_applying || self.sent_snapshots.is_encoding;
+        if is_busy || !self.raft.take_snapshot_request() || !self.is_state_exact() {
+            return None;
         }
         let state = Arc::new(self.machine.snapshot());
         let current = CurrentSnapshot { index, state, ticks: 0, sent_to: Vec::new() };
         let older = self.sent_snapshots.current.replace(current);
         self.drop_later(older.map(|older| older.state));
+        let metadata = self.applied_metadata();
+        if self.machine.is_slow_to_encode() {
+            // The state of the older snapshot is gone. The new state keeps the entries after it in memory.
+            self.raft.offer_snapshot(None);
+            self.sent_snapshots.is_encoding = true;
+            let encode = self.machine.encode_members_later(&self.members);
+            return Some(JobKind::Encode { metadata, encode });
+        }
         let data = Some(self.machine.encode_members(&self.members));
-        let snapshot = Snapshot { data, metadata: self.applied_metadata() };
+        self.raft.offer_snapshot(Some(Snapshot { data, metadata }));
+        None
+    }
+
+    pub(super) fn finish_encode_job(&mut self, snapshot: Snapshot) {
+        self.sent_snapshots.is_encoding = false;
+        // Raft has asked again meanwhile. That request must not replace this snapshot.
+        self.raft.take_snapshot_request();
         self.raft.offer_snapshot(Some(snapshot));
     }
 
@@ -254,6 +274,7 @@ impl<S: StateMachine> Member<S> {
         let sent = &mut self.sent_snapshots;
         if let Some(current) = &mut sent.current
             && sent.receivers.is_empty()
+            && !sent.is_encoding
         {
             current.ticks += 1;
             if current.ticks > SENT_TICKS_MAX {

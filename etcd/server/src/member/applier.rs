@@ -292,6 +292,12 @@ impl StateMachine for Applier {
         Box::new(move || dump.to_json().into())
     }
 
+    fn is_slow_to_encode(&self) -> bool {
+        /// The member's thread encodes a v2 store up to this size itself.
+        const FAST_BYTES_MAX: usize = 1 << 20;
+        self.state.v2.lock().dump_bytes() > FAST_BYTES_MAX
+    }
+
     fn decode_members(&self, data: &[u8]) -> io::Result<Members> {
         Ok(v2_members::members(&load_v2(data)?)?)
     }

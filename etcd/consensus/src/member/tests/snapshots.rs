@@ -319,6 +319,41 @@ fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
 }
 
 #[test]
+fn a_job_encodes_a_long_snapshot_while_the_leader_commits() {
+    let mut cluster = cluster_with_member_3_far_behind();
+    cluster.members[0]
+        .machine()
+        .is_slow_to_encode
+        .store(true, std::sync::atomic::Ordering::Relaxed);
+    // Returns the jobs that encode, and runs all others.
+    let round = |cluster: &mut Cluster| {
+        cluster.members.iter_mut().for_each(super::Member::tick);
+        cluster.settle();
+        let leader = &mut cluster.members[0];
+        let mut jobs: Vec<_> = std::iter::from_fn(|| leader.take_job()).collect();
+        for job in jobs.extract_if(.., |job| format!("{job:?}") != "Job(encode)") {
+            leader.finish_job(job.run().unwrap()).unwrap();
+        }
+        jobs
+    };
+    let job = (0..10).find_map(|_| round(&mut cluster).pop()).expect("a job");
+    let index = cluster.members[0].applied.index;
+    // This takes longer than an unused snapshot stays.
+    for id in 0..310 {
+        if id < 5 {
+            cluster.members[0].propose([put(id)]).unwrap();
+        }
+        assert!(round(&mut cluster).is_empty());
+    }
+    assert!(cluster.members[2].applied.index < index);
+    cluster.members[0].finish_job(job.run().unwrap()).unwrap();
+    assert!(cluster.members[0].offer_snapshot().is_none());
+    (0..10).for_each(|_| assert!(round(&mut cluster).is_empty()));
+    let follower = &cluster.members[2];
+    assert_eq!((follower.snapshot.index, follower.applied.index), (index, index + 5));
+}
+
+#[test]
 fn a_follower_gets_a_snapshot_although_it_asks_only_during_batches() {
     let mut cluster = cluster_with_member_3_far_behind();
     cluster.members[0].apply_batches_from(2);
