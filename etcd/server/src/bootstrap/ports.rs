@@ -25,7 +25,7 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
-/// How long the message of a snapshot may be with `--enable-v2`. It has the whole v2 store, and 64 MiB of history.
+/// How long the message of a snapshot may be. It has the whole v2 store and 64 MiB of history, also without `--enable-v2`.
 const V2_SNAPSHOT_BYTES_MAX: u64 = 512 << 20;
 
 /// Why a port cannot be used.
@@ -70,7 +70,6 @@ struct Open {
 pub(super) struct Ports {
     peer_tls: Option<Tls>,
     config: PortsConfig,
-    has_v2: bool,
     /// The sockets that nobody serves yet.
     waiting: Vec<Open>,
     _binder: Binder,
@@ -183,9 +182,8 @@ impl Ports {
         for open in waiting.iter().filter(|it| it.serves.is_none()) {
             info!(address = open.bound.address, "accepting members");
         }
-        let has_v2 = config.service.enable_v2;
         let (peer_tls, config) = (protection.members, config.ports.clone());
-        Ok(Self { peer_tls, config, has_v2, waiting, _binder: binder })
+        Ok(Self { peer_tls, config, waiting, _binder: binder })
     }
 
     /// Returns the TLS with which this member connects to others.
@@ -227,9 +225,7 @@ impl Ports {
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
             transport.snapshot_limits.bytes_per_second = snapshot_rate;
-            if self.has_v2 {
-                transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
-            }
+            transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
         })
     }
 
