@@ -220,6 +220,15 @@ fn counts_the_writes_in_progress_and_the_paths_of_new_directories() {
 }
 
 #[test]
+fn a_failed_comparison_shows_only_the_start_of_a_long_value() {
+    let mut store = Store::new();
+    put(&mut store, "/1/a", &"€".repeat(100_000));
+    let request = Request { prev_value: "old".into(), ..Request::put("/1/a", "new") };
+    let error = store.apply(&request, Release::V3_5, NOW).unwrap().unwrap_err();
+    assert_eq!(error.cause, format!("[old != {}...]", "€".repeat(1365)).as_bytes());
+}
+
+#[test]
 fn finds_the_data_that_etcd_3_6_refuses() {
     for (path, is_dir, is_data) in [
         ("/0/members/a", false, false),

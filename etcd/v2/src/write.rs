@@ -13,6 +13,9 @@ use std::sync::Arc;
 /// The year 2000. A new node with an earlier expiration never expires.
 const EXPIRATION_MIN: i64 = 946_684_800_000_000_000;
 
+/// How much of a value the error of a comparison shows. No budget counts the memory of errors.
+const SHOWN_BYTES_MAX: usize = 4 << 10;
+
 type Outcome = Result<Arc<Event>, Error>;
 
 /// A request with its clean path, and the time from which the TTLs in its event count.
@@ -175,7 +178,8 @@ impl Store {
     fn compare(&self, node: &Node, request: &Request) -> Result<(), Error> {
         let (value, mut failures) = (node.value.as_deref().unwrap_or_default(), Vec::new());
         if !request.prev_value.is_empty() && request.prev_value != value {
-            failures.push([b"[", &request.prev_value[..], b" != ", value, b"]"].concat());
+            let (expected, found) = (shown(&request.prev_value), shown(value));
+            failures.push([b"[", &expected[..], b" != ", &found[..], b"]"].concat());
         }
         if request.prev_index != 0 && request.prev_index != node.modified {
             failures.push(format!("[{} != {}]", request.prev_index, node.modified).into());
@@ -185,4 +189,14 @@ impl Store {
             false => Err(self.error(Code::CompareFailed, failures.join(&b' '))),
         }
     }
+}
+
+/// Cuts a long value between two characters, and marks the cut.
+fn shown(value: &[u8]) -> Vec<u8> {
+    if value.len() <= SHOWN_BYTES_MAX {
+        return value.to_vec();
+    }
+    // A character of UTF-8 has up to three further bytes.
+    let end = (SHOWN_BYTES_MAX - 3..=SHOWN_BYTES_MAX).rfind(|at| value[*at] & 0xc0 != 0x80);
+    [&value[..end.unwrap_or(SHOWN_BYTES_MAX)], b"..."].concat()
 }
