@@ -79,6 +79,10 @@ fn next(
         Some(target) => {
             (target == previous && target.knows_downgrades() && oldest == current).then_some(target)
         }
+        // In a cluster of 3.4, a member that keeps the v2 API cannot say so. It can at 3.5.
+        None if current < ClusterVersion::LAST_WITH_V2 => {
+            (oldest > current).then_some(oldest.min(ClusterVersion::LAST_WITH_V2))
+        }
         None => (oldest > current).then_some(oldest),
     }
 }
@@ -204,6 +208,9 @@ mod tests {
             (Some(0), None, "r ?", None),
             (Some(0), None, "r r", Some(7)),
             // Upgrades.
+            (Some(4), None, "r r", None),
+            (Some(4), None, "r7 r", Some(5)),
+            (Some(5), None, "r7 r5", None),
             (Some(5), None, "r r r", None),
             (Some(5), None, "r 5 6", None),
             (Some(5), None, "r 6 ?", None),
