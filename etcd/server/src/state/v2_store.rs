@@ -12,13 +12,19 @@ use raftwire_v2::{Event, Release, Request, Store};
 use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
 
-/// The store behind its lock. No user of the lock walks a directory, except to delete it.
+/// The store behind its lock.
+///
+/// Lists and dumps walk the tree without the lock. But a recursive delete holds it for all keys that it removes. So does
+/// a write while it copies the map of a directory that a list or a dump still has.
 #[derive(Debug, Default)]
 pub(crate) struct V2Store {
     store: Mutex<Store>,
     /// The time from which new events count their TTLs, in nanoseconds since 1970. It changes no key.
     now: AtomicI64,
+    /// Wakes its waiters after a request of the v2 API, and after a snapshot has replaced the store.
+    pub(crate) changed: Notify,
 }
 
 /// The result of a request in the log, on its way to the client.
@@ -49,7 +55,9 @@ impl V2Store {
             }
             _ => Release::V3_5,
         };
-        self.lock().apply(request, release, self.now.load(Ordering::Relaxed)).map(Outcome)
+        let outcome = self.lock().apply(request, release, self.now.load(Ordering::Relaxed));
+        self.changed.notify_waiters();
+        outcome.map(Outcome)
     }
 
     /// Takes over the members after a change.

@@ -3,8 +3,9 @@
 use crate::member::v2::unix_nanos;
 use crate::member::{Member, leadership, propose};
 use crate::service::v2::auth;
+use crate::state::v2_store::V2Store;
 use crate::state::{ClusterVersion, Proposal};
-use raftwire_v2::{Method, Request};
+use raftwire_v2::{Method, Request, Store};
 use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -20,7 +21,8 @@ pub(super) async fn run(member: &Member) {
 async fn expire(member: &Member) {
     loop {
         sleep(SYNC_PERIOD).await;
-        if leadership::leads(member) && member.state().v2.lock().has_ttls() {
+        wait_for(&member.state().v2, Store::has_ttls).await;
+        if leadership::leads(member) {
             let sync = Request { time: unix_nanos(), ..Request::new(Method::Sync, "") };
             // If this fails, the next round tries again.
             let _ = propose(member, None, Proposal::V2(sync.into())).await;
@@ -31,6 +33,9 @@ async fn expire(member: &Member) {
 /// Logs once why the version does not rise.
 async fn explain_version(member: &Member) {
     while !(member.keeps_v2() && member.cluster().decided_version().is_some()) {
+        if !member.config.enable_v2 {
+            wait_for(&member.state().v2, Store::has_user_data).await;
+        }
         sleep(SYNC_PERIOD).await;
     }
     let why = match member.state().v2.lock().has_user_data() {
@@ -45,6 +50,18 @@ async fn explain_version(member: &Member) {
         );
     } else {
         info!("the cluster stays below the version 3.6, because {why}. {advice}");
+    }
+}
+
+/// Waits until the store meets a condition. Looks only after a change, and at most once in a period.
+async fn wait_for(v2: &V2Store, condition: fn(&Store) -> bool) {
+    loop {
+        let changed = v2.changed.notified();
+        if condition(&v2.lock()) {
+            return;
+        }
+        changed.await;
+        sleep(SYNC_PERIOD).await;
     }
 }
 
