@@ -135,6 +135,16 @@ impl Request {
         }
     }
 
+    /// Returns whether a member whose store has another index would write another key, or none.
+    #[must_use]
+    pub fn depends_on_index(&self) -> bool {
+        match self.method() {
+            Some(Method::Put) => self.prev_index > 0 && self.prev_exist != Some(false),
+            Some(Method::Delete) => self.prev_index > 0,
+            method => method == Some(Method::Post),
+        }
+    }
+
     pub(crate) fn compares(&self) -> bool {
         self.prev_index > 0 || !self.prev_value.is_empty()
     }

@@ -229,6 +229,19 @@ fn a_failed_comparison_shows_only_the_start_of_a_long_value() {
 }
 
 #[test]
+fn only_keys_in_order_and_comparisons_of_indexes_depend_on_the_index() {
+    for (method, expected) in [
+        (Method::Post, [true, true]),
+        (Method::Put, [false, true]),
+        (Method::Delete, [false, true]),
+        (Method::QuorumGet, [false, false]),
+    ] {
+        let request = |prev_index| Request { prev_index, ..Request::new(method, "/1/a") };
+        assert_eq!([0, 7].map(|index| request(index).depends_on_index()), expected, "{method:?}");
+    }
+}
+
+#[test]
 fn finds_the_data_that_etcd_3_6_refuses() {
     for (path, is_dir, is_data) in [
         ("/0/members/a", false, false),

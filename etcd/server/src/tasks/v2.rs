@@ -100,8 +100,8 @@ pub(crate) fn warn_at_start(member: &Member) {
     if has_made_up_index && member.status().voters.len() > 1 {
         warn!(
             "the members may count different indexes in the v2 API, because an older raftwire has \
-            written a snapshot without them. If X-Etcd-Index differs between idle members, restore a \
-            backup before the first v2 write"
+            written a snapshot without them. So this member refuses POST and prevIndex. To get them, \
+            restore all members from a backup before the first v2 write"
         );
     }
 }

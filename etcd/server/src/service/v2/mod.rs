@@ -86,11 +86,24 @@ impl V2 {
     ///
     /// As in etcd, the alarms and the quota of the database do not apply.
     async fn propose(&self, request: Arc<Request>) -> Result<(Arc<Event>, u64), Failure> {
+        self.check_index(&request)?;
         let admitted = self.pending.admit(&self.store(), &request)?;
         let applied = propose_entry(&self.member, None, Proposal::V2(request)).await;
         admitted.end();
         let applied = applied?;
         let outcome = applied.reply.err().and_then(Outcome::of_reply);
         Ok((outcome.ok_or(Error::UnexpectedReply)??, applied.index))
+    }
+
+    /// Refuses a write after which the members could have different keys.
+    fn check_index(&self, request: &Request) -> Result<(), raftwire_v2::Error> {
+        let is_unsafe = request.depends_on_index() && self.store().has_made_up_index();
+        let node = &self.member.server.node;
+        if !is_unsafe || node.with_status(|it| it.voters.len() + it.learners.len()) <= 1 {
+            return Ok(());
+        }
+        let cause = "POST and prevIndex need the same v2 index on all members, and a snapshot of raftwire \
+            0.1.0 has lost it. Compare with prevValue, or restore all members from a backup and write the v2 keys again";
+        Err(raftwire_v2::Error::new(Code::InvalidField, cause))
     }
 }
