@@ -1,6 +1,7 @@
 //! The v2 API, without its HTTP.
 //!
 //! ```text
+//! pending   counts what the writes in progress may add
 //! keys      reads, writes and watches keys
 //! members   the members, and the statistics
 //! records   users and roles, as the store has them
@@ -12,6 +13,7 @@ mod access;
 pub(crate) mod auth;
 mod keys;
 mod members;
+mod pending;
 mod records;
 
 pub(crate) use access::{Credentials, LastPassword};
@@ -24,6 +26,7 @@ use crate::member::{Member, propose_entry};
 use crate::peer::LeaderClient;
 use crate::state::Proposal;
 use crate::state::v2_store::Outcome;
+use pending::Pending;
 use raftwire_v2::{Code, Event, LimitError, Request, Store};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
@@ -40,6 +43,7 @@ pub(crate) struct V2 {
     /// Whether this process has made sure that the directories for users and roles exist.
     has_auth_dirs: AtomicBool,
     long_lists: Arc<Semaphore>,
+    pending: Pending,
 }
 
 /// Why a request has no answer.
@@ -70,7 +74,8 @@ impl V2 {
     pub(super) fn new(member: Arc<Member>, leader: Arc<LeaderClient>) -> Self {
         let cluster = Cluster { member: member.clone(), leader };
         let long_lists = Arc::new(Semaphore::new(LONG_LISTS));
-        Self { member, cluster, has_auth_dirs: AtomicBool::new(false), long_lists }
+        let pending = Pending::new(member.timeout);
+        Self { member, cluster, has_auth_dirs: AtomicBool::new(false), long_lists, pending }
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -81,9 +86,24 @@ impl V2 {
     ///
     /// As in etcd, the alarms and the quota of the database do not apply.
     async fn propose(&self, request: Arc<Request>) -> Result<(Arc<Event>, u64), Failure> {
-        self.store().check_limits(&request)?;
-        let applied = propose_entry(&self.member, None, Proposal::V2(request)).await?;
+        self.check_index(&request)?;
+        let admitted = self.pending.admit(&self.store(), &request)?;
+        let applied = propose_entry(&self.member, None, Proposal::V2(request)).await;
+        admitted.end();
+        let applied = applied?;
         let outcome = applied.reply.err().and_then(Outcome::of_reply);
         Ok((outcome.ok_or(Error::UnexpectedReply)??, applied.index))
+    }
+
+    /// Refuses a write after which the members could have different keys.
+    fn check_index(&self, request: &Request) -> Result<(), raftwire_v2::Error> {
+        let is_unsafe = request.depends_on_index() && self.store().has_made_up_index();
+        let node = &self.member.server.node;
+        if !is_unsafe || node.with_status(|it| it.voters.len() + it.learners.len()) <= 1 {
+            return Ok(());
+        }
+        let cause = "POST and prevIndex need the same v2 index on all members, and a snapshot of raftwire \
+            0.1.0 has lost it. Compare with prevValue, or restore all members from a backup and write the v2 keys again";
+        Err(raftwire_v2::Error::new(Code::InvalidField, cause))
     }
 }
