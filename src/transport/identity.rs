@@ -4,6 +4,7 @@
 
 use super::stream_codec::StreamCodec;
 use super::{StreamKind, TransportConfig, Version};
+use crate::MemberId;
 use crate::http::Headers;
 
 pub(crate) const CLUSTER_ID: &str = "X-Etcd-Cluster-Id";

@@ -43,7 +43,7 @@ impl MessageHandler<Message> for Fallback {
 
     fn event(&self, event: &Event<'_>) {
         match event {
-            Event::NotPosted { peer, error } => {
+            Event::NotPosted { peer, error, .. } => {
                 let mut errors = self.errors();
                 // Strangers come and go.
                 errors.retain(|known, _| self.transport.peer(*known).is_some());

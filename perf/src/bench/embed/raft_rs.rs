@@ -78,7 +78,8 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
         Network::Tonic => grpc::serve(listener, move |messages| {
             let sender = sender.clone();
             tokio::spawn(messages.for_each(move |message| {
-                std::future::ready(drop(sender.send(Work::Input(Input::Message(message)))))
+                drop(sender.send(Work::Input(Input::Message(message))));
+                std::future::ready(())
             }));
             stream::pending().boxed()
         })?,

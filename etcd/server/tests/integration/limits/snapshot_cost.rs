@@ -1,5 +1,7 @@
 //! Measures how much a large snapshot delays puts. BENCHMARKING.md has the command.
 
+#![allow(clippy::disallowed_methods, reason = "a measurement needs the clock")]
+
 use crate::support::site::{Program, Site, call, initial_cluster, lead};
 use crate::support::until;
 use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest, MembersResponse};
@@ -46,9 +48,11 @@ fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
 /// Adds a learner, and returns how much the 99th percentile rises while it gets its snapshot.
 fn round(voters: &[Site; 3], round: usize) -> f64 {
     let (leader, mut learner) = (&voters[0], Site::new("learner"));
-    // A learner has a disk of its own in a real cluster.
-    let dir =
-        tempfile::tempdir_in(env::var_os("RAFTWIRE_LEARNER_DIR").unwrap_or("/dev/shm".into()));
+    // In a real cluster, a learner takes neither the disk nor the processors of the others.
+    learner.wrapper = ["chrt", "--idle", "0"].map(Into::into).into();
+    let dir = tempfile::tempdir_in(
+        env::var_os("RAFTWIRE_LEARNER_DIR").unwrap_or_else(|| "/dev/shm".into()),
+    );
     let dir = dir.unwrap();
     learner.flags.clone_from(&leader.flags);
     learner.flags.extend([
