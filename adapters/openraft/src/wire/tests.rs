@@ -47,6 +47,26 @@ fn append_of(leaders: &[(u64, u64)], commit: Option<LogId>) -> AppendEntriesRequ
 }
 
 #[test]
+fn an_append_in_steady_state_allocates_only_the_list_of_openraft() {
+    for count in [1, 64, 512] {
+        let mut request = append_of(&vec![(2, 2); count * 2 + 1], Some(id(2, 2, 0)));
+        request
+            .entries
+            .iter_mut()
+            .for_each(|it| it.payload = EntryPayload::Normal(Payload("put".into())));
+        let pass = || {
+            let read =
+                append::read_request::<Types>(append::request(MessageType::APP, &request)).unwrap();
+            let answer = append::answer::<Types>(1, &Ok(append::last_log_id(&read)));
+            assert!(append::read_answer::<Types>(&answer).is_some());
+        };
+        // Other tests may take a list from the shared pool.
+        let allocations = (0..20).map(|_| allocation_counter::measure(pass).count_total);
+        assert_eq!(allocations.min(), Some(1), "{count}");
+    }
+}
+
+#[test]
 fn an_append_in_steady_state_takes_the_compact_frame() {
     let mut message =
         append::request(MessageType::APP, &append_of(&[(2, 2); 2], Some(id(2, 2, 0))));
