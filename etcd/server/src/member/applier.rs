@@ -309,7 +309,7 @@ impl StateMachine for Applier {
     fn install_volatile(&self, mut loaded: Box<dyn Any + Send>) -> Box<dyn Any + Send> {
         if let Some(store) = loaded.downcast_mut() {
             std::mem::swap(&mut *self.state.v2.lock(), store);
-            self.state.v2.changed.notify_waiters();
+            self.state.v2.changes.add();
         }
         loaded
     }

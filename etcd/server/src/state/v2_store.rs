@@ -12,7 +12,7 @@ use raftwire_v2::{Event, Release, Request, Store};
 use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::Notify;
+use std::task::{Context, Poll, Waker};
 
 /// The store behind its lock.
 ///
@@ -23,8 +23,39 @@ pub(crate) struct V2Store {
     store: Mutex<Store>,
     /// The time from which new events count their TTLs, in nanoseconds since 1970. It changes no key.
     now: AtomicI64,
-    /// Wakes its waiters after a request of the v2 API, and after a snapshot has replaced the store.
-    pub(crate) changed: Notify,
+    /// Counts the requests of the v2 API, and the snapshots that have replaced the store.
+    pub(crate) changes: Changes,
+}
+
+/// A count, and the tasks that wait until it rises.
+#[derive(Debug, Default)]
+pub(crate) struct Changes(Mutex<(u64, Vec<Waker>)>);
+
+impl Changes {
+    fn lock(&self) -> MutexGuard<'_, (u64, Vec<Waker>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.lock().0
+    }
+
+    pub(crate) fn add(&self) {
+        let (count, wakers) = &mut *self.lock();
+        *count += 1;
+        wakers.drain(..).for_each(Waker::wake);
+    }
+
+    pub(crate) fn poll_above(&self, seen: u64, cx: &Context<'_>) -> Poll<()> {
+        let (count, wakers) = &mut *self.lock();
+        if *count > seen {
+            return Poll::Ready(());
+        }
+        if !wakers.iter().any(|known| known.will_wake(cx.waker())) {
+            wakers.push(cx.waker().clone());
+        }
+        Poll::Pending
+    }
 }
 
 /// The result of a request in the log, on its way to the client.
@@ -56,7 +87,7 @@ impl V2Store {
             _ => Release::V3_5,
         };
         let outcome = self.lock().apply(request, release, self.now.load(Ordering::Relaxed));
-        self.changed.notify_waiters();
+        self.changes.add();
         outcome.map(Outcome)
     }
 

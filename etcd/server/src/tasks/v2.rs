@@ -6,6 +6,7 @@ use crate::service::v2::auth;
 use crate::state::v2_store::V2Store;
 use crate::state::{ClusterVersion, Proposal};
 use raftwire_v2::{Method, Request, Store};
+use std::future::poll_fn;
 use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -56,11 +57,11 @@ async fn explain_version(member: &Member) {
 /// Waits until the store meets a condition. Looks only after a change, and at most once in a period.
 async fn wait_for(v2: &V2Store, condition: fn(&Store) -> bool) {
     loop {
-        let changed = v2.changed.notified();
+        let seen = v2.changes.count();
         if condition(&v2.lock()) {
             return;
         }
-        changed.await;
+        poll_fn(|cx| v2.changes.poll_above(seen, cx)).await;
         sleep(SYNC_PERIOD).await;
     }
 }
