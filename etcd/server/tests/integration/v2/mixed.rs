@@ -80,15 +80,17 @@ fn take_turns(release: &'static str) {
     write(&sites, 6);
     assert_equal(&sites);
 
-    // A leader of raftwire sends etcd a snapshot.
+    // A leader of raftwire sends etcd a snapshot. It keeps the entries of a follower that it has heard from lately.
+    sites[2].end(Signal::TERM);
     sites[1].flags.push("--snapshot-catchup-entries=1".to_owned());
     restart(&mut sites[1], Signal::TERM, Raftwire);
     lead(&sites, 1);
-    sites[2].end(Signal::TERM);
     write(&sites, 20);
     start(&mut sites[2], Etcd(release));
     assert_equal(&sites);
-    assert!(sites[1].log().contains("sent database snapshot"));
+    until("the snapshot is sent", || {
+        sites[1].log().contains("sent database snapshot").then_some(())
+    });
 
     // After a restart etcd has no entries before its snapshot. So it sends raftwire a snapshot.
     sites[0].end(Signal::TERM);
