@@ -394,6 +394,7 @@ impl Charge {
 
     /// Also charges the room that a reused `list` has beyond `count` items. Shrinks the list if the
     /// budget has no room for that.
+    #[cold]
     pub(crate) fn cover<T>(&mut self, list: &mut Vec<T>, count: usize) {
         let more = list.capacity().saturating_sub(count) * size_of::<T>();
         if more > 0 && !self.grow(self.bytes + more) {
@@ -422,6 +423,7 @@ impl Charge {
 }
 
 impl Drop for Charge {
+    #[inline(never)]
     fn drop(&mut self) {
         self.pool.state().allocated_bytes -= self.bytes;
     }

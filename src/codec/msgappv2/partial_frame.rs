@@ -104,6 +104,21 @@ impl<E> PartialFrame<E> {
         if wanted <= self.entries.capacity() {
             return Ok(());
         }
+        if self.entries.capacity() == 0 && wanted <= POOLED_VEC_BYTES_MAX / size_of::<E>().max(1) {
+            self.entries = vecs.take(wanted);
+            return Ok(());
+        }
+        self.grow(wanted, slicer, vecs)
+    }
+
+    /// Replaces the list with one for `wanted` entries or more, and charges it to the budget if it is large.
+    #[cold]
+    fn grow(
+        &mut self,
+        wanted: usize,
+        slicer: &PayloadSlicer,
+        vecs: &VecPool<E>,
+    ) -> Result<(), usize> {
         // The list never needs more room than the announced entries take.
         let most = self.entries.len().saturating_add(self.left);
         let doubled = wanted.max((2 * self.entries.capacity()).min(most));
@@ -117,22 +132,13 @@ impl<E> PartialFrame<E> {
             let can_ever_fit = bytes <= slicer.pool.config().budget_bytes;
             return Err(if can_ever_fit { bytes - charged } else { bytes });
         };
-        if self.entries.capacity() == 0 {
-            self.entries = vecs.take(wanted);
-        } else {
-            self.move_to(vecs.take(wanted), vecs);
-        }
+        let mut longer = vecs.take(wanted);
+        longer.append(&mut self.entries);
+        vecs.put(std::mem::replace(&mut self.entries, longer));
         if let Some(charge) = &mut self.charge {
             charge.cover(&mut self.entries, wanted);
         }
         Ok(())
-    }
-
-    /// Moves the entries to a `longer` list, and returns the old list to the pool.
-    #[cold]
-    fn move_to(&mut self, mut longer: Vec<E>, vecs: &VecPool<E>) {
-        longer.append(&mut self.entries);
-        vecs.put(std::mem::replace(&mut self.entries, longer));
     }
 
     /// Checks whether an entry has the next index, and the term of the stream.
