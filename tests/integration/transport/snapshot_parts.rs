@@ -1,6 +1,6 @@
 //! Snapshots between two members of raftwire: in parts, limited, canceled, and over connections that break.
 
-use super::snapshots::body;
+use super::snapshots::{body, database};
 use super::support::*;
 use raftwire::GroupId;
 use raftwire::transport::{ConnectionError, SentSnapshot, SnapshotBody};
@@ -8,10 +8,6 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const TWO: MemberId = MemberId(2);
-
-fn database(len: usize) -> Vec<u8> {
-    (0..len).map(|at| (at / 11 + at) as u8).collect()
-}
 
 /// What a link does to the bytes from member 1, each time another `every` of them have passed.
 #[derive(Clone, Copy)]

@@ -8,7 +8,7 @@ use std::net::TcpListener;
 /// The largest piece that is read and written at once.
 const PIECE: usize = 256 << 10;
 
-fn database(len: usize) -> Vec<u8> {
+pub(crate) fn database(len: usize) -> Vec<u8> {
     (0..len).map(|at| (at / 11 + at) as u8).collect()
 }
 
