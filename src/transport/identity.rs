@@ -67,7 +67,7 @@ impl Identity {
         if self.has_groups { StreamCodec::Groups(kind) } else { kind.into() }
     }
 
-    /// Returns the member that a `POST` names in a header. Only with groups does a message not name it.
+    /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the host.
     pub(crate) fn posted_to(&self, to: MemberId) -> Option<MemberId> {
         self.has_groups().then_some(to)
     }

@@ -62,7 +62,7 @@ pub fn check<M: RaftMessage>(mut give_back: impl FnMut(M)) -> Result<Report, Fai
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The optional fields that the type drops in at least one type of message, in alphabetical order.
+    /// The optional fields that the checked type does not keep in at least one kind of message, sorted by name.
     ///
     /// Examples are `context`, `snapshot`, `snapshot.learners` and `entry.entry_type`. Only raft-rs needs
     /// `entry.context`, `entry.sync_log` and the fields that begin with `extras.`.

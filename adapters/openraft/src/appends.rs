@@ -27,7 +27,7 @@ const REQUEST_BYTES: usize = 1 << 20;
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 8 << 20;
 
-/// What an entry counts besides its payload.
+/// How many bytes are counted for an entry in addition to its payload.
 const ENTRY_BYTES: usize = 32;
 
 /// No request has more entries.

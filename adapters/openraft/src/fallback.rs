@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[derive(Debug)]
 pub(crate) struct Fallback {
     transport: Transport<Message>,
-    /// Why requests to a peer fail. The entry goes when a stream opens.
+    /// The last error of the requests to each peer. It is removed when a stream opens.
     errors: Mutex<HashMap<MemberId, String>>,
 }
 

@@ -33,7 +33,7 @@
 //!
 //! # Types
 //!
-//! Keep openraft's default types for ids, votes, memberships and entries. [`TypeConfig`] says so exactly.
+//! Keep openraft's default types for ids, votes, memberships and entries. [`TypeConfig`] lists the required types.
 //!
 //! | your type | needs | ready-made |
 //! |---|---|---|

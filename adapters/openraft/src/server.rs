@@ -248,7 +248,7 @@ impl<C: TypeConfig, S: RaftStateMachine<C, SnapshotData: SnapshotData>> MessageH
         });
         let (vote, meta) = read.ok_or_else(|| io::Error::other(NOT_VALID))?;
         let snapshot = S::SnapshotData::receive(reader)?;
-        // Only the end shows that the leader has not failed or canceled.
+        // Read to the end of the body. Only that shows that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;
         let installing = raft.install_full_snapshot(vote, Snapshot { meta, snapshot });
         let response = link.host.runtime.block_on(installing).map_err(io::Error::other)?;

@@ -163,7 +163,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Reads the volatile state from the data of a raft snapshot. Does not change the current state.
     ///
-    /// The volatile state is the part that the files of the state machine lack. A restart takes it from the newest
+    /// The volatile state is the state that is not saved in the state machine's files. A restart loads it from the newest
     /// snapshot, and then [replays](Self::replay) the log. By default there is none.
     ///
     /// # Errors

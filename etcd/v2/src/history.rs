@@ -5,10 +5,10 @@ use crate::path;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// How many events stay, as in etcd.
+/// How many events the history keeps, as in etcd.
 pub(crate) const EVENTS_MAX: usize = 1000;
 
-/// Fewer events stay if their JSON would be longer than this. Each dump has all of them.
+/// The history keeps fewer events if their JSON would be longer than this. Each dump has all of them.
 const BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Debug, Default)]

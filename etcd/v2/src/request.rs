@@ -71,7 +71,7 @@ pub struct Request {
     /// The index at which the key must have changed last, unless this is 0.
     #[prost(uint64, required, tag = "7")]
     pub prev_index: u64,
-    /// Whether the key must exist, or must not.
+    /// If set, the key must exist (`true`) or must not exist (`false`).
     #[prost(bool, optional, tag = "8")]
     pub prev_exist: Option<bool>,
     /// When the key expires, unless this is 0.
@@ -83,7 +83,7 @@ pub struct Request {
     /// The first index that a watcher wants. With 0 it is the next one.
     #[prost(uint64, required, tag = "11")]
     pub since: u64,
-    /// Whether the request includes all below the path.
+    /// Whether the request also applies to all keys and directories below the path.
     #[prost(bool, required, tag = "12")]
     pub is_recursive: bool,
     /// Whether the client needs a sorted list. This store sorts all lists.
@@ -95,10 +95,10 @@ pub struct Request {
     /// The time of the leader, for [`Method::Sync`].
     #[prost(int64, required, tag = "15")]
     pub time: i64,
-    /// Whether a watcher stays after its first event.
+    /// Whether a watcher keeps watching after its first event.
     #[prost(bool, required, tag = "16")]
     pub is_stream: bool,
-    /// Whether the value stays, and no watcher gets the event.
+    /// Whether the request only renews the TTL. The value does not change, and no watcher gets an event.
     #[prost(bool, optional, tag = "17")]
     pub is_refresh: Option<bool>,
 }

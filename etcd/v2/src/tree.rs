@@ -93,7 +93,7 @@ impl Node {
         })
     }
 
-    /// Returns the directory that holds a clean path below this root. `new` makes each directory that is missing.
+    /// Returns the parent directory of a normalized path. Calls `new` to create each missing directory on the way.
     pub(crate) fn parent_mut<'a>(
         self: &'a mut Arc<Self>,
         path: &[u8],

@@ -69,7 +69,7 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    /// Queues an event. Returns whether the watcher stays.
+    /// Queues an event for a watcher. Returns whether the watcher still wants further events.
     fn send(&self, event: &Arc<Event>) -> bool {
         let mut inbox = lock(&self.inbox);
         if inbox.events.len() >= EVENTS_MAX {

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// A group gets no further message held once it has this many bytes, or as many as are still free.
+/// Further messages of a group are dropped once its held bytes reach this limit, or the free space of the stream.
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const BYTES_MAX: usize = 64 << 20;
 

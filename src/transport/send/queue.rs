@@ -46,7 +46,7 @@ const URGENT_IN_A_ROW_MAX: u32 = 8;
 /// This keeps the order if both ways work. If the other way hangs, heartbeats must not hang too.
 const AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// A group is busy once it has this many bytes of appends in the urgent lane.
+/// If a group has queued this many bytes of appends, its next appends wait behind the messages of other groups.
 const BUSY_BYTES: usize = BULK_BYTES_MAX;
 
 /// The lane of small messages, and of the messages on `msgapp`.
@@ -103,7 +103,7 @@ struct Lane {
     batches: VecDeque<Batch>,
     /// The messages that wait or are being written.
     level: QueueLevel,
-    /// With groups: how these messages divide among them.
+    /// With groups: how many of these messages and bytes belong to each group.
     shares: Shares,
     /// How many batches were ever started, and how many of them were written or lost.
     started: u64,
@@ -295,7 +295,7 @@ impl SendQueue {
         }
         let mut share = lanes[lane].shares.of(group);
         if !self.has_bulk_lane {
-            // A group keeps its order, so it returns to the urgent lane only after the other one has none of it.
+            // To keep its order, a group returns to the urgent lane only when none of its messages wait in the other lane.
             let bulk_share = lanes[BULK].shares.of(group);
             if share.bytes >= BUSY_BYTES || bulk_share.messages > 0 {
                 (lane, share) = (BULK, bulk_share);

@@ -210,7 +210,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns a job that commits the state, once in a tick.
     pub(super) fn commit_job(&mut self) -> Option<JobKind<S>> {
-        // A snapshot that waits for the applying job commits too. Under load, it would never find a gap between commits.
+        // A due snapshot commits the state too, so skip this commit. Otherwise commits under load would delay it for ever.
         let snapshot_follows = self.is_applying && self.is_save_due();
         if !self.may_commit() || snapshot_follows || !std::mem::take(&mut self.commit_is_due) {
             return None;

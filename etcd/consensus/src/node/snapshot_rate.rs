@@ -8,7 +8,7 @@ use crate::config::NodeConfig;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A snapshot must be sent before one part in this many of the kept log is written. The rest is left for the time
+/// A snapshot must be sent before new entries fill `catch_up_bytes / LOG_PARTS`. The rest is left for the time
 /// in which the follower installs it.
 const LOG_PARTS: u128 = 2;
 

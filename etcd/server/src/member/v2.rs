@@ -54,7 +54,7 @@ impl Member {
         match self.release.counts_as(&cluster) {
             release if !self.keeps_v2() => release,
             Some(release) => Some(release.min(last)),
-            // A member that counted as 3.5 would raise a cluster of 3.4.
+            // If this member reported 3.5, it could raise the version of a cluster that is at 3.4.
             None => cluster.decided_version().is_none_or(|it| it == last).then_some(last),
         }
     }

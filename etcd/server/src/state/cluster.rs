@@ -122,7 +122,7 @@ impl Cluster {
         self.decided_version().is_some_and(ClusterVersion::has_raft_state)
     }
 
-    /// Takes over the members after a change.
+    /// Writes the members into the v2 store after they have changed.
     pub(super) fn set_members(&mut self, store: &Store, members: &Members) {
         let mut old = mem::take(&mut self.members);
         for (MemberId(id), info) in members.iter() {

@@ -91,7 +91,7 @@ impl V2Store {
         outcome.map(Outcome)
     }
 
-    /// Takes over the members after a change.
+    /// Writes the members into the v2 store after they have changed.
     pub(super) fn set_members(&self, members: &Members) {
         let mut store = self.lock();
         for request in v2_members::changes(&store, members) {
@@ -99,7 +99,7 @@ impl V2Store {
         }
     }
 
-    /// Takes over a new version, or the attributes of a member. Other operations do not concern this store.
+    /// Writes a new version or the attributes of a member into the v2 store. Other operations do not concern this store.
     pub(super) fn follow(&self, operation: &Operation) {
         let Some(request) = v2_request::old_form(operation) else { return };
         let mut store = self.lock();

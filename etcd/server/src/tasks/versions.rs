@@ -79,7 +79,7 @@ fn next(
         Some(target) => {
             (target == previous && target.knows_downgrades() && oldest == current).then_some(target)
         }
-        // In a cluster of 3.4, a member that keeps the v2 API cannot say so. It can at 3.5.
+        // Go to 3.5 first. Only at that version can a member report that it needs the v2 API.
         None if current < ClusterVersion::LAST_WITH_V2 => {
             (oldest > current).then_some(oldest.min(ClusterVersion::LAST_WITH_V2))
         }

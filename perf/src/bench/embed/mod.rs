@@ -96,7 +96,7 @@ fn add_rows(
         let name = format!("{operation}, {}, {input}", clusters[at].name);
         clusters[at].run(load).map_err(|reason| BenchError::Process { name, reason })
     };
-    // Buffers and logs reach their size.
+    // Warm up, so that buffers and logs reach their usual size.
     take_turns(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
     let turns = take_turns(count, plan.repetitions, |at| run(at, load))?;
     for (cluster, turns) in clusters.iter().zip(turns) {

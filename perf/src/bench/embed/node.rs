@@ -50,7 +50,7 @@ pub(super) struct Url {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Connect {
     pub(super) id: u64,
-    /// Those of all nodes, in the order of their ids.
+    /// The addresses of all nodes, in the order of their ids.
     pub(super) urls: Vec<String>,
 }
 

@@ -24,7 +24,7 @@ use super::grpc::{self, Coded};
 use super::node::{LEADER, Load, Network, Node, Outcome};
 use crate::bench::stream::tonic::tuned_endpoint;
 
-/// A node drops the entries that all others have whenever it has applied this many more.
+/// How many entries a node applies between two compactions of its log.
 const COMPACT_ENTRIES: u64 = 4096;
 
 /// The nodes of this process.

@@ -48,7 +48,7 @@ impl SentSnapshot {
         self.cancel.notify_one();
     }
 
-    /// Waits until the peer has accepted the snapshot. The handler gets its event all the same.
+    /// Waits until the peer has accepted the snapshot. The handler still gets its event.
     ///
     /// # Errors
     ///

@@ -31,7 +31,7 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
     let invalid = |cause| Error::new(Code::InvalidForm, cause);
     let mut _room = None;
     if matches!(*verb, Verb::PUT | Verb::POST) && call.content_type().eq_ignore_ascii_case(FORM) {
-        // A byte takes up to three in a form.
+        // In a URL-encoded form, one byte of a value takes up to three bytes.
         let (body, room) =
             call.read_body(3 * v2.member.message_bytes_max).await.map_err(invalid)?;
         form.add(&body).map_err(invalid)?;
@@ -61,7 +61,7 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
         (response::json(if is_created { 201 } else { 200 }, json), index, entry_index, is_long)
     };
     let (commit, term) = v2.member.server.node.with_status(|status| (status.commit, status.term));
-    // The status follows the answer to a write.
+    // The member updates its status only after it has answered a write.
     let indexes = [(ETCD_INDEX, index), (RAFT_INDEX, commit.max(entry_index)), (RAFT_TERM, term)];
     response.headers_mut().extend(indexes.map(|(name, number)| (name, number.into())));
     if is_download {

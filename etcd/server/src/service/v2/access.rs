@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tracing::warn;
 
-/// A digest of the last right password on a connection, and of its hash. So not each request needs bcrypt.
+/// A digest of the last right password on a connection, and of its hash. With it, later requests skip bcrypt.
 #[derive(Debug, Default)]
 pub(crate) struct LastPassword(Mutex<Option<[u8; 32]>>);
 

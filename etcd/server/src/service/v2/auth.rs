@@ -262,7 +262,7 @@ impl V2 {
         }
     }
 
-    /// Writes a record that must exist, or must not.
+    /// Writes a record, with the condition that it already exists or that it does not exist yet.
     async fn save(
         &self,
         path: String,

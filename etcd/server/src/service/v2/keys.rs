@@ -92,7 +92,7 @@ impl V2 {
         request: Arc<Request>,
     ) -> Result<(Bytes, u64), Failure> {
         let (member, long_lists) = (self.member.clone(), self.long_lists.clone());
-        // A list is read again at its turn. Otherwise each request that waits could keep its own copy of a directory.
+        // A waiting request reads the directory again when its turn comes. Otherwise each request that waits could keep its own copy of a directory.
         let kept = Some(event).filter(|event| !event.is_listing());
         // A new task waits, for the same reason as in `Turns::run`.
         let mut task = JoinSet::new();

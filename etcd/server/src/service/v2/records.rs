@@ -1,6 +1,6 @@
 //! The users and roles of the v2 API, in the JSON of requests and of the store.
 //!
-//! Go tells a missing list from an empty one, and etcd returns each as it was given.
+//! Go distinguishes a missing list from an empty one, and etcd returns each as it was given.
 
 use super::Failure;
 use serde::de::{DeserializeOwned, Error as _};

@@ -17,7 +17,7 @@ const FIRST_ROUND_WITH_TTLS: usize = 4;
 const NAMES: [&str; 7] = ["/a", "/a", "/b", "/b", "/ab", "/_h", "/%C3%A9%20%3C+"];
 const VALUES: [&str; 6] = ["x", "x", "y", "", "a+b%26%22%5C%0A%01%08", "%E2%80%A8%F0%9F%A6%80"];
 
-/// Requests outside of the random ones, with their user and their body. `SELF` and `PEER` stand for the member.
+/// Fixed requests, each with its user and its body. `SELF` and `PEER` are placeholders for the member under test.
 const SCRIPT: &str = r#"
     GET /v2/members
     GET /v2/members/leader
