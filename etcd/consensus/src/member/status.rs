@@ -63,6 +63,11 @@ impl<S: StateMachine> Member<S> {
         status.ready_learners.extend(ready.map(|learner| learner.id.0));
     }
 
+    /// Returns the commit index, and the last index in the log.
+    pub(crate) fn log_ends(&self) -> (u64, u64) {
+        (self.raft.log().committed(), self.raft.log().last().index)
+    }
+
     /// Updates the lists of members in `status`. They change only with the membership.
     pub(crate) fn update_voters(&self, status: &mut Status) {
         let state = self.raft.conf_state();

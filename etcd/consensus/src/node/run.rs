@@ -45,6 +45,7 @@ pub(super) async fn run<S: StateMachine>(
         queues: Queues::default(),
         is_stopping: false,
         voters_changed: true,
+        published_commit: 0,
         removed_ticks: 0,
         jobs: JoinSet::new(),
     };
@@ -99,6 +100,7 @@ struct NodeLoop<S: StateMachine> {
     queues: Queues<S>,
     is_stopping: bool,
     voters_changed: bool,
+    published_commit: u64,
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
     jobs: JoinSet<()>,
@@ -136,6 +138,7 @@ impl<S: StateMachine> NodeLoop<S> {
     async fn make_turns(&mut self, ticks: &mut Interval) -> Result<(), NodeError> {
         loop {
             self.take_queues()?;
+            self.publish_commit();
             self.start_jobs();
             if self.is_stopping {
                 return Ok(());
@@ -210,6 +213,7 @@ impl<S: StateMachine> NodeLoop<S> {
         yield_once().await;
         catch_panic(|| {
             self.member.persist(send)?;
+            self.publish_commit();
             self.member.end_turn()
         })??;
         snapshots.into_iter().for_each(|snapshot| self.send_snapshot(snapshot));
@@ -255,6 +259,18 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             PeerChange::Set(..) => {}
             PeerChange::Removed(id) => self.transport.remove_peer(id),
+        }
+    }
+
+    /// Publishes the commit index before its entries are applied. So a client that has seen an entry never gets a
+    /// lower index.
+    fn publish_commit(&mut self) {
+        let (commit, last_index) = self.member.log_ends();
+        if std::mem::replace(&mut self.published_commit, commit) != commit {
+            self.mailbox.status.send_if_modified(|status| {
+                (status.commit, status.last_index) = (commit, last_index);
+                false
+            });
         }
     }
 

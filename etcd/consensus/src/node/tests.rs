@@ -3,7 +3,7 @@
 use super::apply_thread::BATCH_ENTRIES_MIN;
 use super::{Line, Node};
 use crate::config::{Founder, NodeConfig};
-use crate::member::ProposeError;
+use crate::member::{ProposeError, Status};
 use crate::state_machine::tests::{Tally, request};
 use raftwire::{ClusterId, MemberId};
 use raftwire_raft::Role;
@@ -13,6 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 /// Starts the only member of a cluster, and waits until it leads.
 async fn start() -> (Node<Tally>, tempfile::TempDir) {
@@ -51,6 +52,32 @@ async fn the_client_of_a_slow_request_gets_its_answer_at_once() {
     assert!(node.ended().await.is_none());
 }
 
+/// Blocks until the status of the member meets a condition.
+fn until(node: &Node<Tally>, holds: impl Fn(&Status) -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !node.with_status(&holds) {
+        assert!(Instant::now() < deadline, "the status stays {:?}", node.status());
+        std::thread::yield_now();
+    }
+}
+
+#[tokio::test]
+async fn the_commit_index_covers_an_entry_before_it_is_applied() {
+    let (node, _dir) = start().await;
+    assert_eq!(propose(&node, "first").await, Ok(1));
+    until(&node, |status| status.applied == status.last_index);
+    let before = node.status().commit;
+    let answer = {
+        // The member's thread waits for this lock while it applies the request.
+        let _lock = node.machine().last_thread.lock().unwrap();
+        let answer = node.mailbox().propose(Line::Normal, |id, out| out.extend(request(id, "")));
+        until(&node, |status| status.commit == before + 1);
+        answer
+    };
+    assert_eq!(answer.await, Ok(Ok(2)));
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn another_thread_applies_a_batch_if_the_clients_have_their_own_runtime() {
     assert_eq!(last_thread_of_a_batch(Some(Handle::current())).await, "apply");
@@ -67,9 +94,7 @@ async fn last_thread_of_a_batch(clients: Option<Handle>) -> String {
         let _gate = node.machine().gate.lock().unwrap();
         let texts = (0..count).map(|at| if at == 0 { "slow" } else { "" });
         let answers: Vec<_> = texts.map(propose).collect();
-        while node.with_status(|status| status.commit < status.applied + count) {
-            std::thread::yield_now();
-        }
+        until(&node, |status| status.commit >= status.applied + count);
         answers
     };
     for (expected, answer) in (1..).zip(answers) {

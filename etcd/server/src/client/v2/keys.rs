@@ -49,20 +49,17 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
     {
         return Err(Error::new(Code::Unauthorized, "Insufficient credentials").into());
     }
-    let (mut response, index, entry_index, is_download) = if request.waits && !request.needs_quorum
-    {
+    let (mut response, index, is_download) = if request.waits && !request.needs_quorum {
         let (index, lines) = v2.watch(&request)?;
         let body = StreamBody::new(lines.map(|line| Ok::<_, Infallible>(Frame::data(line))));
         // The connection of a watcher that has stopped reading keeps an event alive.
-        (response::new(200, Some(JSON), Body::new(body)), index, 0, true)
+        (response::new(200, Some(JSON), Body::new(body)), index, true)
     } else {
-        let Answer { json, is_created, is_long, index, entry_index } =
-            v2.keys(request, omits_nodes).await?;
-        (response::json(if is_created { 201 } else { 200 }, json), index, entry_index, is_long)
+        let Answer { json, is_created, is_long, index } = v2.keys(request, omits_nodes).await?;
+        (response::json(if is_created { 201 } else { 200 }, json), index, is_long)
     };
     let (commit, term) = v2.member.server.node.with_status(|status| (status.commit, status.term));
-    // The member updates its status only after it has answered a write.
-    let indexes = [(ETCD_INDEX, index), (RAFT_INDEX, commit.max(entry_index)), (RAFT_TERM, term)];
+    let indexes = [(ETCD_INDEX, index), (RAFT_INDEX, commit), (RAFT_TERM, term)];
     response.headers_mut().extend(indexes.map(|(name, number)| (name, number.into())));
     if is_download {
         response.extensions_mut().insert(Download);

@@ -252,7 +252,7 @@ impl V2 {
         let request = Request::new(Method::QuorumGet, format!("{dir}{name}"));
         let found = match source {
             Source::Memory => self.store().read(&request.path, false, 0).map_err(Failure::from),
-            Source::Log => self.propose(request.into()).await.map(|(event, _)| event),
+            Source::Log => self.propose(request.into()).await,
         };
         match found {
             Err(failure) if failure.has_code(Code::KeyNotFound) => Ok(None),

@@ -27,8 +27,6 @@ pub(crate) struct Answer {
     pub(crate) is_long: bool,
     /// The index of the store.
     pub(crate) index: u64,
-    /// The index of the request's entry, or 0.
-    pub(crate) entry_index: u64,
 }
 
 /// A watcher that leaves the store when it is dropped.
@@ -69,9 +67,9 @@ impl V2 {
             return Err(raftwire_v2::Error::new(Code::InvalidField, cause).into());
         }
         let request = Arc::new(request);
-        let (event, entry_index) = match request.method() {
+        let event = match request.method() {
             Some(_) => self.propose(request.clone()).await?,
-            None => (self.store().read(&request.path, request.is_recursive, unix_nanos())?, 0),
+            None => self.store().read(&request.path, request.is_recursive, unix_nanos())?,
         };
         let (is_created, index) = (event.is_created(), event.index());
         let json = match omits_nodes.then(|| event.json_without_nodes()).flatten() {
@@ -79,10 +77,10 @@ impl V2 {
             None if event.json_bytes(SHORT_BYTES_MAX).is_some() => event.to_json().into(),
             None => {
                 let (json, index) = Box::pin(self.long_json(event, request)).await?;
-                return Ok(Answer { json, is_created, is_long: true, index, entry_index });
+                return Ok(Answer { json, is_created, is_long: true, index });
             }
         };
-        Ok(Answer { json, is_created, is_long: false, index, entry_index })
+        Ok(Answer { json, is_created, is_long: false, index })
     }
 
     /// Waits for the memory of a long response, and writes it. Returns the index of the store too.

@@ -82,17 +82,16 @@ impl V2 {
         self.member.state().v2.lock()
     }
 
-    /// Executes a request through the log, and returns the index of its entry too.
+    /// Executes a request through the log.
     ///
     /// As in etcd, the alarms and the quota of the database do not apply.
-    async fn propose(&self, request: Arc<Request>) -> Result<(Arc<Event>, u64), Failure> {
+    async fn propose(&self, request: Arc<Request>) -> Result<Arc<Event>, Failure> {
         self.check_index(&request)?;
         let admitted = self.pending.admit(&self.store(), &request)?;
         let applied = propose_entry(&self.member, None, Proposal::V2(request)).await;
         admitted.end();
-        let applied = applied?;
-        let outcome = applied.reply.err().and_then(Outcome::of_reply);
-        Ok((outcome.ok_or(Error::UnexpectedReply)??, applied.index))
+        let outcome = applied?.reply.err().and_then(Outcome::of_reply);
+        Ok(outcome.ok_or(Error::UnexpectedReply)??)
     }
 
     /// Refuses a write after which the members could have different keys.
