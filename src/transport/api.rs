@@ -1,32 +1,28 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
 
-use super::accept::{Listener, accept_connections, serve_connection};
+use super::accept::{Listener, accept_connections};
 use super::config::SNAPSHOT_RATE_MIN;
 use super::context::{Starter, TaskContext};
-use super::peer::Peer;
 use super::peers::Peers;
-use super::probe::Prober;
-use super::receive::StreamReader;
 use super::remotes::remove_unused_remotes;
-use super::send::{Close, Pacer, PipelineLane, PipelineWriter, Sending, SnapshotRequest};
+use super::send::{Close, Pacer, Sending, SnapshotRequest};
 use super::stats::PeerStats;
+use super::tasks::{Phase, TaskState, Tasks};
 use super::url::UrlPicker;
 use super::{
-    BoxSocket, Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody, StreamKind,
+    BoxSocket, Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody,
     TransportConfig, TransportError,
 };
 use crate::raftpb::RaftMessage;
 use crate::{GroupId, MemberId};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 /// A message type that a transport can carry: messages and entries may move between threads.
@@ -513,7 +509,7 @@ impl<M: TransportMessage> Transport<M> {
     pub fn leader_stats(&self) -> super::LeaderStats {
         use super::MessageClass;
         let peers = self.peers.all();
-        let follower = |peer: &Arc<Peer>| {
+        let follower = |peer: &Arc<super::peer::Peer>| {
             let drops = peer.drops.iter().filter(|(class, ..)| *class == MessageClass::Append);
             (peer.stats(), peer.probes.latency(), drops.map(|(.., count)| count).sum())
         };
@@ -531,125 +527,5 @@ impl<M: TransportMessage> Transport<M> {
     #[must_use]
     pub fn stats(&self) -> Vec<PeerStats> {
         self.peers.all().iter().map(|peer| peer.stats()).collect()
-    }
-}
-
-/// The tasks of a transport. Dropping this aborts them.
-struct Tasks<M> {
-    state: Mutex<TaskState<M>>,
-    /// Locked while the transport stops.
-    stopping: tokio::sync::Mutex<()>,
-}
-
-struct TaskState<M> {
-    phase: Phase<M>,
-    tasks: JoinSet<()>,
-    /// The tasks that accept connections, and the one that removes unused remotes.
-    services: Vec<AbortHandle>,
-    /// The tasks that dial the peers, to receive their streams and to probe them.
-    readers: BTreeMap<MemberId, [AbortHandle; 3]>,
-}
-
-enum Phase<M> {
-    New,
-    Started { context: Arc<TaskContext<M>>, runtime: Handle },
-    Stopped,
-}
-
-impl<M> Default for Tasks<M> {
-    fn default() -> Self {
-        let state = TaskState {
-            phase: Phase::New,
-            tasks: JoinSet::new(),
-            services: Vec::new(),
-            readers: BTreeMap::new(),
-        };
-        Self { state: Mutex::new(state), stopping: tokio::sync::Mutex::default() }
-    }
-}
-
-impl<M> Tasks<M> {
-    fn state(&self) -> MutexGuard<'_, TaskState<M>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl<M: TransportMessage> Tasks<M> {
-    /// Serves an accepted connection in a new task.
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs them"))]
-    fn serve(
-        &self,
-        socket: BoxSocket,
-        from: Option<SocketAddr>,
-        is_unix: bool,
-        adds_tls: bool,
-    ) -> Result<(), TransportError> {
-        self.state().spawn(|context| {
-            let is_peer = is_unix || from.is_some_and(|from| context.peers.have_address(from.ip()));
-            let is_reader = from.is_some_and(|from| context.peers.have_reader_at(from.ip()));
-            #[cfg_attr(not(feature = "tls"), expect(unused_mut, reason = "only TLS changes it"))]
-            let mut slot = context.slots.take(from, is_peer, is_reader);
-            async move {
-                #[cfg(feature = "tls")]
-                let Some(socket) = context.secure(socket, &mut slot, adds_tls).await else {
-                    return;
-                };
-                serve_connection(context, socket, slot).await;
-            }
-        })?;
-        Ok(())
-    }
-}
-
-impl<M: TransportMessage> TaskState<M> {
-    fn spawn<F: Future<Output = ()> + Send + 'static>(
-        &mut self,
-        task: impl FnOnce(Arc<TaskContext<M>>) -> F,
-    ) -> Result<AbortHandle, TransportError> {
-        // Remove the tasks that have ended.
-        while self.tasks.try_join_next().is_some() {}
-        match &self.phase {
-            Phase::New => Err(TransportError::NotStarted),
-            Phase::Started { context, runtime } => {
-                Ok(self.tasks.spawn_on(task(context.clone()), runtime))
-            }
-            Phase::Stopped => Err(TransportError::Stopped),
-        }
-    }
-
-    /// Starts the tasks that dial a peer.
-    fn spawn_peer(&mut self, peer: &Arc<Peer>) -> Result<(), TransportError> {
-        let [msgapp, message] = StreamKind::ALL.map(|kind| {
-            let peer = peer.clone();
-            self.spawn(|context| StreamReader { context, peer, kind }.run())
-        });
-        let probed = peer.clone();
-        let prober = self.spawn(|context| Prober::new(context, probed).run())?;
-        self.readers.insert(peer.id, [msgapp?, message?, prober]);
-        self.spawn_pipeline(peer)
-    }
-
-    /// Starts the writers of a pipeline, unless they run. They end once the peer is closed.
-    fn spawn_pipeline(&mut self, peer: &Arc<Peer>) -> Result<(), TransportError> {
-        if peer.has_writers.swap(true, Ordering::Relaxed) {
-            return Ok(());
-        }
-        for lane in PipelineLane::ALL {
-            // Open the lane now, so that `send` succeeds before the task runs.
-            let (hand_over, handed_over) = oneshot::channel();
-            let mut opened = None;
-            self.spawn(|context| {
-                let writer = PipelineWriter { context, peer: peer.clone(), lane };
-                opened = writer.attach();
-                writer.run(handed_over)
-            })?;
-            if let Some(opened) = opened
-                && let Err(opened) = hand_over.send(opened)
-            {
-                // The runtime has ended. The handler must not run here, because the caller holds the lock.
-                opened.discard();
-            }
-        }
-        Ok(())
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct Identity {
     pub(crate) version_min: Version,
     /// `None` for etcd's dialects, which all members can read.
     pub(crate) dialect: Option<&'static str>,
-    has_groups: bool,
+    pub(crate) has_groups: bool,
     /// The value of [`PEER_URLS`]. Empty if this member has no addresses.
     pub(crate) urls_text: String,
 }
@@ -69,11 +69,7 @@ impl Identity {
 
     /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the host.
     pub(crate) fn posted_to(&self, to: MemberId) -> Option<MemberId> {
-        self.has_groups().then_some(to)
-    }
-
-    pub(crate) fn has_groups(&self) -> bool {
-        self.dialect.is_some_and(|dialect| dialect.ends_with("groups"))
+        self.has_groups.then_some(to)
     }
 
     /// Whether the headers of a peer name the same dialect.

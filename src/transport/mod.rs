@@ -141,6 +141,7 @@ mod snapshot_part;
 mod socket;
 mod stats;
 mod stream_codec;
+mod tasks;
 mod url;
 mod version;
 

@@ -130,7 +130,7 @@ fn check_sender(request: &RequestHead, identity: &Identity) -> Result<(), HttpRe
 
 /// With groups, only this header shows that a `POST` has reached another member than it was meant for.
 fn check_receiver(request: &RequestHead, identity: &Identity) -> Result<(), HttpResponse> {
-    let to = request.headers.get(RAFT_TO).filter(|_| identity.has_groups());
+    let to = request.headers.get(RAFT_TO).filter(|_| identity.has_groups);
     match to.is_none_or(|to| to == identity.id_text.as_bytes()) {
         true => Ok(()),
         false => Err(HttpResponse::error(412, "to field mismatch")),
