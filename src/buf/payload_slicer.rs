@@ -162,7 +162,7 @@ impl PayloadSlicer {
     /// Returns the last payload of `run`.
     ///
     /// The payload takes over the reference of the run, which saves two atomic operations a frame.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn last_payload(&mut self, mut run: Bytes, span: Span) -> Bytes {
         let shared_bytes = self.shared_bytes + span.len();
         if span.len() == 0 || shared_bytes * COPY_OUT_FRACTION < self.parsed_bytes + span.end {

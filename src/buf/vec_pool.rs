@@ -98,7 +98,7 @@ impl<T: 'static> VecPool<T> {
     }
 
     /// Takes an empty `Vec` with room for `count` items.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn take(&self, count: usize) -> Vec<T> {
         if count.saturating_mul(size_of::<T>()) > POOLED_VEC_BYTES_MAX {
