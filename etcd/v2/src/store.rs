@@ -106,6 +106,7 @@ impl Store {
             index: self.index,
             has_made_up_index: self.has_made_up_index,
             stats: self.stats,
+            bytes: self.dump_bytes(),
         }
     }
 

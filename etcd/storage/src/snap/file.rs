@@ -8,6 +8,7 @@ use super::SnapError;
 use crate::disk::Disk;
 use bytes::Bytes;
 use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, uint32};
 use raftwire::raftpb::{Dialect, Snapshot, Wire};
 use std::path::Path;
 
@@ -22,10 +23,24 @@ struct Contents {
     snapshot: Bytes,
 }
 
-/// Returns the contents of a snapshot's file.
-pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {
-    let snapshot = Bytes::from(snapshot.encode(Dialect::V3_6));
-    Contents { crc: crc32c::crc32c(&snapshot), snapshot }.encode_to_vec()
+/// Returns the contents of a snapshot's file in three parts. The second is the data, which may be too long to copy.
+pub(super) fn encode(snapshot: &Snapshot) -> [Bytes; 3] {
+    let (mut head, mut data_head) = (Vec::new(), Vec::new());
+    if let Some(data) = &snapshot.data {
+        begin_field(1, data.len(), &mut data_head);
+    }
+    let data = snapshot.data.clone().unwrap_or_default();
+    let tail = Snapshot { data: None, metadata: snapshot.metadata.clone() }.encode(Dialect::V3_6);
+    let parts = [&data_head[..], &data, &tail];
+    uint32::encode(1, &parts.into_iter().fold(0, crc32c::crc32c_append), &mut head);
+    begin_field(2, parts.iter().map(|part| part.len()).sum(), &mut head);
+    head.extend(data_head);
+    [head.into(), data, tail.into()]
+}
+
+fn begin_field(tag: u32, length: usize, out: &mut Vec<u8>) {
+    encode_key(tag, WireType::LengthDelimited, out);
+    encode_varint(length as u64, out);
 }
 
 /// Reads a snapshot file and checks its CRC.
@@ -47,4 +62,23 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<Snapshot, SnapError> {
         return Err(SnapError::Crc { stored: crc, computed });
     }
     Snapshot::decode(&snapshot).map_err(SnapError::Snapshot)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftwire::raftpb::SnapshotMetadata;
+
+    #[test]
+    fn the_parts_are_one_message_and_share_the_data() {
+        for length in [None, Some(0), Some(127), Some(128), Some(1 << 20)] {
+            let metadata = SnapshotMetadata { index: 7, term: 2, ..Default::default() };
+            let snapshot = Snapshot { data: length.map(|it| vec![b'x'; it].into()), metadata };
+            let whole = Bytes::from(snapshot.encode(Dialect::V3_6));
+            let expected = Contents { crc: crc32c::crc32c(&whole), snapshot: whole };
+            let parts = encode(&snapshot);
+            assert_eq!(parts.concat(), expected.encode_to_vec());
+            assert_eq!(parts[1].as_ptr(), snapshot.data.unwrap_or_default().as_ptr());
+        }
+    }
 }

@@ -98,8 +98,11 @@ pub fn save(disk: &dyn Disk, dir: &Path, snapshot: &Snapshot) -> Result<PathBuf,
     let (unfinished, path) = (name.unfinished_path(dir), name.path(dir));
     disk.remove_if_exists(&unfinished)?;
     let write = || -> Result<(), SnapError> {
-        let mut new = disk.create(&unfinished)?;
-        new.write_at(&file::encode(snapshot), 0)?;
+        let (mut new, mut offset) = (disk.create(&unfinished)?, 0);
+        for part in file::encode(snapshot) {
+            new.write_at(&part, offset)?;
+            offset += part.len() as u64;
+        }
         new.sync()?;
         disk.rename(&unfinished, &path)?;
         disk.sync_dir(dir)?;

@@ -25,6 +25,8 @@ pub struct Dump {
     pub(crate) index: u64,
     pub(crate) has_made_up_index: bool,
     pub(crate) stats: Stats,
+    /// About how long the keys and the history are in the JSON.
+    pub(crate) bytes: usize,
 }
 
 impl Dump {
@@ -44,8 +46,10 @@ impl Dump {
     /// Returns the JSON, with the same bytes as etcd in the time zone UTC.
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
-        let mut json = b"{\"Root\":".to_vec();
+        // A vector that grows would copy its bytes. The rest is for the statistics and the empty places of the history.
+        let mut json = Vec::with_capacity(self.bytes + (16 << 10));
         let out = &mut json;
+        out.extend(b"{\"Root\":");
         for (position, step) in self.root.walk(usize::MAX, true).enumerate() {
             match step {
                 Step::Enter(node) => write_node(out, node, position > 0),
