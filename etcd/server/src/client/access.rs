@@ -52,28 +52,34 @@ impl Access {
         Some(response)
     }
 
-    /// Returns the header fields that let a web page read the response, if its origin is allowed.
-    pub(super) fn cors_fields(&self, request: &Parts) -> HeaderMap {
-        let (text, mut fields) = (HeaderValue::from_static, HeaderMap::new());
-        let origin = match &self.origins {
-            None => Some(text("*")),
-            Some(origins) => {
-                fields.insert(VARY, text("Origin"));
-                let origin = request.headers.get(ORIGIN);
-                origin
-                    .filter(|it| origins.iter().any(|one| one.as_bytes() == it.as_bytes()))
-                    .cloned()
-            }
-        };
-        if let Some(origin) = origin {
-            fields.extend([
-                (ACCESS_CONTROL_ALLOW_ORIGIN, origin),
-                (ACCESS_CONTROL_ALLOW_METHODS, text("POST, GET, OPTIONS, PUT, DELETE")),
-                (ACCESS_CONTROL_ALLOW_HEADERS, text("accept, content-type, authorization")),
-            ]);
-        }
-        fields
+    /// Returns the value of `Access-Control-Allow-Origin`, if the origin of the request is allowed.
+    pub(super) fn allowed_origin(&self, request: &Parts) -> Option<HeaderValue> {
+        let Some(origins) = &self.origins else { return Some(const { text("*") }) };
+        let origin = request.headers.get(ORIGIN)?;
+        origins.iter().any(|one| one.as_bytes() == origin.as_bytes()).then(|| origin.clone())
     }
+
+    /// Adds the header fields that let a web page of the allowed origin read the response.
+    pub(super) fn add_cors_fields(&self, origin: Option<HeaderValue>, fields: &mut HeaderMap) {
+        if self.origins.is_some() {
+            fields.insert(VARY, text("Origin"));
+        }
+        if let Some(origin) = origin {
+            fields.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            fields.insert(
+                ACCESS_CONTROL_ALLOW_METHODS,
+                const { text("POST, GET, OPTIONS, PUT, DELETE") },
+            );
+            fields.insert(
+                ACCESS_CONTROL_ALLOW_HEADERS,
+                const { text("accept, content-type, authorization") },
+            );
+        }
+    }
+}
+
+const fn text(value: &'static str) -> HeaderValue {
+    HeaderValue::from_static(value)
 }
 
 /// Returns the host of `name:80` or `[::1]:80`, and any other text as it is.

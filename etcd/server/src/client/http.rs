@@ -84,7 +84,7 @@ impl Http {
             drain(body).await;
             return refusal;
         }
-        let cors_fields = self.site.access.cors_fields(&head);
+        let origin = self.site.access.allowed_origin(&head);
         let mut response = match self.gateway_for(&head) {
             _ if head.method == Method::OPTIONS => {
                 drain(body).await;
@@ -106,7 +106,7 @@ impl Http {
                 self.page(&head).await
             }
         };
-        response.headers_mut().extend(cors_fields);
+        self.site.access.add_cors_fields(origin, response.headers_mut());
         response
     }
 

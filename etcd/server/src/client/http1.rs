@@ -12,11 +12,9 @@ use raftwire::transport::BoxSocket;
 use raftwire_http2::Download;
 use std::convert::Infallible;
 use std::error::Error;
-use std::io::Cursor;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, join, split};
 use tonic::body::Body;
 
 /// How long a client may take for the preface of HTTP/2, and for each head of HTTP/1.1 with the pause before it.
@@ -35,9 +33,8 @@ pub(crate) async fn serve_http1<F: Future<Output = Response<Body>>>(
     capitalizes: bool,
     answer: impl Fn(Request<Incoming>) -> F,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let ((reader, writer), is_download) = (split(socket), Arc::new(AtomicBool::new(false)));
-    let writer = StallLimit::new(writer, is_download.clone());
-    let socket = join(Cursor::new(received).chain(reader), writer);
+    let is_download = Arc::new(AtomicBool::new(false));
+    let socket = StallLimit::new(socket, received.freeze(), is_download.clone());
     let service = service_fn(|request| {
         let (answer, is_download) = (answer(request), is_download.clone());
         async move {

@@ -1,30 +1,33 @@
 //! Ends a connection of HTTP/1.1 whose client stops reading a response that holds what other clients need.
 
+use bytes::Bytes;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::AsyncWrite;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 /// A client must move [`STALL_BYTES`] of a message within this time, as in HTTP/2.
 pub(super) const STALL_TIME: Duration = Duration::from_secs(30);
 pub(super) const STALL_BYTES: usize = 16 << 10;
 
-/// A writer that fails after a stall.
-pub(super) struct StallLimit<W> {
-    writer: W,
+/// A socket whose writes fail after a stall.
+pub(super) struct StallLimit<S> {
+    socket: S,
+    /// The bytes that were read from the socket earlier. They are returned first.
+    received: Bytes,
     /// Whether the client must keep reading the current response.
     is_limited: Arc<AtomicBool>,
     /// The deadline of the client, and how many more bytes it must read before it.
     due: Option<(Pin<Box<Sleep>>, usize)>,
 }
 
-impl<W: AsyncWrite + Unpin> StallLimit<W> {
-    pub(super) const fn new(writer: W, is_limited: Arc<AtomicBool>) -> Self {
-        Self { writer, is_limited, due: None }
+impl<S: AsyncWrite + Unpin> StallLimit<S> {
+    pub(super) const fn new(socket: S, received: Bytes, is_limited: Arc<AtomicBool>) -> Self {
+        Self { socket, received, is_limited, due: None }
     }
 
     /// Returns the error for a socket that is full, once it has been so for too long.
@@ -39,7 +42,22 @@ impl<W: AsyncWrite + Unpin> StallLimit<W> {
     }
 }
 
-impl<W: AsyncWrite + Unpin> AsyncWrite for StallLimit<W> {
+impl<S: AsyncRead + Unpin> AsyncRead for StallLimit<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.received.is_empty() {
+            return Pin::new(&mut self.socket).poll_read(cx, buffer);
+        }
+        let count = self.received.len().min(buffer.remaining());
+        buffer.put_slice(&self.received.split_to(count));
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for StallLimit<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -53,7 +71,7 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for StallLimit<W> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Poll::Ready(written) = Pin::new(&mut self.writer).poll_write_vectored(cx, slices)?
+        let Poll::Ready(written) = Pin::new(&mut self.socket).poll_write_vectored(cx, slices)?
         else {
             return self.poll_stall(cx);
         };
@@ -65,11 +83,11 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for StallLimit<W> {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.writer.is_write_vectored()
+        self.socket.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if Pin::new(&mut self.writer).poll_flush(cx)?.is_pending() {
+        if Pin::new(&mut self.socket).poll_flush(cx)?.is_pending() {
             return self.poll_stall(cx);
         }
         self.due = None;
@@ -77,7 +95,7 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for StallLimit<W> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.writer).poll_shutdown(cx)
+        Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }
 
@@ -97,7 +115,7 @@ mod tests {
                     sleep(Duration::from_secs(10)).await;
                 }
             });
-            let mut writer = StallLimit::new(server, Arc::new(is_limited.into()));
+            let mut writer = StallLimit::new(server, Bytes::new(), Arc::new(is_limited.into()));
             assert_eq!(writer.write_all(&vec![0; 100 << 10]).await.is_err(), is_cut);
         }
     }
