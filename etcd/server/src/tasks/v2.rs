@@ -106,3 +106,23 @@ pub(crate) fn warn_at_start(member: &Member) {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftwire_v2::Release;
+    use std::pin::pin;
+    use tokio::time::timeout;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_looks_at_the_store_only_after_a_change() {
+        let v2 = V2Store::default();
+        let mut waiting = pin!(wait_for(&v2, Store::has_user_data));
+        timeout(100 * SYNC_PERIOD, &mut waiting).await.unwrap_err();
+        // This key does not count as a change, so only a task that polls the store would find it.
+        v2.lock().apply(&Request::put("/1/a", "v"), Release::V3_5, 0);
+        timeout(100 * SYNC_PERIOD, &mut waiting).await.unwrap_err();
+        v2.changes.add();
+        timeout(2 * SYNC_PERIOD, waiting).await.unwrap();
+    }
+}

@@ -83,7 +83,7 @@ fn round(voters: &[Site; 3], round: usize) -> f64 {
 }
 
 #[test]
-#[ignore = "needs a release build in RAFTWIRE_SERVER, and 8 GB of disk"]
+#[ignore = "needs --release, and 8 GB of disk"]
 fn a_snapshot_of_2_gib_raises_the_p99_of_puts_by_at_most_a_fifth() {
     let flags =
         ["--quota-backend-bytes=8000000000", "--heartbeat-interval=100", "--election-timeout=5000"];

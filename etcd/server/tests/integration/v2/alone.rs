@@ -1,11 +1,15 @@
 //! The v2 API in a cluster that has only raftwire.
 
-use super::{FORM, JSON, Watcher, ask, basic, index, must, restart, start, web};
+use super::{
+    FORM, JSON, Watcher, ask, basic, dump, index, must, restart, snapshot_files, start, web,
+};
 use crate::gateway::web::{Web, soon};
 use crate::support::site::Program::Raftwire;
 use crate::support::site::{Site, lead};
 use crate::support::until;
 use raftwire::tls::Tls;
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::snap;
 use raftwire_testkit::authority::Authority;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use std::io::{BufRead, BufReader, Write};
@@ -62,6 +66,8 @@ fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
     );
     sites[2].end(Signal::TERM);
     (0..30).for_each(|_| drop(must(&sites[1], "POST /v2/keys/queue", "value=v")));
+    // The old leader keeps the entries of a follower that it has heard from lately.
+    lead(&sites, 1);
     start(&mut sites[2], Raftwire);
     wait_for_log(&sites[2], "installed a snapshot");
     (0..30).for_each(|_| drop(must(&sites[1], "POST /v2/keys/queue", "value=v")));
@@ -100,6 +106,35 @@ fn the_version_rises_only_without_keys_and_without_the_flag() {
     wait_for_log(&site, "ignored --enable-v2");
     let refused = ask(&site, "PUT /v2/keys/a", "");
     assert!(refused.status() == 404 && refused.body().contains("3.4 or 3.5"), "{refused:?}");
+}
+
+#[test]
+fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
+    let mut site = alone(&["--snapshot-count=1"]);
+    dump(&site);
+    site.end(Signal::TERM);
+    // A member writes this mark once it has started from a snapshot of raftwire 0.1.0.
+    for path in snapshot_files(&site) {
+        let mut snapshot = snap::read(&OsDisk::new(), &path).unwrap();
+        let json = snapshot.data.take().unwrap();
+        snapshot.data = Some([br#"{"RaftwireMadeUpIndex":true,"#, &json[1..]].concat().into());
+        snap::save(&OsDisk::new(), path.parent().unwrap(), &snapshot).unwrap();
+    }
+    start(&mut site, Raftwire);
+    must(&site, "POST /v2/keys/queue", "value=v");
+
+    let learner = r#"{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}"#;
+    assert_eq!(web(&site).post("cluster/member/add", learner).0, 200);
+    let before = index(&site);
+    for line in
+        ["POST /v2/keys/queue", "PUT /v2/keys/a?prevIndex=1", "DELETE /v2/keys/a?prevIndex=1"]
+    {
+        let refused = ask(&site, line, "");
+        assert!(refused.status() == 400 && refused.body().contains("prevValue"), "{refused:?}");
+    }
+    assert_eq!(index(&site), before);
+    must(&site, "PUT /v2/keys/a", "value=v");
+    must(&site, "PUT /v2/keys/a?prevValue=v", "value=w");
 }
 
 #[test]

@@ -10,6 +10,7 @@ const CLIENTS: u32 = 64;
 const PUTS_PER_CLIENT: u32 = 1500;
 const KEYS_PER_CLIENT: u32 = 100;
 const VALUE_BYTES: usize = 256;
+const ROUNDS: usize = 3;
 
 fn client(address: &str, id: u32) {
     let mut socket = BufReader::new(TcpStream::connect(address).unwrap());
@@ -57,19 +58,27 @@ fn measure<const N: usize>(names: [&str; N], program: Program) -> f64 {
 }
 
 fn compare<const N: usize>(names: [&str; N]) {
-    let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| measure(names, it));
-    println!("{N} members: etcd {theirs:.1} µs, raftwire {ours:.1} µs, ratio {:.2}", ours / theirs);
-    assert!(ours <= theirs / 3.0);
+    let round = |_| {
+        let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| measure(names, it));
+        println!(
+            "{N} members: etcd {theirs:.1} µs, raftwire {ours:.1} µs, ratio {:.2}",
+            ours / theirs
+        );
+        ours / theirs
+    };
+    let mut ratios: Vec<_> = (0..ROUNDS).map(round).collect();
+    ratios.sort_by(f64::total_cmp);
+    assert!(ratios[ROUNDS / 2] <= 1.0 / 3.0);
 }
 
 #[test]
-#[ignore = "needs RAFTWIRE_PEERS, and a release build in RAFTWIRE_SERVER"]
+#[ignore = "needs RAFTWIRE_PEERS, and --release"]
 fn one_member_takes_at_most_a_third_of_the_time_of_etcd() {
     compare(["a"]);
 }
 
 #[test]
-#[ignore = "needs RAFTWIRE_PEERS, and a release build in RAFTWIRE_SERVER"]
+#[ignore = "needs RAFTWIRE_PEERS, and --release"]
 fn three_members_take_at_most_a_third_of_the_time_of_etcd() {
     compare(["a", "b", "c"]);
 }

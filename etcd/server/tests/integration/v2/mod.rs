@@ -29,6 +29,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
 use std::io::BufRead;
+use std::path::PathBuf;
 use tonic::body::Body;
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
@@ -74,15 +75,18 @@ fn basic(user_and_password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
 }
 
+fn snapshot_files(site: &Site) -> Vec<PathBuf> {
+    let files = fs::read_dir(site.data_dir().join("member/snap")).unwrap().flatten();
+    files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).collect()
+}
+
 /// Returns the v2 store in a snapshot with all that was written. The member needs a low `--snapshot-count`.
 fn dump(site: &Site) -> String {
     let wanted = index(site);
     until("a snapshot", || {
         // Each such read is an entry of the log.
         index(site);
-        let files = fs::read_dir(site.data_dir().join("member/snap")).unwrap().flatten();
-        let newest =
-            files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).max()?;
+        let newest = snapshot_files(site).into_iter().max()?;
         let dump =
             String::from_utf8(snap::read(&OsDisk::new(), &newest).ok()?.data?.into()).unwrap();
         dump.contains(&format!(r#""CurrentIndex":{wanted},"#)).then_some(dump)
