@@ -414,3 +414,23 @@ fn a_member_says_why_it_cannot_answer() {
     assert_eq!(ask(r#"{"op":"stop"}"#), serde_json::json!({}));
     assert!(child.wait().unwrap().success());
 }
+
+#[test]
+fn measures_both_raft_libraries_on_each_network_and_the_groups() {
+    let options = ["--proposers", "4", "--bytes", "65536", "--groups", "50", "--duration", "20ms"];
+    let report = measure("embed", &options);
+    let rows = list(&report, "rows");
+    let measured: Vec<_> = rows
+        .iter()
+        .map(|row| ["operation", "input", "contender"].map(|key| text(row, key)))
+        .collect();
+    let mut expected = Vec::new();
+    for operation in ["commit with openraft", "commit with raft-rs"] {
+        let contenders = ["raftwire", "tonic", "bare raft"];
+        expected.extend(contenders.map(|name| [operation, "4 proposers of 65536", name]));
+    }
+    let contenders = ["raftwire", "raftwire, 1 group", "raftwire, no groups"];
+    expected.extend(contenders.map(|name| ["send in groups", "50 groups", name]));
+    assert_eq!(measured, expected);
+    assert!(rows.iter().all(|row| expect(row, "rate") > 0.0), "{rows:?}");
+}

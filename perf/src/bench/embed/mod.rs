@@ -49,9 +49,8 @@ pub(crate) fn measure(
     let about = About::new(OURS, env!("CARGO_PKG_VERSION"), "its adapters with their defaults");
     let contender = Contender { about, program, arguments: vec!["bench-embedded"] };
     let networks = [(OURS, Network::Raftwire), (TONIC, Network::Tonic), (BARE_RAFT, Network::None)];
-    for (operation, kind) in
-        [(OPENRAFT, Kind::Openraft as fn(_) -> _), (RAFT_RS, Kind::RaftRs as fn(_) -> _)]
-    {
+    let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
+    for (operation, kind) in [(OPENRAFT, openraft), (RAFT_RS, &Kind::RaftRs)] {
         let clusters =
             networks.map(|(name, network)| Cluster::start(&contender, name, kind(network)));
         let mut clusters = clusters.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -123,7 +122,7 @@ impl Cluster {
     fn connect(contender: &Contender, kind: Kind) -> Result<Vec<Process>, String> {
         let (nodes, count) = match kind {
             Kind::Groups(_) => (2, 2),
-            Kind::Openraft(Network::None) | Kind::RaftRs(Network::None) => (3, 1),
+            Kind::Openraft(Network::None, _) | Kind::RaftRs(Network::None) => (3, 1),
             _ => (3, 3),
         };
         let started = (0..count).map(|_| Process::start(contender, None));

@@ -30,7 +30,8 @@ pub(super) enum Network {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Kind {
-    Openraft(Network),
+    /// With the length of a value, which decides how many entries the log keeps.
+    Openraft(Network, u32),
     RaftRs(Network),
     /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
     Groups(u32),
@@ -124,7 +125,9 @@ fn answer(
 
 async fn start(id: u64, kind: Kind, listener: TcpListener) -> Outcome<Arc<dyn Node>> {
     Ok(match kind {
-        Kind::Openraft(network) => Arc::new(openraft::start(id, network, listener).await?),
+        Kind::Openraft(network, bytes) => {
+            Arc::new(openraft::start(id, network, bytes, listener).await?)
+        }
         Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, listener)?),
         Kind::Groups(count) => Arc::new(groups::start(id, count, listener)?),
     })

@@ -14,7 +14,8 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{
-    BasicNode, Config, EntryPayload, RaftMetrics, RaftSnapshotBuilder, Snapshot, StoredMembership,
+    BasicNode, Config, EntryPayload, RaftMetrics, RaftSnapshotBuilder, Snapshot, SnapshotPolicy,
+    StoredMembership,
 };
 use raftwire::transport::TransportConfig;
 use raftwire_openraft::{ClusterId, GroupId, Host, MemoryLog, Payload, member_id};
@@ -27,13 +28,24 @@ type Raft = openraft::Raft<Types, Machine>;
 
 pub(super) struct Openraft(u64, Raft);
 
-pub(super) async fn start(id: u64, network: Network, listener: TcpListener) -> Outcome<Openraft> {
+/// How much of the log a node keeps for a follower that is behind. The other networks cannot send it a snapshot.
+const KEPT_ENTRIES_MAX: u64 = 20_000;
+const KEPT_BYTES_MAX: u64 = 256 << 20;
+
+pub(super) async fn start(
+    id: u64,
+    network: Network,
+    value_bytes: u32,
+    listener: TcpListener,
+) -> Outcome<Openraft> {
+    let kept = KEPT_ENTRIES_MAX.min(KEPT_BYTES_MAX / u64::from(value_bytes.max(1)));
     // On a busy machine, the defaults would cause timeouts and elections.
     let config = Arc::new(Config {
         heartbeat_interval: 2000,
         election_timeout_min: 20_000,
         election_timeout_max: 21_000,
-        max_in_snapshot_log_to_keep: 20_000,
+        max_in_snapshot_log_to_keep: kept,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(kept / 4),
         ..Config::default()
     });
     let (log, machine) = (MemoryLog::new(), Machine::default());
