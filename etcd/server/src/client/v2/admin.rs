@@ -4,14 +4,19 @@ use super::below;
 use super::call::Call;
 use super::response::{self, JSON, check_method};
 use crate::service::v2::{Failure, from_json};
+use bytes::Bytes;
 use hyper::{Method, Response};
 use raftwire::MemberId;
+use raftwire_http2::Download;
 use raftwire_v2::path;
 use serde::de::DeserializeOwned;
 use tonic::body::Body;
 
-/// The longest body of JSON. Decoding takes up to 16 times as much memory.
+/// The longest body of JSON.
 const BODY_BYTES_MAX: usize = 256 << 10;
+
+/// Decoded JSON takes up to this many times the memory of its text.
+const GROWTH: usize = 16;
 
 type Answered = Result<Response<Body>, Failure>;
 
@@ -84,11 +89,11 @@ async fn serve(call: &mut Call<'_>, subject: Subject<'_>) -> Answered {
         (Subject::Switch, &Method::PUT) => done(v2.enable_auth().await?),
         (Subject::Switch, &Method::DELETE) => done(v2.disable_auth().await?),
         (Subject::Switch, _) => line(200, format!(r#"{{"enabled":{}}}"#, v2.has_auth())),
-        (Subject::Users, _) => line(200, v2.list_users().await?),
+        (Subject::Users, _) => listing(v2.list_users().await?),
         (Subject::User(name), &Method::PUT) => put(v2.put_user(name, record(call).await?).await?),
         (Subject::User(name), &Method::DELETE) => done(v2.delete_user(name).await?),
-        (Subject::User(name), _) => line(200, v2.show_user(name).await?),
-        (Subject::Roles, _) => line(200, v2.list_roles().await?),
+        (Subject::User(name), _) => listing(v2.show_user(name).await?),
+        (Subject::Roles, _) => listing(v2.list_roles().await?),
         (Subject::Role(name), &Method::PUT) => put(v2.put_role(name, record(call).await?).await?),
         (Subject::Role(name), &Method::DELETE) => done(v2.delete_role(name).await?),
         (Subject::Role(name), _) => line(200, v2.show_role(name).await?),
@@ -127,8 +132,14 @@ async fn record<T: DeserializeOwned + Default>(call: &mut Call<'_>) -> Result<T,
 }
 
 async fn body(call: &mut Call<'_>) -> Result<Vec<u8>, Failure> {
-    let read = call.read_body(BODY_BYTES_MAX).await;
-    read.map(|(body, _room)| body).map_err(|cause| Failure::refused(400, cause))
+    call.read_body(BODY_BYTES_MAX, GROWTH).await.map_err(|cause| Failure::refused(400, cause))
+}
+
+/// Returns a response that may hold memory of the budget, so its client must keep reading.
+fn listing(json: Bytes) -> Response<Body> {
+    let mut response = response::json(200, json);
+    response.extensions_mut().insert(Download);
+    response
 }
 
 fn line(status: u16, json: String) -> Response<Body> {

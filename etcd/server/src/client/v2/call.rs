@@ -7,7 +7,7 @@ use crate::client::stall::{STALL_BYTES, STALL_TIME};
 use crate::service::v2::{Credentials, V2};
 use futures_util::StreamExt;
 use hyper::Response;
-use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use raftwire_http2::Reserved;
 use tokio::time::{Instant, timeout_at};
@@ -22,6 +22,8 @@ pub(super) struct Call<'a> {
     pub(super) head: &'a Parts,
     pub(super) body: &'a mut Chunks,
     pub(super) credentials: Credentials<'a>,
+    /// The memory of the budget for a long body. It is kept until the request is answered.
+    pub(super) room: Option<Reserved>,
 }
 
 impl Call<'_> {
@@ -31,28 +33,68 @@ impl Call<'_> {
         field.unwrap_or_default().split(';').next().unwrap_or_default().trim()
     }
 
-    /// Reads the whole body. Keep its memory of the budget until the request is answered.
+    /// Refuses a malformed content type, with the texts of Go.
+    pub(super) fn check_content_type(&self) -> Result<(), &'static str> {
+        if self.head.headers.get(CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
+            return Ok(());
+        }
+        let is_token = |it: char| {
+            it.is_ascii_graphic()
+                && !matches!(
+                    it,
+                    '(' | ')'
+                        | '<'
+                        | '>'
+                        | '@'
+                        | ','
+                        | ':'
+                        | '\\'
+                        | '"'
+                        | '/'
+                        | '['
+                        | ']'
+                        | '?'
+                        | '='
+                )
+        };
+        let text = self.content_type();
+        let rest = text.trim_start_matches(is_token);
+        match rest.strip_prefix('/') {
+            _ if rest.len() == text.len() => Err("mime: no media type"),
+            None if rest.is_empty() => Ok(()),
+            None => Err("mime: expected slash after first token"),
+            Some(subtype) if !subtype.starts_with(is_token) => {
+                Err("mime: expected token after slash")
+            }
+            Some(subtype) if subtype.chars().all(is_token) => Ok(()),
+            Some(_) => Err("mime: unexpected content after media subtype"),
+        }
+    }
+
+    /// Reads the whole body. `growth` is how many times as much memory it may take once it is decoded.
     pub(super) async fn read_body(
         &mut self,
         bytes_max: usize,
-    ) -> Result<(Vec<u8>, Option<Reserved>), String> {
+        growth: usize,
+    ) -> Result<Vec<u8>, String> {
         let length =
             self.head.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
-        let (mut body, mut room) = (Vec::new(), None);
+        let mut body = Vec::new();
         let (mut due_bytes, mut deadline) = (STALL_BYTES, Instant::now() + STALL_TIME);
         loop {
             let chunk = timeout_at(deadline, self.body.next()).await;
             let chunk = chunk.map_err(|_| "the rest of the request did not arrive in time")?;
             let Some(chunk) = chunk.transpose().map_err(|_| "unexpected EOF")? else {
-                return Ok((body, room));
+                return Ok(body);
             };
             let bytes = body.len() + chunk.len();
             if bytes.max(length.unwrap_or(0)) > bytes_max {
                 return Err("http: POST too large".to_owned());
             }
-            let must_reserve = bytes > FREE_BYTES && room.is_none();
+            let must_reserve = bytes > FREE_BYTES && self.room.is_none();
             if must_reserve {
-                room = Some(self.port.memory.reserve(length.unwrap_or(bytes_max)).await);
+                self.room =
+                    Some(self.port.memory.reserve(length.unwrap_or(bytes_max) * growth).await);
             }
             if must_reserve || bytes >= due_bytes {
                 (due_bytes, deadline) = (bytes + STALL_BYTES, Instant::now() + STALL_TIME);

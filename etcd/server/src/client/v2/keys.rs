@@ -29,13 +29,15 @@ pub(super) async fn answer(mut call: Call<'_>, key: &[u8]) -> Response<Body> {
 async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, Failure> {
     let (v2, verb, mut form) = (call.v2, &call.head.method, Form::default());
     let invalid = |cause| Error::new(Code::InvalidForm, cause);
-    let mut _room = None;
-    if matches!(*verb, Verb::PUT | Verb::POST) && call.content_type().eq_ignore_ascii_case(FORM) {
+    let has_body = matches!(*verb, Verb::PUT | Verb::POST);
+    if has_body {
+        // Otherwise the form would be ignored, and the key would get an empty value.
+        call.check_content_type().map_err(|cause| invalid(cause.to_owned()))?;
+    }
+    if has_body && call.content_type().eq_ignore_ascii_case(FORM) {
         // In a URL-encoded form, one byte of a value takes up to three bytes.
-        let (body, room) =
-            call.read_body(3 * v2.member.message_bytes_max).await.map_err(invalid)?;
+        let body = call.read_body(3 * v2.member.message_bytes_max, 1).await.map_err(invalid)?;
         form.add(&body).map_err(invalid)?;
-        _room = room;
     }
     form.add(call.head.uri.query().unwrap_or_default().as_bytes()).map_err(invalid)?;
     // The key is cleaned alone, so that an encoded `..` cannot leave the keys of clients.

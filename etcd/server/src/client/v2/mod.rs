@@ -68,7 +68,7 @@ pub(super) async fn answer(
             let authorization = head.headers.get(AUTHORIZATION).map_or(&[][..], |it| it.as_bytes());
             let credentials = Credentials { authorization, common_name, last_password };
             let v2 = &port.dispatcher.v2;
-            route(Call { port, v2, head: &head, body: &mut body, credentials }).await
+            route(Call { port, v2, head: &head, body: &mut body, credentials, room: None }).await
         }
     };
     if !body.is_done() {

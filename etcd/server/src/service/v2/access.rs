@@ -6,6 +6,7 @@ use super::records::{ROOT, Role, User};
 use crate::auth::login::{self, LOGGED_CHARS_MAX};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tracing::warn;
 
@@ -50,7 +51,8 @@ impl V2 {
             return credentials.authorization.is_empty()
                 && self.role(GUEST, Source::Memory).await.is_ok_and(allows);
         };
-        for role in user.roles() {
+        // A user may name one role many times.
+        for role in BTreeSet::from_iter(user.roles()) {
             if self
                 .role(role, Source::Memory)
                 .await

@@ -18,19 +18,11 @@ use std::sync::atomic::Ordering;
 use tracing::info;
 
 const ENABLED: &str = "/2/enabled";
-const USERS: &str = "/2/users/";
-const ROLES: &str = "/2/roles/";
+pub(super) const USERS: &str = "/2/users/";
+pub(super) const ROLES: &str = "/2/roles/";
 
 /// The role of requests without a user.
 pub(super) const GUEST: &str = "guest";
-
-/// A user with the permissions of the roles.
-#[derive(Serialize)]
-struct Described {
-    user: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    roles: Vec<Role>,
-}
 
 /// Where a record is read.
 #[derive(Clone, Copy)]
@@ -74,27 +66,6 @@ impl V2 {
         Ok(())
     }
 
-    pub(crate) async fn list_users(&self) -> Result<String, Failure> {
-        let mut users = Vec::new();
-        for name in self.names(USERS) {
-            let (user, mut roles) = (self.user(&name, Source::Memory).await?, Vec::new());
-            for role in user.roles() {
-                roles.extend(self.role(role, Source::Memory).await.ok());
-            }
-            users.push(Described { user: user.user, roles });
-        }
-        Ok(format!(r#"{{"users":{}}}"#, go_json(&Some(users).filter(|users| !users.is_empty()))))
-    }
-
-    /// Returns a user. Unlike the list, this fails if one of the roles does not exist.
-    pub(crate) async fn show_user(&self, name: &str) -> Result<String, Failure> {
-        let (user, mut roles) = (self.user(name, Source::Memory).await?, Vec::new());
-        for role in user.roles() {
-            roles.push(self.role(role, Source::Memory).await?);
-        }
-        Ok(go_json(&Described { user: user.user, roles }))
-    }
-
     /// Creates or changes a user. Returns the user, and whether etcd reports a creation.
     pub(crate) async fn put_user(
         &self,
@@ -127,16 +98,6 @@ impl V2 {
         }
         let missing = || refusal(404, format_args!("User {name} does not exist"));
         replace(self.delete(format!("{USERS}{name}")).await, Code::KeyNotFound, missing)
-    }
-
-    pub(crate) async fn list_roles(&self) -> Result<String, Failure> {
-        let (mut names, mut roles) = (self.names(ROLES), Vec::new());
-        names.push(ROOT.to_owned());
-        names.sort();
-        for name in names {
-            roles.push(self.role(&name, Source::Memory).await?);
-        }
-        Ok(format!(r#"{{"roles":{}}}"#, go_json(&roles)))
     }
 
     pub(crate) async fn show_role(&self, name: &str) -> Result<String, Failure> {
@@ -233,7 +194,7 @@ impl V2 {
         hash.ok_or(Error::UnexpectedReply)
     }
 
-    fn names(&self, dir: &str) -> Vec<String> {
+    pub(super) fn names(&self, dir: &str) -> Vec<String> {
         let listing = self.store().read(dir.as_bytes(), false, unix_nanos());
         let names = listing.iter().flat_map(|listing| listing.names());
         names.map(|name| String::from_utf8_lossy(name).into_owned()).collect()

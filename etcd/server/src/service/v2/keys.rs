@@ -13,7 +13,7 @@ use std::task::Poll;
 use tokio::task::JoinSet;
 
 /// A longer response takes memory of the budget, and is written on another thread.
-const SHORT_BYTES_MAX: usize = 256 << 10;
+pub(super) const SHORT_BYTES_MAX: usize = 256 << 10;
 
 /// What a watcher takes of the budget for lasting requests, beside its path.
 const WATCHER_BYTES: usize = 256;
@@ -43,9 +43,9 @@ impl Drop for Watch {
 }
 
 /// The text of a long response, with its part of the budget.
-struct Counted {
-    json: Vec<u8>,
-    _permit: Option<Permit>,
+pub(super) struct Counted {
+    pub(super) json: Vec<u8>,
+    pub(super) _permit: Option<Permit>,
 }
 
 impl AsRef<[u8]> for Counted {

@@ -6,12 +6,14 @@
 //! members   the members, and the statistics
 //! records   users and roles, as the store has them
 //! auth      changes users and roles
+//! listing   lists users and roles
 //! access    finds the user of a request, and checks the rights
 //! ```
 
 mod access;
 pub(crate) mod auth;
 mod keys;
+mod listing;
 mod members;
 mod pending;
 mod records;

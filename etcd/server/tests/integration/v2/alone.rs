@@ -1,7 +1,7 @@
 //! The v2 API in a cluster that has only raftwire.
 
 use super::{
-    FORM, JSON, Watcher, ask, basic, dump, index, must, restart, snapshot_files, start, web,
+    FORM, JSON, Watcher, ask, basic, dump, index, insist, must, restart, snapshot_files, start, web,
 };
 use crate::gateway::web::{Web, soon};
 use crate::support::site::Program::Raftwire;
@@ -12,6 +12,7 @@ use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_testkit::authority::Authority;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::Command;
@@ -65,12 +66,12 @@ fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
         2
     );
     sites[2].end(Signal::TERM);
-    (0..30).for_each(|_| drop(must(&sites[1], "POST /v2/keys/queue", "value=v")));
+    (0..30).for_each(|_| drop(insist(&sites[1], "POST /v2/keys/queue", "value=v")));
     // The old leader keeps the entries of a follower that it has heard from lately.
     lead(&sites, 1);
     start(&mut sites[2], Raftwire);
     wait_for_log(&sites[2], "installed a snapshot");
-    (0..30).for_each(|_| drop(must(&sites[1], "POST /v2/keys/queue", "value=v")));
+    (0..30).for_each(|_| drop(insist(&sites[1], "POST /v2/keys/queue", "value=v")));
     for line in ["GET /v2/keys/queue", "PUT /v2/keys/a", "GET /v2/members"] {
         let response = ask(&sites[2], line, "");
         assert_eq!((response.status().as_u16(), &**response.body()), (404, "404 page not found\n"));
@@ -78,7 +79,7 @@ fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
     sites[2].flags.push("--enable-v2".to_owned());
     restart(&mut sites[2], Signal::TERM, Raftwire);
     assert_eq!(index(&sites[2]), index(&sites[0]));
-    assert_eq!(must(&sites[2], ALL, ""), must(&sites[0], ALL, ""));
+    assert_eq!(insist(&sites[2], ALL, ""), insist(&sites[0], ALL, ""));
 }
 
 #[test]
@@ -155,6 +156,29 @@ fn the_users_of_v3_protect_the_members_but_not_the_keys() {
         web(&site).ask("POST /v2/members", &[JSON], r#"{"peerURLs":["http://127.0.0.1:1"]}"#);
     assert_eq!(added.status(), 500);
     assert_eq!(must(&site, "GET /v2/members", "")["members"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn a_list_of_users_is_limited_although_it_repeats_their_roles() {
+    let site = alone(&[]);
+    let put = |path: &str, json: Value| {
+        let response = web(&site).ask(&format!("PUT /v2/auth/{path}"), &[JSON], &json.to_string());
+        assert!(response.status().is_success(), "{response:?}");
+    };
+    let read = ["k".repeat(200_000)];
+    put("roles/r", json!({"role": "r", "permissions": {"kv": {"read": read}}}));
+    put("users/few", json!({"user": "few", "password": "p", "roles": ["r", "gone", "r"]}));
+    let listed = must(&site, "GET /v2/auth/users", "");
+    assert_eq!(listed["users"][0]["roles"][1]["permissions"]["kv"]["read"], json!(read));
+
+    // The list of this user would have 10 GB.
+    put("users/many", json!({"user": "many", "password": "p", "roles": vec!["r"; 50_000]}));
+    for line in ["GET /v2/auth/users", "GET /v2/auth/users/many"] {
+        let refused = ask(&site, line, "");
+        assert!(refused.status() == 400 && refused.body().contains("8 MiB"), "{refused:?}");
+    }
+    must(&site, "DELETE /v2/auth/users/many", "");
+    assert_eq!(must(&site, "GET /v2/auth/users", ""), listed);
 }
 
 #[test]

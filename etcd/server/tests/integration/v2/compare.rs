@@ -269,6 +269,9 @@ impl Run {
             self.ask(&format!("{method} {target}"), fields, body.trim_start_matches('-'));
         }
         self.ask("POST /v2/members", &[FORM], "{}");
+        for kind in ["", ";", "/a", "a", "a b", "a/", "a/b/c", "a/b; c=d"] {
+            self.ask("PUT /v2/keys/typed", &[("content-type", kind)], "value=v");
+        }
         let stats: Value = self.web.ask("GET /v2/stats/self", &[], "").body().parse().unwrap();
         let names = |json: &Value| Vec::from_iter(json.as_object().unwrap().keys().cloned());
         let known = ["name", "id", "state"].map(|name| &stats[name]);
@@ -314,15 +317,14 @@ fn run(site: &mut Site, program: Program, release: &str, seed: u64) -> Vec<Strin
         &format!("/v2/keys/short?wait=true&waitIndex={}", run.index + 1),
         &[],
     );
-    // The time that was left at the expiry is 0, or a second less.
-    run.notes.extend(expired.map(|line| timeless(&line).replace(r#""ttl":0,"#, "")));
+    run.notes.extend(expired.map(|line| timeless(&line)));
     let counted = run.counters().into_iter().zip(before);
     run.notes
         .extend(counted.map(|((name, after), (_, before))| format!("{name} {}", after - before)));
 
     site.flags.push("--snapshot-count=1".to_owned());
     restart(site, Signal::KILL, program);
-    run.notes.push(timeless(&dump(site)).replace(r#""ttl":0,"#, ""));
+    run.notes.push(timeless(&dump(site)));
     site.end(Signal::TERM);
     site.flags.pop();
     run.notes

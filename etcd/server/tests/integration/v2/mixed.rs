@@ -1,6 +1,6 @@
 //! A cluster with etcd serves the same v2 keys from each member, and both programs take turns on the directories.
 
-use super::{JSON, Watcher, ask, dump, index, must, restart, start, timeless, web};
+use super::{JSON, Watcher, dump, index, insist, restart, start, timeless, web};
 use crate::support::site::Program::{Etcd, Raftwire};
 use crate::support::site::{Site, lead};
 use crate::support::until;
@@ -9,14 +9,11 @@ use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use serde_json::Value;
 
-/// Writes through each running member. A write may time out after a change of the leader.
+/// Writes through each running member.
 fn write(sites: &[Site], count: usize) {
     for site in sites.iter().filter(|site| site.program().is_some()).cycle().take(count) {
-        let posted = until("a write", || {
-            let response = ask(site, "POST /v2/keys/queue", "value=<a>&ttl=1000");
-            response.status().is_success().then(|| response.body().parse::<Value>().unwrap())
-        });
-        must(
+        let posted = insist(site, "POST /v2/keys/queue", "value=<a>&ttl=1000");
+        insist(
             site,
             &format!("PUT /v2/keys/last/{}", site.name),
             &format!("value={}", posted["node"]["key"]),
@@ -44,7 +41,7 @@ fn take_turns(release: &'static str) {
     for leader in [0, 1] {
         lead(&sites, leader);
         write(&sites, 6);
-        let since = must(&sites[2], "PUT /v2/keys/short", "ttl=1")["node"]["modifiedIndex"]
+        let since = insist(&sites[2], "PUT /v2/keys/short", "ttl=1")["node"]["modifiedIndex"]
             .as_u64()
             .unwrap();
         for site in &sites {

@@ -63,6 +63,14 @@ fn must(site: &Site, line: &str, form: &str) -> Value {
     response.body().parse().unwrap_or_default()
 }
 
+/// Repeats a request until it succeeds, and returns its JSON. In a cluster, a request may time out after an election.
+#[track_caller]
+fn insist(site: &Site, line: &str, form: &str) -> Value {
+    let response =
+        until(line, || Some(ask(site, line, form)).filter(|it| it.status().is_success()));
+    response.body().parse().unwrap()
+}
+
 /// Returns the index of the store, once the member has all that was written.
 fn index(site: &Site) -> u64 {
     let response = until("a read", || {
@@ -110,9 +118,12 @@ fn timeless(json: &str) -> String {
         let first = parts.next().unwrap().to_owned();
         text = parts.fold(first, |done, part| {
             let (value, rest) = part.split_at(part.find(end).unwrap());
-            // The tests use TTLs of many minutes.
-            let ttl = value.parse::<u64>().ok().filter(|_| begin.contains("ttl"));
-            format!("{done}{begin}{}{rest}", ttl.map_or(0, |ttl| ttl.div_ceil(1000)))
+            match value.parse::<i64>().ok().filter(|_| begin.contains("ttl")) {
+                // What is left of a second depends on the time of the member, and a TTL of 0 has no field.
+                Some(..=1) => format!("{done}{}", &rest[1..]),
+                // All other TTLs of the tests have many minutes.
+                ttl => format!("{done}{begin}{}{rest}", ttl.map_or(0, |ttl| (ttl + 999) / 1000)),
+            }
         });
     }
     text
