@@ -230,6 +230,11 @@ pub struct SnapshotLimits {
     /// How many snapshots are sent to one peer at once. 2 by default: a leader sends one at a time, but may
     /// give up a slow one.
     pub sending_max: usize,
+    /// How many bytes of further snapshots to one peer may wait for their turn. Each counts its message and 16 KiB.
+    ///
+    /// 0 by default, so they are refused. Raise it for many groups whose raft has no timeout for a snapshot. The body of
+    /// a waiting snapshot is not counted, and stays open.
+    pub waiting_bytes_max: u32,
     /// How many snapshots are received at once from the addresses of peers, and also how many from all other
     /// addresses. 4 by default. Others get 503.
     pub receiving_max: usize,
@@ -257,6 +262,7 @@ impl Default for SnapshotLimits {
     fn default() -> Self {
         Self {
             sending_max: 2,
+            waiting_bytes_max: 0,
             receiving_max: 4,
             message_bytes_max: 128 << 20,
             database_bytes_max: u64::MAX,

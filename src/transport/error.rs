@@ -91,7 +91,9 @@ impl fmt::Display for ConnectionError {
             Self::NeedsTls => f.write_str("the peer needs TLS: use https in its URL"),
             Self::HeadTruncated => f.write_str("connection closed within the response head"),
             Self::Version => f.write_str("invalid X-Server-Version header"),
-            Self::Unsupported(kind) => write!(f, "the peer is too old for the {kind} stream"),
+            Self::Unsupported(kind) => {
+                write!(f, "the peer is too old for the {kind} stream, or is still starting")
+            }
             Self::UnknownMember => f.write_str("the peer does not know this member"),
             Self::Removed => f.write_str("this member was removed from the cluster"),
             Self::IncompatibleVersion => {
@@ -185,7 +187,7 @@ pub enum SendError {
     /// failed, or after it has learned the first address of the receiver.
     NoStream,
     /// The [queue](super::QueueLimits) is full, because the peer or the network is too slow. Or
-    /// [as many snapshots as allowed](super::SnapshotLimits::sending_max) are being sent to the peer.
+    /// [as many snapshots as allowed](super::SnapshotLimits::sending_max) are being sent to the peer, and no more may wait.
     QueueFull,
     /// A `MsgSnap` is sent with [`send_snapshot`](super::Transport::send_snapshot), and every other message
     /// with [`send`](super::Transport::send).

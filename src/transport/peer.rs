@@ -3,7 +3,7 @@
 use super::drops::Drops;
 use super::peer_status::PeerStatus;
 use super::probe::Measurements;
-use super::send::{Close, PipelineLane, SendQueue, Sending};
+use super::send::{Close, PipelineLane, SendQueue, Sending, SnapshotPlaces};
 use super::snapshot_counters::SnapshotCounters;
 use super::stats::{PeerStats, StreamCounters};
 use super::url::UrlPicker;
@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 /// Another member of the cluster: its addresses and the streams to and from it.
@@ -33,8 +33,7 @@ pub(crate) struct Peer {
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
     has_groups: bool,
-    /// Limits how many snapshot requests are sent to the peer at once.
-    pub(crate) snapshot_permits: Arc<Semaphore>,
+    pub(crate) snapshot_places: SnapshotPlaces,
     /// In the order of [`StreamKind::ALL`].
     streams: [(SendQueue, StreamCounters); 2],
     /// The addresses that have opened these streams last.
@@ -105,7 +104,7 @@ impl Peer {
             // Only the streams give each group its share.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             has_groups: config.has_groups,
-            snapshot_permits: Arc::new(Semaphore::new(config.snapshot_limits.sending_max)),
+            snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
             streams: StreamKind::ALL.map(stream),
             readers: Mutex::default(),
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),

@@ -20,5 +20,5 @@ pub(crate) use encoder::Encoder;
 pub(crate) use pipeline::{PipelineLane, PipelineWriter};
 pub(crate) use queue::{Close, SendQueue, Sending};
 pub use snapshot::SentSnapshot;
-pub(crate) use snapshot::{Pacer, SnapshotRequest};
+pub(crate) use snapshot::{Pacer, SnapshotPlaces, SnapshotRequest};
 pub(crate) use writer::StreamWriter;

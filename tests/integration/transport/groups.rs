@@ -208,6 +208,27 @@ async fn posted_messages_and_snapshots_reach_their_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn snapshots_wait_for_their_turn_within_a_limit_in_bytes() {
+    let set = |config: &mut TransportConfig| config.snapshot_limits.waiting_bytes_max = 1 << 20;
+    let [one, two] = hosts(&Network::default(), set).await;
+    let receivers: Vec<_> = (0..100).map(|group| two.add_group(group)).collect();
+    let send =
+        |group| one.transport.send_snapshot_in(GroupId(group), TWO, &snapshot(9, 1), body(vec![5]));
+    // The second round shows that all places are free again.
+    for _ in 0..2 {
+        // Two are sent at once, and each of the others takes 16 KiB and its message.
+        let sent: Vec<_> = (0..2 + 63).map(|group| send(group).unwrap()).collect();
+        assert_eq!(send(99).unwrap_err(), SendError::QueueFull);
+        sent[40].cancel();
+        // The peer would refuse a fifth snapshot at a time.
+        for (group, sent) in sent.iter().enumerate() {
+            assert_eq!(sent.outcome().await.is_ok(), group != 40, "{group}");
+            assert_eq!(receivers[group].databases().len(), usize::from(group != 40));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_without_groups_refuses_them() {
     let network = Network::default();
     let (host, plain) = (Host::start(1, &network, |_| {}), Member::start(2, &network));

@@ -8,9 +8,11 @@
 mod pacer;
 mod parts;
 mod pieces;
+mod places;
 mod whole;
 
 pub(crate) use pacer::Pacer;
+pub(crate) use places::SnapshotPlaces;
 
 use crate::buf::WriteQueue;
 use crate::codec::message;
@@ -21,13 +23,14 @@ use crate::transport::{
     ConnectionError, Event, SendError, SnapshotBody, TransportConfig, TransportMessage,
 };
 use crate::{GroupId, MemberId};
+use places::Place;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::interval;
 
 /// How often a request checks whether its peer is [cut](crate::transport::Transport::cut_peer).
@@ -67,7 +70,7 @@ pub(crate) struct SnapshotRequest {
     /// The length of the message, and the message.
     envelope: WriteQueue,
     body: SnapshotBody,
-    permit: OwnedSemaphorePermit,
+    place: Place,
     cancel: Arc<Notify>,
     outcome: watch::Sender<Option<Result<(), Arc<ConnectionError>>>>,
 }
@@ -93,14 +96,13 @@ impl SnapshotRequest {
         if group != GroupId(0) && !config.has_groups {
             return Err(SendError::NoGroups);
         }
-        let permit = peer.snapshot_permits.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| SendError::QueueFull)?;
         let mut envelope = WriteQueue::new();
         let mut encoder = message::Encoder::new(config.codec.clone());
         encoder.encode(message, &mut envelope).map_err(SendError::Encode)?;
+        let place = peer.snapshot_places.take(envelope.len()).ok_or(SendError::QueueFull)?;
         let (cancel, outcome) = (Arc::new(Notify::new()), watch::Sender::new(None));
         let sent = SentSnapshot { cancel: cancel.clone(), outcome: outcome.subscribe() };
-        Ok((Self { peer, group, envelope, body, permit, cancel, outcome }, sent))
+        Ok((Self { peer, group, envelope, body, place, cancel, outcome }, sent))
     }
 
     /// Sends the snapshot and reports the outcome, even if the task is aborted before it runs.
@@ -108,12 +110,12 @@ impl SnapshotRequest {
         self,
         context: Arc<TaskContext<M>>,
     ) -> impl Future<Output = ()> + Send + 'static {
-        let Self { peer, group, envelope, body, permit, cancel, outcome } = self;
+        let Self { peer, group, envelope, body, place, cancel, outcome } = self;
         let report = Report {
             context: context.clone(),
             peer: peer.id,
             group,
-            permit: Some(permit),
+            place: Some(place),
             is_written: false,
         };
         async move {
@@ -123,7 +125,10 @@ impl SnapshotRequest {
             let id = context.snapshots_begun.fetch_add(1, Ordering::Relaxed);
             let transfer = peer.snapshots_sent.start();
             let mut has_parts = false;
-            let sending = send(&target, id, envelope, body, &mut has_parts);
+            let sending = async {
+                peer.snapshot_places.await_turn(&mut report.place).await;
+                Box::pin(send(&target, id, envelope, body, &mut has_parts)).await
+            };
             let result = until_stopped(sending, &peer, &cancel).await;
             match &result {
                 Ok(bytes) => {
@@ -197,14 +202,14 @@ struct Report<M: 'static> {
     context: Arc<TaskContext<M>>,
     peer: MemberId,
     group: GroupId,
-    permit: Option<OwnedSemaphorePermit>,
+    place: Option<Place>,
     is_written: bool,
 }
 
 impl<M: 'static> Drop for Report<M> {
     fn drop(&mut self) {
         // The handler may send the next snapshot at once.
-        self.permit = None;
+        self.place = None;
         let (peer, group) = (self.peer, self.group);
         self.context.emit(&match self.is_written {
             true => Event::SnapshotWritten { peer, group },
