@@ -88,13 +88,13 @@ fn main() {
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
     let urls: [PeerUrl; 3] = addresses.map(|address| format!("http://{address}").parse().unwrap());
 
-    let start = |id: u64, listener: TcpListener, disk: Disk| {
+    let start = |id: u64, disk: Disk| {
         let transport =
             Transport::new(raftwire_raft_rs::config(MemberId(id), ClusterId(7))).unwrap();
         let sender = sender.clone();
         let inbox = Inbox::new(move |input| drop(sender.send((id, input))));
         transport.start(Arc::new(inbox), driver.handle()).unwrap();
-        transport.serve(listener).unwrap();
+        transport.serve(listeners[usize::try_from(id).unwrap() - 1].try_clone().unwrap()).unwrap();
         for (peer, url) in (1..).zip(&urls).filter(|(peer, _)| *peer != id) {
             transport.add_peer(MemberId(peer), std::slice::from_ref(url)).unwrap();
         }
@@ -113,18 +113,18 @@ fn main() {
                 Ok((id, input)) => _ = nodes.get_mut(&id).map(|node| input.apply(&mut node.raft)),
                 Err(_) => {
                     nodes.values_mut().for_each(|node| _ = node.raft.tick());
-                    next_tick += Duration::from_millis(20);
+                    // Missed ticks are not repeated. They would cause an election.
+                    next_tick = Instant::now() + Duration::from_millis(20);
                 }
             }
             nodes.values_mut().for_each(Node::handle_ready);
         }
     };
 
-    let mut nodes = (1..)
-        .zip(listeners)
-        .map(|(id, listener)| {
+    let mut nodes = (1..=3)
+        .map(|id| {
             let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
-            start(id, listener, Disk { log, applied: 0, text: String::new() })
+            start(id, Disk { log, applied: 0, text: String::new() })
         })
         .collect();
     run_until(&mut nodes, &|node| node.raft.raft.leader_id != 0);
@@ -141,8 +141,7 @@ fn main() {
     run_until(&mut nodes, &|node| node.disk.text == "one, two");
     println!("node {second} leads after the death of node {first}");
 
-    let listener = TcpListener::bind(addresses[usize::try_from(first).unwrap() - 1]).unwrap();
-    nodes.extend([start(first, listener, dead.disk)]);
+    nodes.extend([start(first, dead.disk)]);
     run_until(&mut nodes, &|node| node.disk.text == "one, two");
     println!("node {first} has caught up");
 }

@@ -13,6 +13,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,13 +39,18 @@ impl State {
 struct Counter {
     dir: PathBuf,
     state: Mutex<State>,
+    has_installed: AtomicBool,
 }
 
 impl Counter {
     fn open(dir: &Path) -> io::Result<Self> {
         let file = dir.join("counter");
         let state = if file.try_exists()? { State::read(&file)? } else { State::default() };
-        Ok(Self { dir: dir.to_owned(), state: Mutex::new(state) })
+        Ok(Self {
+            dir: dir.to_owned(),
+            state: Mutex::new(state),
+            has_installed: AtomicBool::new(false),
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -109,6 +115,7 @@ impl StateMachine for Counter {
 
     fn install(&self, (state, file): Self::Loaded) -> io::Result<Self::Loaded> {
         self.replace_file(&file)?;
+        self.has_installed.store(true, Ordering::Relaxed);
         Ok((std::mem::replace(&mut *self.state(), state), file))
     }
 }
@@ -137,11 +144,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let mut config = NodeConfig::new(id, ClusterId(7), dir.path().join(id.to_string()));
         config.members.clone_from(&members);
         // With these small numbers, a few requests cause snapshots.
-        (config.snapshot_entries, config.catch_up_entries) = (10, 10);
+        (config.snapshot_entries, config.catch_up_bytes) = (10, 2048);
+        // A slow disk must not cause an election, because this program repeats no request.
+        (config.election_ticks, config.request_timeout) = (200, Duration::from_secs(30));
         Ok(Node::start(config, Counter::open, listeners[at].try_clone()?, Arc::new(OsDisk::new()))?)
     };
     let mut nodes = (0..3).map(start).collect::<Result<Vec<_>, _>>()?;
-    nodes[0].wait_for(|status| status.leader.is_some()).await;
+    while nodes.iter().any(|node| node.status().leader.is_none()) {
+        if nodes[0].status().leader.is_none() {
+            nodes[0].campaign();
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
     let leader = nodes[0].status().leader;
     let follower = members.iter().position(|member| Some(member.id) != leader).unwrap_or(0);
     println!("1 added: {}", add(&nodes[0], 1).await?);
@@ -158,6 +172,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let sum = restarted.machine().state().sum;
     println!("member {} has caught up: {sum}", members[follower].id);
     assert_eq!(sum, 5050);
+    assert!(restarted.machine().has_installed.load(Ordering::Relaxed));
     for node in nodes.iter().chain([&restarted]) {
         node.stop().await;
     }

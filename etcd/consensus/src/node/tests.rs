@@ -87,6 +87,7 @@ async fn another_thread_applies_a_batch_if_the_clients_have_their_own_runtime() 
 /// Proposes a batch, checks its answers, and returns the name of the thread that has applied it.
 async fn last_thread_of_a_batch(clients: Option<Handle>) -> String {
     let (node, _dir) = start_with(clients).await;
+    until(&node, |status| status.applied == status.last_index);
     let (mailbox, count) = (node.mailbox(), 3 * BATCH_ENTRIES_MIN);
     let propose = |text| mailbox.propose(Line::Normal, |id, out| out.extend(request(id, text)));
     // The others become a batch while the first request waits for the gate.
