@@ -125,11 +125,13 @@ impl SnapshotRequest {
             let id = context.snapshots_begun.fetch_add(1, Ordering::Relaxed);
             let transfer = peer.snapshots_sent.start();
             let mut has_parts = false;
-            let sending = async {
-                peer.snapshot_places.await_turn(&mut report.place).await;
-                Box::pin(send(&target, id, envelope, body, &mut has_parts)).await
+            let result = async {
+                let turn = peer.snapshot_places.await_turn(&mut report.place);
+                until_stopped(turn, &peer, &cancel).await?;
+                let sending = Box::pin(send(&target, id, envelope, body, &mut has_parts));
+                until_stopped(checking_cuts(sending), &peer, &cancel).await?
             };
-            let result = until_stopped(sending, &peer, &cancel).await;
+            let result = result.await;
             match &result {
                 Ok(bytes) => {
                     peer.snapshots_sent.add_bytes(*bytes);
@@ -174,16 +176,14 @@ async fn send<M: TransportMessage>(
     result.await.inspect_err(|_| target.peer.urls().failed(&url))
 }
 
-/// Runs `sending` until the snapshot is canceled, or the peer is closed or cut.
-async fn until_stopped(
-    sending: impl Future<Output = Result<u64, ConnectionError>>,
+/// Runs `work` until the snapshot is canceled, or the peer is closed or cut.
+async fn until_stopped<T>(
+    work: impl Future<Output = T>,
     peer: &Peer,
     cancel: &Notify,
-) -> Result<u64, ConnectionError> {
-    let (mut sending, mut closed) = (pin!(sending), pin!(peer.closed()));
+) -> Result<T, ConnectionError> {
+    let (mut work, mut closed) = (pin!(work), pin!(peer.closed()));
     let mut canceled = pin!(cancel.notified());
-    // `cut_peer` does not wake this task.
-    let mut checks = interval(CUT_CHECK);
     poll_fn(|cx| {
         if closed.as_mut().poll(cx).is_ready() || peer.is_cut() {
             return Poll::Ready(Err(ConnectionError::Stopped));
@@ -191,6 +191,17 @@ async fn until_stopped(
         if canceled.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(ConnectionError::Canceled));
         }
+        work.as_mut().poll(cx).map(Ok)
+    })
+    .await
+}
+
+/// Wakes the task regularly while `sending` runs, because `cut_peer` does not.
+///
+/// Waiting snapshots need no such timer, and there may be thousands of them. They get their turn when this one ends.
+async fn checking_cuts<T>(sending: impl Future<Output = T>) -> T {
+    let (mut sending, mut checks) = (pin!(sending), interval(CUT_CHECK));
+    poll_fn(|cx| {
         while checks.poll_tick(cx).is_ready() {}
         sending.as_mut().poll(cx)
     })

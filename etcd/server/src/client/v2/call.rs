@@ -38,25 +38,7 @@ impl Call<'_> {
         if self.head.headers.get(CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
             return Ok(());
         }
-        let is_token = |it: char| {
-            it.is_ascii_graphic()
-                && !matches!(
-                    it,
-                    '(' | ')'
-                        | '<'
-                        | '>'
-                        | '@'
-                        | ','
-                        | ':'
-                        | '\\'
-                        | '"'
-                        | '/'
-                        | '['
-                        | ']'
-                        | '?'
-                        | '='
-                )
-        };
+        let is_token = |it: char| it.is_ascii_graphic() && !r#"()<>@,:\"/[]?="#.contains(it);
         let text = self.content_type();
         let rest = text.trim_start_matches(is_token);
         match rest.strip_prefix('/') {
