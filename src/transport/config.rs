@@ -230,9 +230,11 @@ pub struct SnapshotLimits {
     /// How many snapshots are sent to one peer at once. 2 by default: a leader sends one at a time, but may
     /// give up a slow one.
     pub sending_max: usize,
-    /// How many bytes of further snapshots to one peer may wait for their turn. Each counts its message and 16 KiB.
+    /// How many bytes of snapshots may wait while `sending_max` others are being sent to the same peer.
     ///
-    /// 0 by default, so they are refused. Raise it for many groups whose raft has no timeout for a snapshot. The body of
+    /// A waiting snapshot counts as the length of its message plus 16 KiB.
+    ///
+    /// The default is 0, so no snapshot waits. Raise it for many groups, unless a timeout of your raft counts the wait. The body of
     /// a waiting snapshot is not counted, and stays open.
     pub waiting_bytes_max: u32,
     /// How many snapshots are received at once from the addresses of peers, and also how many from all other

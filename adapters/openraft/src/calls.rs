@@ -40,7 +40,7 @@ pub(crate) struct Call {
 
 impl Calls {
     pub(crate) fn new() -> Self {
-        // An answer may be on its way to an earlier process of this node, so the numbers start at a random value.
+        // Call numbers start at a random value. So a late answer to a call from before a restart matches no new call.
         Self(Mutex::new(State { last_number: fastrand::u64(..1 << 62), open: HashMap::new() }))
     }
 

@@ -113,7 +113,7 @@ fn main() {
                 Ok((id, input)) => _ = nodes.get_mut(&id).map(|node| input.apply(&mut node.raft)),
                 Err(_) => {
                     nodes.values_mut().for_each(|node| _ = node.raft.tick());
-                    // Missed ticks are not repeated. They would cause an election.
+                    // Skip missed ticks. Many ticks in a row would start an election.
                     next_tick = Instant::now() + Duration::from_millis(20);
                 }
             }

@@ -14,7 +14,9 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// Further messages of a group are dropped once its held bytes reach this limit, or the free space of the stream.
+/// How many bytes one group may hold. Further messages of that group are dropped.
+///
+/// A group also may not hold more than the stream has left of [`BYTES_MAX`].
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const BYTES_MAX: usize = 64 << 20;
 

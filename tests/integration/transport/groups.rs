@@ -216,11 +216,11 @@ async fn snapshots_wait_for_their_turn_within_a_limit_in_bytes() {
         |group| one.transport.send_snapshot_in(GroupId(group), TWO, &snapshot(9, 1), body(vec![5]));
     // The second round shows that all places are free again.
     for _ in 0..2 {
-        // Two are sent at once, and each of the others takes 16 KiB and its message.
+        // Two snapshots are sent at once. 63 more may wait, because each counts a little more than 16 KiB.
         let sent: Vec<_> = (0..2 + 63).map(|group| send(group).unwrap()).collect();
         assert_eq!(send(99).unwrap_err(), SendError::QueueFull);
         sent[40].cancel();
-        // The peer would refuse a fifth snapshot at a time.
+        // The peer receives at most four snapshots at once. So success shows that the others have waited.
         for (group, sent) in sent.iter().enumerate() {
             assert_eq!(sent.outcome().await.is_ok(), group != 40, "{group}");
             assert_eq!(receivers[group].databases().len(), usize::from(group != 40));

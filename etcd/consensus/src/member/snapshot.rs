@@ -210,7 +210,8 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns a job that commits the state, once in a tick.
     pub(super) fn commit_job(&mut self) -> Option<JobKind<S>> {
-        // A due snapshot commits the state too, so skip this commit. Otherwise commits under load would delay it for ever.
+        // Skip this commit if a snapshot is due, because the snapshot also commits the state.
+        // Otherwise, under load, the snapshot would always wait for another commit.
         let snapshot_follows = self.is_applying && self.is_save_due();
         if !self.may_commit() || snapshot_follows || !std::mem::take(&mut self.commit_is_due) {
             return None;

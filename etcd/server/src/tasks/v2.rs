@@ -119,7 +119,7 @@ mod tests {
         let v2 = V2Store::default();
         let mut waiting = pin!(wait_for(&v2, Store::has_user_data));
         timeout(100 * SYNC_PERIOD, &mut waiting).await.unwrap_err();
-        // This key does not count as a change, so only a task that polls the store would find it.
+        // Write a key without calling `changes.add`. The task must stay asleep.
         v2.lock().apply(&Request::put("/1/a", "v"), Release::V3_5, 0);
         timeout(100 * SYNC_PERIOD, &mut waiting).await.unwrap_err();
         v2.changes.add();

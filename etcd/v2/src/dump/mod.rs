@@ -25,7 +25,7 @@ pub struct Dump {
     pub(crate) index: u64,
     pub(crate) has_made_up_index: bool,
     pub(crate) stats: Stats,
-    /// About how long the keys and the history are in the JSON.
+    /// The estimated size of the keys and the history in the JSON, in bytes.
     pub(crate) bytes: usize,
 }
 
@@ -46,7 +46,7 @@ impl Dump {
     /// Returns the JSON, with the same bytes as etcd in the time zone UTC.
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
-        // A vector that grows would copy its bytes. The rest is for the statistics and the empty places of the history.
+        // Allocate once, to avoid copies. The extra 16 KiB hold the statistics and the unused slots of the history.
         let mut json = Vec::with_capacity(self.bytes + (16 << 10));
         let out = &mut json;
         out.extend(b"{\"Root\":");

@@ -30,7 +30,7 @@ pub(super) enum Network {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Kind {
-    /// With the length of a value, which decides how many entries the log keeps.
+    /// The number is the length of a value. It decides how many entries the log keeps.
     Openraft(Network, u32),
     RaftRs(Network),
     /// No raft, only its messages, in this many groups. With 0 the transport has no groups.

@@ -198,7 +198,7 @@ async fn until_stopped<T>(
 
 /// Wakes the task regularly while `sending` runs, because `cut_peer` does not.
 ///
-/// Waiting snapshots need no such timer, and there may be thousands of them. They get their turn when this one ends.
+/// A waiting snapshot has no such timer, because thousands may wait. It notices a cut when its turn comes.
 async fn checking_cuts<T>(sending: impl Future<Output = T>) -> T {
     let (mut sending, mut checks) = (pin!(sending), interval(CUT_CHECK));
     poll_fn(|cx| {

@@ -4,10 +4,10 @@ use crate::transport::SnapshotLimits;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// What a waiting snapshot takes beside its message. Most of it is its task.
+/// The memory of a waiting snapshot without its message. Its task takes most of that.
 const WAITING_BYTES: usize = 16 << 10;
 
-/// The places for the snapshots to one peer.
+/// Limits the snapshots to one peer: the number being sent, and the bytes of those that wait.
 #[derive(Debug)]
 pub(crate) struct SnapshotPlaces {
     sending: Arc<Semaphore>,

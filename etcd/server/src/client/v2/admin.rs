@@ -15,7 +15,7 @@ use tonic::body::Body;
 /// The longest body of JSON.
 const BODY_BYTES_MAX: usize = 256 << 10;
 
-/// Decoded JSON takes up to this many times the memory of its text.
+/// Decoded JSON needs up to this many bytes of memory for each byte of text.
 const GROWTH: usize = 16;
 
 type Answered = Result<Response<Body>, Failure>;
@@ -135,7 +135,7 @@ async fn body(call: &mut Call<'_>) -> Result<Vec<u8>, Failure> {
     call.read_body(BODY_BYTES_MAX, GROWTH).await.map_err(|cause| Failure::refused(400, cause))
 }
 
-/// Returns a response that may hold memory of the budget, so its client must keep reading.
+/// Returns a list as a response. A long list holds reserved memory, so a client that stops reading is disconnected.
 fn listing(json: Bytes) -> Response<Body> {
     let mut response = response::json(200, json);
     response.extensions_mut().insert(Download);

@@ -22,7 +22,7 @@ pub(super) struct Call<'a> {
     pub(super) head: &'a Parts,
     pub(super) body: &'a mut Chunks,
     pub(super) credentials: Credentials<'a>,
-    /// The memory of the budget for a long body. It is kept until the request is answered.
+    /// The memory that is reserved for a long body, until the request is answered.
     pub(super) room: Option<Reserved>,
 }
 
@@ -33,7 +33,7 @@ impl Call<'_> {
         field.unwrap_or_default().split(';').next().unwrap_or_default().trim()
     }
 
-    /// Refuses a malformed content type, with the texts of Go.
+    /// Refuses a malformed content type. The error texts are those of Go's `mime` package.
     pub(super) fn check_content_type(&self) -> Result<(), &'static str> {
         if self.head.headers.get(CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
             return Ok(());
@@ -53,7 +53,7 @@ impl Call<'_> {
         }
     }
 
-    /// Reads the whole body. `growth` is how many times as much memory it may take once it is decoded.
+    /// Reads the whole body. For a long body, reserves `growth` times its length in the memory budget.
     pub(super) async fn read_body(
         &mut self,
         bytes_max: usize,

@@ -31,7 +31,7 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
     let invalid = |cause| Error::new(Code::InvalidForm, cause);
     let has_body = matches!(*verb, Verb::PUT | Verb::POST);
     if has_body {
-        // Otherwise the form would be ignored, and the key would get an empty value.
+        // Without this check, a malformed content type would give the key an empty value.
         call.check_content_type().map_err(|cause| invalid(cause.to_owned()))?;
     }
     if has_body && call.content_type().eq_ignore_ascii_case(FORM) {

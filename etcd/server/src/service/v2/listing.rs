@@ -10,10 +10,10 @@ use crate::error::Error;
 use crate::state::go_json;
 use bytes::Bytes;
 
-/// How many bytes of records one list may read. Its thread serves nobody else meanwhile.
+/// How many bytes of users and roles one list may read. The thread serves no other client while it builds a list.
 const BYTES_MAX: usize = 8 << 20;
 
-/// What is counted for each record in addition to its JSON, also for one that is missing.
+/// The bytes that each user or role counts in addition to its JSON. A role that does not exist counts them too.
 const RECORD_BYTES: usize = 32;
 
 /// A response in progress.
@@ -24,7 +24,7 @@ struct Listing {
 }
 
 impl Listing {
-    /// Counts a record, and adds its JSON to the open array or to the empty response.
+    /// Appends JSON to the response, with a comma after an earlier object. Fails if the list exceeds its limit.
     fn add(&mut self, json: &str) -> Result<(), Failure> {
         self.read_bytes += json.len() + RECORD_BYTES;
         if self.read_bytes > BYTES_MAX {
@@ -98,7 +98,7 @@ impl V2 {
         Ok(())
     }
 
-    /// Ends the line. A long one takes memory of the budget until it is sent.
+    /// Adds the final newline. A long response reserves its memory until it is sent.
     fn finish(&self, json: String) -> Result<Bytes, Failure> {
         let json = (json + "\n").into_bytes();
         if json.len() <= SHORT_BYTES_MAX {

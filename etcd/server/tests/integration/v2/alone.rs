@@ -67,7 +67,7 @@ fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
     );
     sites[2].end(Signal::TERM);
     (0..30).for_each(|_| drop(insist(&sites[1], "POST /v2/keys/queue", "value=v")));
-    // The old leader keeps the entries of a follower that it has heard from lately.
+    // Change the leader. The old one still has the entries for the stopped follower, and would send no snapshot.
     lead(&sites, 1);
     start(&mut sites[2], Raftwire);
     wait_for_log(&sites[2], "installed a snapshot");
@@ -114,7 +114,7 @@ fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
     let mut site = alone(&["--snapshot-count=1"]);
     dump(&site);
     site.end(Signal::TERM);
-    // A member writes this mark once it has started from a snapshot of raftwire 0.1.0.
+    // Mark the snapshots as if the member had once started from a snapshot of raftwire 0.1.0.
     for path in snapshot_files(&site) {
         let mut snapshot = snap::read(&OsDisk::new(), &path).unwrap();
         let json = snapshot.data.take().unwrap();

@@ -77,7 +77,8 @@ fn take_turns(release: &'static str) {
     write(&sites, 6);
     assert_equal(&sites);
 
-    // A leader of raftwire sends etcd a snapshot. It keeps the entries of a follower that it has heard from lately.
+    // A raftwire leader sends etcd a snapshot. Restart the leader first: it keeps entries for a follower that was
+    // recently active, and would send those instead.
     sites[2].end(Signal::TERM);
     sites[1].flags.push("--snapshot-catchup-entries=1".to_owned());
     restart(&mut sites[1], Signal::TERM, Raftwire);

@@ -119,9 +119,9 @@ fn timeless(json: &str) -> String {
         text = parts.fold(first, |done, part| {
             let (value, rest) = part.split_at(part.find(end).unwrap());
             match value.parse::<i64>().ok().filter(|_| begin.contains("ttl")) {
-                // What is left of a second depends on the time of the member, and a TTL of 0 has no field.
+                // Remove a TTL of at most 1 s. Its value depends on timing, and the field is missing if the value is 0.
                 Some(..=1) => format!("{done}{}", &rest[1..]),
-                // All other TTLs of the tests have many minutes.
+                // The tests' other TTLs are 1000 s or 2000 s, so round up to those.
                 ttl => format!("{done}{begin}{}{rest}", ttl.map_or(0, |ttl| (ttl + 999) / 1000)),
             }
         });

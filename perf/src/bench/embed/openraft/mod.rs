@@ -28,7 +28,9 @@ type Raft = openraft::Raft<Types, Machine>;
 
 pub(super) struct Openraft(u64, Raft);
 
-/// How much of the log a node keeps for a follower that is behind. The other networks cannot send it a snapshot.
+/// How much of its log a node keeps for a slow follower.
+///
+/// The limits are high, because the contenders `tonic` and `bare raft` cannot send snapshots.
 const KEPT_ENTRIES_MAX: u64 = 20_000;
 const KEPT_BYTES_MAX: u64 = 256 << 20;
 
