@@ -52,6 +52,21 @@ fn publish(id: u8, name: &str) -> Vec<u8> {
 }
 
 #[test]
+fn the_storage_version_changes_only_with_a_migration() {
+    for (from, to) in [(5, 6), (5, 7), (6, 7), (7, 6), (6, 5)] {
+        let dir = tempfile::tempdir().unwrap();
+        let state = open(dir.path());
+        let [from, to] = [from, to].map(ClusterVersion::of_minor);
+        for (index, release) in [(1, from), (2, to)] {
+            apply(&state, index, &version(&release.to_string()), false).unwrap();
+            assert_eq!(state.cluster().storage_version(), Some(from), "{from} to {to}");
+        }
+        state.migrate(Some(to));
+        assert_eq!(state.cluster().storage_version(), Some(to), "{from} to {to}");
+    }
+}
+
+#[test]
 fn the_cluster_is_the_same_in_memory_after_a_restart_and_after_a_snapshot() {
     let [dir, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let state = open(dir.path());

@@ -48,9 +48,12 @@ impl Cluster {
         ClusterVersion::parse(self.downgrade.as_ref()?)
     }
 
-    /// Returns the oldest release that can start on this directory.
+    /// Returns the release that this directory is fit for.
+    ///
+    /// A file that names no version is one of 3.5 or older, also if the cluster is newer. It waits for its migration then.
     pub(crate) fn storage_version(&self) -> Option<ClusterVersion> {
-        self.stored_version.or_else(|| self.decided_version())
+        let unnamed = |version: ClusterVersion| version.min(ClusterVersion::of_minor(5));
+        self.stored_version.or_else(|| self.decided_version().map(unnamed))
     }
 
     /// Returns whether the file names another version than it should in this cluster.

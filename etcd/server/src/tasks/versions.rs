@@ -165,9 +165,11 @@ async fn migrate(member: &Member) {
             node.snapshot_now();
         }
         if cluster.needs_migration() && member.read().await.is_ok() {
-            let applied = node.status().applied;
+            // The status can still lack the entry of the version in `applied`, but never in `commit`.
+            let commit = node.status().commit;
+            node.wait_for(|status| status.applied >= commit).await;
             node.snapshot_now();
-            node.wait_for(|status| status.snapshot_index >= applied).await;
+            node.wait_for(|status| status.snapshot_index >= commit).await;
             let (server, version) = (member.server.clone(), cluster.version);
             // After an error of the disk, the next commit ends the member.
             let migrated = run_blocking(move || server.node.machine().migrate(version)).await;

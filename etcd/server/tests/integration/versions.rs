@@ -132,9 +132,12 @@ fn the_version_rises_with_the_members_of_etcd() {
     for (release, leader) in [("3.6", 0), ("3.7", 1)] {
         swap(&mut sites[1], Etcd(release));
         lead(&sites, leader);
-        sites.iter().for_each(|site| wait_for_storage(site, release));
+        wait_for_storage(&sites[0], release);
+        // raftwire takes such a snapshot by itself, before it reports the new version.
+        let mut files = std::fs::read_dir(sites[0].data_dir().join("member/snap")).unwrap();
+        assert!(files.any(|file| file.unwrap().path().extension().is_some_and(|it| it == "snap")));
+        wait_for_storage(&sites[1], release);
     }
-    // raftwire has taken such a snapshot by itself.
     swap(&mut sites[0], Etcd("3.7"));
 }
 
