@@ -1,14 +1,15 @@
-//! Simulates three members and a partition with turmoil. A run repeats exactly from its seed.
+//! Simulates three members, a partition and snapshots with turmoil. A run repeats exactly from its seed.
 //!
-//! Run it with `cargo run --example simulation`. The transport needs two things for that: a [`Dial`] that uses the
-//! simulated network, and a loop that passes it the accepted connections. Snapshots use real threads, so a run with
-//! snapshots does not repeat exactly.
+//! Run it with `cargo run --example simulation`. The transport needs three things for that: a [`Dial`] that uses the
+//! simulated network, a loop that passes it the accepted connections, and snapshots that use no threads.
 
-use raftwire::raftpb::{Message, MessageType};
+use raftwire::raftpb::{Message, MessageType, Snapshot};
 use raftwire::transport::{
-    BoxSocket, Dial, DialFuture, Event, MessageHandler, PeerUrl, Transport, TransportConfig,
+    BoxSocket, Dial, DialFuture, Event, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader,
+    Transport, TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
+use std::io::{self, Read};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -16,6 +17,8 @@ use turmoil::net::{TcpListener, TcpStream};
 
 /// What has happened: the simulated time, the member, and a text.
 type Line = (Duration, MemberId, String);
+
+const DATABASE_BYTES: u64 = 600_000;
 
 struct SimulatedDial;
 
@@ -36,8 +39,21 @@ impl Diary {
 }
 
 impl MessageHandler<Message> for Diary {
-    fn message(&self, from: MemberId, _: Message) {
-        self.write(format!("heartbeat from {from}"));
+    fn message(&self, from: MemberId, message: Message) {
+        if message.message_type == MessageType::HEARTBEAT {
+            self.write(format!("heartbeat from {from}"));
+        }
+    }
+
+    fn save_snapshot(
+        &self,
+        from: MemberId,
+        _: &Message,
+        database: &mut SnapshotReader,
+    ) -> io::Result<()> {
+        let bytes = io::copy(database, &mut io::sink())?;
+        self.write(format!("saved {bytes} bytes from {from}"));
+        Ok(())
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -47,10 +63,11 @@ impl MessageHandler<Message> for Diary {
     }
 }
 
-/// Runs a member that sends heartbeats to the two others.
+/// Runs a member that sends heartbeats to the two others. Member 2 also sends snapshots to member 1.
 async fn member(id: MemberId, lines: mpsc::Sender<Line>) -> turmoil::Result {
     let mut config = TransportConfig::new(id, ClusterId(7));
     config.dial = Some(Arc::new(SimulatedDial));
+    config.snapshot_limits.uses_threads = false;
     let transport = Transport::new(config)?;
     transport.start(Arc::new(Diary(id, lines)), &Handle::current())?;
     let peers: Vec<_> = (1..=3).map(MemberId).filter(|peer| *peer != id).collect();
@@ -68,6 +85,18 @@ async fn member(id: MemberId, lines: mpsc::Sender<Line>) -> turmoil::Result {
         for &to in &peers {
             let message_type = MessageType::HEARTBEAT;
             let _ = transport.send(&Message { message_type, from: id, to, ..Message::default() });
+        }
+        if id == MemberId(2) {
+            let (to, snapshot) = (MemberId(1), Some(Box::new(Snapshot::default())));
+            let message = Message {
+                message_type: MessageType::SNAP,
+                from: id,
+                to,
+                snapshot,
+                ..Message::default()
+            };
+            let database = SnapshotBody::new(io::repeat(7).take(DATABASE_BYTES), DATABASE_BYTES);
+            let _ = transport.send_snapshot(&message, database);
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
@@ -102,11 +131,13 @@ fn main() -> turmoil::Result {
             println!("{:>6.3} s: {text}", time.as_secs_f64());
         }
     }
-    let hears_in = |seconds: std::ops::Range<u64>| {
-        let mut within = lines.iter().filter(|(time, ..)| seconds.contains(&time.as_secs()));
-        within.any(|(_, id, text)| *id == MemberId(1) && text.starts_with("heartbeat"))
-    };
-    assert_eq!([0..5, 6..15, 20..25].map(hears_in), [true, false, true]);
+    for what in ["heartbeat".to_owned(), format!("saved {DATABASE_BYTES} bytes")] {
+        let happens_in = |seconds: std::ops::Range<u64>| {
+            let mut within = lines.iter().filter(|(time, ..)| seconds.contains(&time.as_secs()));
+            within.any(|(_, id, text)| *id == MemberId(1) && text.starts_with(&what))
+        };
+        assert_eq!([0..5, 6..15, 20..25].map(happens_in), [true, false, true], "{what}");
+    }
     assert!(lines == simulate(1)?, "the same seed gives another run");
     assert!(lines != simulate(2)?, "another seed gives the same run");
     println!("seed 1 gives the same {} events again", lines.len());

@@ -258,6 +258,12 @@ pub struct SnapshotLimits {
     /// Each part has a checksum, and a snapshot [continues](Timeouts::resume) after a broken connection. The sender
     /// keeps up to 8 MiB of it in memory. Otherwise a snapshot is one request, as it always is to etcd.
     pub sends_parts: bool,
+    /// Whether other threads read the body of a snapshot and save a received one. True by default.
+    ///
+    /// Turn it off in a simulation, so that a run repeats exactly. The reader of a body and
+    /// [`save_snapshot`](super::MessageHandler::save_snapshot) then run on the transport's thread, and must not wait for a
+    /// task. The handler gets a database only once all of it is in memory, so `message_bytes_max` limits that too.
+    pub uses_threads: bool,
 }
 
 impl Default for SnapshotLimits {
@@ -270,6 +276,7 @@ impl Default for SnapshotLimits {
             database_bytes_max: u64::MAX,
             bytes_per_second: None,
             sends_parts: true,
+            uses_threads: true,
         }
     }
 }

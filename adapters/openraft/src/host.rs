@@ -63,7 +63,7 @@ impl Host {
     ///
     /// # Errors
     ///
-    /// A setting is invalid, `urls` is empty, or the call is made outside of a runtime.
+    /// A setting is invalid, `urls` is empty, `snapshot_limits.uses_threads` is off, or the call is made outside of a runtime.
     pub fn start(
         mut config: TransportConfig,
         listener: TcpListener,
@@ -71,6 +71,11 @@ impl Host {
         if config.id == member_id(u64::MAX) {
             return Err(TransportError::Config(
                 "node u64::MAX and member 0 are reserved: use member_id of another node",
+            ));
+        }
+        if !config.snapshot_limits.uses_threads {
+            return Err(TransportError::Config(
+                "leave uses_threads on: a thread waits while openraft installs a snapshot",
             ));
         }
         let no_url = TransportError::Config("set urls, so that a new node can answer its leader");

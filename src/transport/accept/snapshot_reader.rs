@@ -43,7 +43,8 @@ pub struct SnapshotReader {
     pub(super) reads_are_large: bool,
     pub(super) counters: Arc<SnapshotCounters>,
     pub(super) timeout: BodyTimeout,
-    pub(super) runtime: Handle,
+    /// The runtime that reads the socket. It is `None` once `piece` has all the rest of the database.
+    pub(super) runtime: Option<Handle>,
     /// Resolves when nobody waits for the snapshot anymore.
     pub(super) canceled: oneshot::Receiver<()>,
 }
@@ -91,6 +92,20 @@ impl SnapshotReader {
         Ok(bytes)
     }
 
+    /// Receives the rest of the database into memory, so that no read has to wait.
+    pub(super) async fn receive_all(&mut self, bytes_max: u64) -> io::Result<()> {
+        let Self { socket, unparsed, body, timeout, piece, .. } = self;
+        let mut body = BodyReader { socket, unparsed, body, timeout };
+        while piece.len() as u64 <= bytes_max.min(self.bytes_left_max) {
+            let Some(next) = body.next().await.map_err(io_error)? else {
+                self.runtime = None;
+                return Ok(());
+            };
+            piece.unsplit(next);
+        }
+        Err(too_large())
+    }
+
     /// Reads and drops what is left.
     pub(super) fn finish(&mut self) -> io::Result<()> {
         io::copy(self, &mut io::sink()).map(drop)
@@ -108,7 +123,9 @@ impl Drop for Temporary {
 
 impl BufRead for SnapshotReader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        if self.piece.is_empty() {
+        if self.piece.is_empty()
+            && let Some(runtime) = &self.runtime
+        {
             // Free the buffer, so that the next read can use it again.
             self.piece = BytesMut::new();
             let is_large = self.body.payload_left() > 2 * READ_BYTES as u64;
@@ -119,7 +136,7 @@ impl BufRead for SnapshotReader {
             if is_large {
                 self.unparsed.reserve(READ_BYTES);
             }
-            let Self { socket, unparsed, body, timeout, runtime, canceled, .. } = self;
+            let Self { socket, unparsed, body, timeout, canceled, .. } = self;
             let mut body = BodyReader { socket, unparsed, body, timeout };
             let next = runtime.block_on(async {
                 let mut next = pin!(body.next());
@@ -132,8 +149,7 @@ impl BufRead for SnapshotReader {
             self.piece = next.map_err(io_error)?.unwrap_or_default();
         }
         if self.piece.len() as u64 > self.bytes_left_max {
-            let text = "the database is larger than this member allows";
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
+            return Err(too_large());
         }
         Ok(&self.piece)
     }
@@ -151,6 +167,10 @@ impl Read for SnapshotReader {
         self.consume(len);
         Ok(len)
     }
+}
+
+fn too_large() -> io::Error {
+    io::Error::new(io::ErrorKind::FileTooLarge, "the database is larger than this member allows")
 }
 
 fn io_error(error: ConnectionError) -> io::Error {

@@ -144,7 +144,7 @@ fn undecodable(text: &str) -> HttpResponse {
     HttpResponse::error(400, &format!("failed to decode raft message ({text})"))
 }
 
-/// Passes the database to the handler, on a thread that may block. The error is the response.
+/// Passes the database to the handler. The error is the response.
 async fn save_database<M: TransportMessage>(
     context: &TaskContext<M>,
     from: MemberId,
@@ -156,30 +156,40 @@ async fn save_database<M: TransportMessage>(
 ) -> Result<M, HttpResponse> {
     // Dropped when this task ends, so that the reader returns an error.
     let (_waiting, canceled) = oneshot::channel();
+    let limits = &context.config.snapshot_limits;
     let mut reader = SnapshotReader {
         group,
         socket: std::mem::replace(socket, Box::new(tokio::io::empty())),
         unparsed: std::mem::take(unparsed),
         body: std::mem::replace(body, Body::until_close()),
         piece,
-        bytes_left_max: context.config.snapshot_limits.database_bytes_max,
+        bytes_left_max: limits.database_bytes_max,
         reads_are_large: false,
         counters: counters.clone(),
         timeout: BodyTimeout::new(timeout),
-        runtime: Handle::current(),
+        runtime: Some(Handle::current()),
         canceled,
     };
+    let received = match limits.uses_threads {
+        true => Ok(()),
+        false => reader.receive_all(limits.message_bytes_max).await,
+    };
     let handler = Arc::clone(&context.handler);
-    let saving = spawn_blocking(move || {
-        let save = || handler.save_snapshot(from, &message, &mut reader);
-        let saved = catch_unwind(AssertUnwindSafe(save));
-        let saved = saved.unwrap_or_else(|_| Err(io::Error::other("the handler panicked")));
+    let saving = move || {
+        let saved = received.and_then(|()| {
+            let save = || handler.save_snapshot(from, &message, &mut reader);
+            let saved = catch_unwind(AssertUnwindSafe(save));
+            saved.unwrap_or_else(|_| Err(io::Error::other("the handler panicked")))
+        });
         (saved.and_then(|()| reader.finish()), message, reader)
-    });
+    };
     let failed = |error: io::Error| {
         HttpResponse::error(500, &format!("failed to save KV snapshot ({error})"))
     };
-    let (saved, message, reader) = saving.await.map_err(|error| failed(error.into()))?;
+    let (saved, message, reader) = match limits.uses_threads {
+        true => spawn_blocking(saving).await.map_err(|error| failed(error.into()))?,
+        false => saving(),
+    };
     (*socket, *unparsed, *body) = (reader.socket, reader.unparsed, reader.body);
     saved.map_err(failed)?;
     Ok(message)

@@ -58,7 +58,14 @@ impl Dial for Link {
 }
 
 fn connect(fault: Fault, set: impl Fn(&mut TransportConfig)) -> (Member, Member, Arc<Link>) {
-    let two = Member::of(default_config(2));
+    connect_to(Member::of(default_config(2)), fault, set)
+}
+
+fn connect_to(
+    two: Member,
+    fault: Fault,
+    set: impl Fn(&mut TransportConfig),
+) -> (Member, Member, Arc<Link>) {
     let link = Arc::new(Link { to: two.transport.clone().into(), fault, passed: Arc::default() });
     let mut config = default_config(1);
     config.dial = Some(link.clone());
@@ -182,6 +189,41 @@ async fn a_body_that_fails_is_never_taken_for_whole() {
     assert!(error.to_string().contains("fewer bytes"), "{error}");
     until(|| two.recorder.databases() == [Err(ErrorKind::UnexpectedEof)]).await;
     assert_eq!(two.recorder.messages(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_threads_the_handler_gets_only_whole_databases_that_fit_in_memory() {
+    /// Fails if another thread reads it.
+    struct Bound(std::thread::ThreadId, io::Cursor<Vec<u8>>);
+
+    impl io::Read for Bound {
+        fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+            assert_eq!(std::thread::current().id(), self.0);
+            io::Read::read(&mut self.1, room)
+        }
+    }
+
+    const LIMIT: usize = 1 << 20;
+    let bound = |len| Bound(std::thread::current().id(), io::Cursor::new(database(len)));
+    for sends_parts in [true, false] {
+        let set = |config: &mut TransportConfig| {
+            let limits = &mut config.snapshot_limits;
+            (limits.uses_threads, limits.sends_parts) = (false, sends_parts);
+            limits.message_bytes_max = LIMIT as u64;
+        };
+        let mut config = default_config(2);
+        set(&mut config);
+        let (one, two, _) = connect_to(Member::of(config), Fault::None, set);
+        let error =
+            send(&one, SnapshotBody::until_end(bound(LIMIT + 1))).outcome().await.unwrap_err();
+        assert!(error.to_string().contains("larger than this member allows"), "{error}");
+        send(&one, SnapshotBody::new(bound(LIMIT / 2), LIMIT as u64)).outcome().await.unwrap_err();
+        for len in [0, LIMIT] {
+            send(&one, SnapshotBody::until_end(bound(len))).outcome().await.unwrap();
+        }
+        assert!(two.recorder.databases() == [0, LIMIT].map(|len| Ok(database(len))));
+        assert_eq!(two.recorder.messages().len(), 2);
+    }
 }
 
 #[tokio::test]

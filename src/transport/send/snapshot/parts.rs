@@ -61,12 +61,13 @@ pub(super) async fn send<M: TransportMessage>(
 ) -> Result<u64, ConnectionError> {
     let Target { context, peer, .. } = *target;
     let envelope_bytes = envelope.len() as u64;
-    let pieces = Pieces::new(Unread {
+    let unread = Unread {
         reader: Box::new(envelope.reader().chain(body.source.into_reader())),
         left: body.bytes.map(|bytes| bytes.saturating_add(envelope_bytes)),
         checksum: Some(0),
         piece_bytes: context.pacer.piece_bytes(),
-    });
+    };
+    let pieces = Pieces::new(unread, context.config.snapshot_limits.uses_threads);
     let unanswered = VecDeque::new();
     let mut sender = Sender { target, id, pieces, offset: 0, unanswered, broken_since: None };
     let mut client = Ok(client);
@@ -173,7 +174,7 @@ impl<M: TransportMessage> Sender<'_, M> {
 
     /// Writes the unanswered part at `position`.
     async fn write(
-        &self,
+        &mut self,
         client: &mut HttpClient,
         position: usize,
         url: &PeerUrl,
@@ -197,7 +198,7 @@ impl<M: TransportMessage> Sender<'_, M> {
 
     /// Waits for the response to the oldest part. The peer answers the end once it has saved the snapshot.
     async fn await_response(
-        &self,
+        &mut self,
         client: &mut HttpClient,
         is_end: bool,
     ) -> Result<ResponseHead, Failure> {
@@ -212,7 +213,11 @@ impl<M: TransportMessage> Sender<'_, M> {
     }
 
     /// Reads the rest of a response, and checks that the peer has accepted the part.
-    async fn check(&self, client: &mut HttpClient, response: &ResponseHead) -> Result<(), Failure> {
+    async fn check(
+        &mut self,
+        client: &mut HttpClient,
+        response: &ResponseHead,
+    ) -> Result<(), Failure> {
         let (text, _) = client.text(response, self.target.context.config.timeouts.head).await;
         let is_from_peer = response.headers.get(SNAPSHOT).is_some();
         match (is_from_peer, check_post_response(response.status, &text)) {

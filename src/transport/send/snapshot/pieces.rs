@@ -3,8 +3,9 @@
 use crate::transport::ConnectionError;
 use std::future::Future;
 use std::io::{self, Read};
+use std::mem::{replace, take};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
 /// The next bytes of a body. An empty piece is its end.
@@ -46,27 +47,53 @@ impl Unread {
 
 /// The pieces of a body.
 pub(super) struct Pieces {
-    reading: JoinHandle<io::Result<(Unread, Piece)>>,
+    next: Next,
     /// The memory of a written piece, to read the next one into.
     pub(super) spare: Vec<u8>,
 }
 
+enum Next {
+    /// A thread reads the next piece.
+    Reading(JoinHandle<io::Result<(Unread, Piece)>>),
+    /// The task reads it when it is asked for.
+    Unread(Unread),
+    Ended,
+}
+
 impl Pieces {
-    pub(super) fn new(unread: Unread) -> Self {
-        Self { reading: spawn_blocking(|| unread.read(Vec::new())), spare: Vec::new() }
+    pub(super) fn new(unread: Unread, uses_threads: bool) -> Self {
+        let next = match uses_threads {
+            true => Next::Reading(spawn_blocking(|| unread.read(Vec::new()))),
+            false => Next::Unread(unread),
+        };
+        Self { next, spare: Vec::new() }
     }
 
-    /// Returns the next piece. Do not call this again after the end or an error.
+    /// Returns the next piece. After the end or an error, this fails.
     pub(super) fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Piece, ConnectionError>> {
-        let read = ready!(Pin::new(&mut self.reading).poll(cx)).map_err(failed_task)?;
+        let (read, uses_threads) = match replace(&mut self.next, Next::Ended) {
+            Next::Reading(mut reading) => {
+                let Poll::Ready(read) = Pin::new(&mut reading).poll(cx) else {
+                    self.next = Next::Reading(reading);
+                    return Poll::Pending;
+                };
+                (read.map_err(failed_task)?, true)
+            }
+            Next::Unread(unread) => (unread.read(take(&mut self.spare)), false),
+            Next::Ended => return Poll::Ready(Err(ConnectionError::Stopped)),
+        };
         let (unread, piece) = read.map_err(ConnectionError::Snapshot)?;
-        if !piece.bytes.is_empty() {
-            let spare = std::mem::take(&mut self.spare);
-            self.reading = spawn_blocking(|| unread.read(spare));
-        }
+        self.next = match (piece.bytes.is_empty(), uses_threads) {
+            (true, _) => Next::Ended,
+            (false, true) => {
+                let spare = take(&mut self.spare);
+                Next::Reading(spawn_blocking(|| unread.read(spare)))
+            }
+            (false, false) => Next::Unread(unread),
+        };
         Poll::Ready(Ok(piece))
     }
 }

@@ -59,7 +59,8 @@ pub(super) async fn send<M: TransportMessage>(
     let config = &context.config;
     let client = HttpClient::dial(context, peer, url).await?;
     let progress = ProgressTimeout::new(config.timeouts.write);
-    let mut request = RequestWriter { client, progress, pacer: &context.pacer };
+    let uses_threads = config.snapshot_limits.uses_threads;
+    let mut request = RequestWriter { client, progress, pacer: &context.pacer, uses_threads };
     let head = snapshot_head(&context.identity, (peer.id, group), url);
     let written = request.write_all(head, envelope, body).await;
     // The peer may refuse the request early, and then closes the connection.
@@ -85,6 +86,7 @@ struct RequestWriter<'a> {
     client: HttpClient,
     progress: ProgressTimeout,
     pacer: &'a Pacer,
+    uses_threads: bool,
 }
 
 impl RequestWriter<'_> {
@@ -109,7 +111,9 @@ impl RequestWriter<'_> {
             self.write(&mut format!("{bytes:x}\r\n").as_bytes()).await?;
         }
         let bytes = match (body.source, body.bytes) {
-            (Source::File(file), Some(bytes)) if self.pacer.rate().is_none() => {
+            (Source::File(file), Some(bytes))
+                if self.uses_threads && self.pacer.rate().is_none() =>
+            {
                 self.write_file(file, bytes).await.map(|()| bytes)?
             }
             (source, bytes) => self.write_from(source.into_reader(), bytes).await?,
@@ -157,7 +161,8 @@ impl RequestWriter<'_> {
         left: Option<u64>,
     ) -> Result<u64, ConnectionError> {
         let piece_bytes = self.pacer.piece_bytes();
-        let mut pieces = Pieces::new(Unread { reader, left, checksum: None, piece_bytes });
+        let unread = Unread { reader, left, checksum: None, piece_bytes };
+        let mut pieces = Pieces::new(unread, self.uses_threads);
         let mut written = 0;
         loop {
             let piece = poll_fn(|cx| match pieces.poll_next(cx) {
