@@ -3,6 +3,7 @@
 //! Source: etcd `server/etcdserver/version/monitor.go`.
 
 use super::publish::{self, Form};
+use crate::error::Error;
 use crate::member::{Member, propose, run_blocking};
 use crate::peer::{Claim, Others};
 use crate::state::{ClusterVersion, ClusterVersionSetRequest, Operation, Proposal};
@@ -164,12 +165,7 @@ async fn migrate(member: &Member) {
         if has_changed && !cluster.needs_migration() {
             node.snapshot_now();
         }
-        if cluster.needs_migration() && member.read().await.is_ok() {
-            // The status can still lack the entry of the version in `applied`, but never in `commit`.
-            let commit = node.status().commit;
-            node.wait_for(|status| status.applied >= commit).await;
-            node.snapshot_now();
-            node.wait_for(|status| status.snapshot_index >= commit).await;
+        if cluster.needs_migration() && take_snapshot(member).await.is_ok() {
             let (server, version) = (member.server.clone(), cluster.version);
             // After an error of the disk, the next commit ends the member.
             let migrated = run_blocking(move || server.node.machine().migrate(version)).await;
@@ -183,6 +179,18 @@ async fn migrate(member: &Member) {
         }
         sleep(PERIOD).await;
     }
+}
+
+/// Waits until this member has a snapshot of all entries that were committed before the call.
+async fn take_snapshot(member: &Member) -> Result<(), Error> {
+    let node = &member.server.node;
+    member.read().await?;
+    // The status can lack these entries in `applied`, but never in `commit`. A second read waits until `commit` is applied.
+    let commit = node.status().commit;
+    member.read().await?;
+    node.snapshot_now();
+    node.wait_for(|status| status.snapshot_index >= commit).await;
+    Ok(())
 }
 
 #[cfg(test)]

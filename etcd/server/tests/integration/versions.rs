@@ -3,7 +3,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::support::site::Program::{Etcd, Raftwire};
-use crate::support::site::{Program, Site, lead};
+use crate::support::site::{Program, Site, call, lead};
 use crate::support::until;
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::{
@@ -105,6 +105,29 @@ fn the_variable_pins_and_raises_the_version_and_a_downgrade_lowers_it() {
         assert_eq!(until("a refusal", || site.exit_status()).code(), Some(1));
         assert!(site.log().contains(error));
     }
+}
+
+#[test]
+fn members_migrate_while_clients_write() {
+    let sites = start([Raftwire; 3], "3.7", &[]);
+    let is_migrated = |site: &Site| site.status().storage_version == "3.6.0";
+    let request = PutRequest { key: "a".into(), ..Default::default() };
+    std::thread::scope(|scope| {
+        for site in &sites {
+            scope.spawn(|| {
+                let client = site.client();
+                until("all have migrated", || {
+                    (0..20).for_each(|_| drop(call::<()>(&client, "KV/Put", request.clone())));
+                    sites.iter().all(is_migrated).then_some(())
+                });
+            });
+        }
+        // The answer is an error if an earlier attempt has taken effect.
+        until("the downgrade begins", || {
+            let _ = downgrade(&sites[0], DowngradeAction::Enable, "3.6");
+            (sites[0].versions()?["etcdcluster"] == "3.6.0").then_some(())
+        });
+    });
 }
 
 #[test]
