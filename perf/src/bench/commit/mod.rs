@@ -80,8 +80,8 @@ pub(super) fn measure(
 fn ours() -> Result<[Contender; 2], BenchError> {
     let program =
         std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
-    let settings = "its member in its default configuration; values are proposed by tasks on the \
-     leader's thread";
+    let settings = "its member in its default configuration, but with longer timeouts; values are \
+     proposed by tasks on the leader's thread";
     let traced = "as raftwire, but members record when they did what with sampled entries";
     Ok([(OURS, settings), (TRACED, traced)].map(|(name, settings)| Contender {
         about: About::new(name, env!("CARGO_PKG_VERSION"), settings),
