@@ -132,8 +132,9 @@ fn strangers_cost_little_and_get_nothing() {
         thread::sleep(Duration::from_millis(1));
     }
     let hello = client_hello(&tls, &two.driver);
-    one.inbox.events.lock().unwrap().clear();
     let (live, cpu, start) = (ALLOCATOR.live_bytes(), one.cpu_time(), Instant::now());
+    // `cpu_time` has run on the member's thread, so the open streams have reported their events.
+    one.inbox.events.lock().unwrap().clear();
 
     let request = b"GET /raft/stream/msgapp/2 HTTP/1.1\r\nX-Raft-To: 1\r\n\r\n";
     let huge = [&[0x16, 3, 1, 0x3f, 0xff, 1, 0, 0xff, 0xf0][..], &[7; 8 << 10]].concat();

@@ -41,7 +41,8 @@ async fn exchange_everything(tls: &Tls) {
     file.rewind().unwrap();
     one.transport.send_snapshot(&snapshot(9, 10), SnapshotBody::file(file).unwrap()).unwrap();
     let probing = async {
-        while one.recorder.snapshots().is_empty() || one.peer(2).probes.round_trip.is_none() {
+        // `snapshots` empties its list, so it comes last.
+        while one.peer(2).probes.round_trip.is_none() || one.recorder.snapshots().is_empty() {
             sleep(ms(1)).await;
         }
     };
@@ -49,6 +50,8 @@ async fn exchange_everything(tls: &Tls) {
     assert!(two.recorder.databases() == [Ok(database)]);
     for member in &members {
         assert_eq!(member.recorder.events("ended"), [""; 0]);
+    }
+    for member in &members {
         member.transport.stop().await;
         assert_eq!(member.recorder.losses(), []);
     }

@@ -1,7 +1,7 @@
 //! etcd's three checks of hashes, which an operator turns on: at the start, periodic, and after compactions.
 //!
 //! The last two raise the alarm CORRUPT, which stops the whole cluster. The log has etcd's texts. Unlike
-//! etcd, no check blames a member that has the data of the majority.
+//! etcd, no check blames a member that has the data of the majority, if the hashes of a majority can be compared.
 
 use super::tally::{Tally, comparable, has_keys};
 use crate::config::values::upkeep::gates::Gate;

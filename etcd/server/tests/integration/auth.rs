@@ -154,7 +154,8 @@ fn etcd_and_the_member_share_users_and_tokens() {
             assert_eq!(put(&ann, "a", 0), Ok(()), "{release}");
             assert_eq!(put(&ann, "b", 0), refusal("permission denied"), "{release}");
             let root = with(first, &token(first, "root"));
-            assert_eq!([count(&root, "a"), count(&root, "b")], [Some(1), Some(0)], "{release}");
+            let counts = ["a", "b"].map(|key| until("a read", || count(&root, key)));
+            assert_eq!(counts, [1, 0], "{release}");
         }
     }
 }

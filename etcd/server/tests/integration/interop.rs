@@ -187,7 +187,7 @@ fn etcd_opens_the_logs_of_members_and_they_continue() {
             let value = "v".repeat(number * 7 % 3000);
             cluster.put(leader, &format!("key-{}", number % 40), &value);
         }
-        cluster.wait(cluster.server(leader).delete("key-1".into())).unwrap();
+        until("a deletion", || cluster.wait(cluster.server(leader).delete("key-1".into())).ok());
         cluster.change(leader, &MemberChange::Remove { id });
         let before = cluster.assert_equal();
         for id in 1..=3 {
@@ -213,6 +213,11 @@ fn etcd_opens_the_logs_of_killed_members() {
     let requests = Running::new(&cluster, load).run(|running| {
         for _ in 0..2 {
             running.await_answers(200);
+            // A kill during the first snapshot would leave a file without a record.
+            for id in 1..=3 {
+                let log = || fs::read_to_string(cluster.log(id)).ok();
+                until("a snapshot", || log()?.contains("saved snapshot").then_some(()));
+            }
             for id in 1..=3 {
                 cluster.kill(id);
             }
@@ -248,6 +253,8 @@ fn both_repair_a_torn_record_alike() {
         cluster.put(leader, &format!("key-{number}"), &"v".repeat(6000));
     }
     cluster.assert_equal();
+    // Tear the log of the current leader. A follower would end, because it has acknowledged the lost entry.
+    let leader = cluster.leader();
     cluster.stop_member(leader);
     let stopped = member(&cluster, leader);
     let (whole, _) = summarize(copy_of(&stopped).path());

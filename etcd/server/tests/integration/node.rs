@@ -104,9 +104,17 @@ fn key(number: usize) -> Bytes {
     format!("key-{number}").into()
 }
 
+/// Keeps member 1 the leader on a busy machine, so that no put has to be repeated.
+fn steady(config: &mut NodeConfig) {
+    match config.id.0 {
+        1 => config.check_quorum = false,
+        _ => config.election_ticks = 1_000_000,
+    }
+}
+
 #[tokio::test]
 async fn three_members_agree() {
-    let cluster = Cluster::start(3, |_| {}).await;
+    let cluster = Cluster::start(3, steady).await;
     let leader = cluster.leader().await;
     for number in 0..20 {
         leader.put(key(number % 10), vec![7; 256].into()).await.unwrap();
@@ -126,6 +134,7 @@ async fn three_members_agree() {
 #[tokio::test]
 async fn restarts_with_the_data_on_disk() {
     let small = |config: &mut NodeConfig| {
+        steady(config);
         config.snapshot_entries = 50;
         config.catch_up_entries = 10;
     };
@@ -136,7 +145,8 @@ async fn restarts_with_the_data_on_disk() {
     }
     let before = cluster.settled().await;
     let cluster = cluster.restart(small).await;
-    cluster.leader().await;
+    // A read waits for the first entry of the new leader.
+    cluster.leader().await.read().await.unwrap();
     let after = cluster.settled().await;
     for (before, after) in before.iter().zip(&after) {
         assert_eq!((before.hash, before.keys, before.versions), (after.hash, after.keys, 180));
@@ -162,8 +172,13 @@ async fn a_disk_error_ends_the_member() {
         let cluster = Cluster { servers, dirs };
         until(|| (cluster.servers[0].node.open_streams() == 8).then_some(())).await;
         cluster.servers[0].node.campaign();
-        let leader = cluster.leader().await;
-        assert_eq!(leader.node.status().id, MemberId(1));
+        let leader = &cluster.servers[0];
+        // Another member may have won an election before this one has started.
+        until(|| {
+            leader.node.transfer_leader(MemberId(1));
+            (leader.node.status().role == Role::Leader).then_some(())
+        })
+        .await;
         leader.put("before".into(), "x".into()).await.unwrap();
         // The database has nothing to write after this commit, so the fault hits the log.
         leader.node.machine().store().commit().unwrap();

@@ -83,7 +83,12 @@ async fn cluster_goes_on(tls: Option<Tls>) {
     until(|| members.iter().all(|it| it.node.open_streams() == 8).then_some(())).await;
     members[0].node.campaign();
     let is_leader = || members[0].node.status().role == Role::Leader;
-    until(|| is_leader().then_some(())).await;
+    // Another member may have won an election before this one has started.
+    until(|| {
+        members[0].node.transfer_leader(raftwire::MemberId(1));
+        is_leader().then_some(())
+    })
+    .await;
 
     let puts = async || {
         let (start, mut count) = (Instant::now(), 0);

@@ -1,6 +1,7 @@
 //! Snapshots, restarts, and members that cannot start.
 
 use crate::support::local::LocalCluster;
+use crate::support::until;
 use raftwire_consensus::NodeConfig;
 use std::process::Command;
 
@@ -14,6 +15,7 @@ fn a_slow_follower_catches_up_by_snapshot() {
     let cluster = LocalCluster::start(few_entries);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put_many(leader, 0, 10);
+    cluster.assert_equal();
     let last_index = cluster.status(follower).last_index;
     cluster.stop_member(follower);
     cluster.put_many(leader, 10, 200);
@@ -41,7 +43,7 @@ fn a_cluster_restarts_from_snapshots_and_logs() {
     let cluster = LocalCluster::start(few_entries);
     let leader = cluster.leader();
     cluster.put_many(leader, 0, 150);
-    cluster.wait(cluster.server(leader).delete("key-3".into())).unwrap();
+    until("a deletion", || cluster.wait(cluster.server(leader).delete("key-3".into())).ok());
     let before = cluster.assert_equal();
     (1..=3).for_each(|id| cluster.stop_member(id));
     for id in 1..=3 {
@@ -61,7 +63,7 @@ fn a_cluster_restarts_from_snapshots_and_logs() {
 
 #[test]
 fn a_member_names_the_entries_that_its_log_lost() {
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = LocalCluster::start_steady();
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put(leader, "before", "x");
     cluster.assert_equal();

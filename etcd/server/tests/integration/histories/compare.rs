@@ -100,6 +100,10 @@ impl Cluster {
         if compaction("scheduledCompactRev") != compacted {
             return None;
         }
+        // If its first attempt fails, etcd writes this record 4 s later.
+        if self.release >= "3.6" && !records.contains_key(&key("meta", "storageVersion")) {
+            return None;
+        }
         if self.release == "3.4" {
             normalize_3_4(&mut records, compacted.as_deref().unwrap_or_default());
         }

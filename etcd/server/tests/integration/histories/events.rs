@@ -165,17 +165,19 @@ impl History {
             self.change_member(ADD, &request);
             self.id_of(&url)
         });
-        let (leader, next) = (self.cluster.settle(), (old + 1) % 3);
+        self.cluster.settle();
         self.cluster.members.push(new);
         self.cluster.start_member(3);
         until("the learner is promoted", || {
             self.cluster.members[3].assert_alive();
+            let leader =
+                (0..3).find(|at| self.cluster.status(*at).is_some_and(|it| it.is_leader()))?;
             self.send(leader, ROOT, PROMOTE, &MemberIdRequest { id });
             let listed = self.cluster.ask(leader, ROOT, LIST, &MemberListRequest::default());
             let MembersResponse { members, .. } = listed.ok()?;
             members.iter().all(|member| !member.is_learner).then_some(())
         });
-        self.cluster.lead(next);
+        self.cluster.lead((old + 1) % 3);
         // The old member runs until the others have removed it.
         let _old = self.cluster.members.remove(old);
         self.remove_member(&old_url);

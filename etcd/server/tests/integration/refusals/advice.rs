@@ -94,6 +94,11 @@ fn a_removed_founder_does_not_found_the_cluster_again() {
         first.ask::<_, MembersResponse>("/etcdserverpb.Cluster/MemberRemove", remove, ANSWER);
         (started_members(&cluster).len() == 2).then_some(())
     });
+    until("the second member has removed it too", || {
+        let (path, request) =
+            ("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true });
+        cluster.process(2)?.ask::<_, MembersResponse>(path, request, ANSWER)?.ok()
+    });
     let dir = tempfile::tempdir().unwrap();
     let founders: Vec<_> =
         members.iter().map(|it| format!("{}={}", it.name, it.peer_urls[0])).collect();

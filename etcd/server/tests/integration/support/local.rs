@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 pub(crate) struct LocalCluster {
     // This is dropped before the directory, because the members write to it.
@@ -43,6 +44,17 @@ impl LocalCluster {
         };
         (1..=3).for_each(|id| cluster.start_member(id));
         cluster.leader();
+        cluster
+    }
+
+    /// Starts three members. Member 1 leads, also on a busy machine. Only member 2 starts elections.
+    pub(crate) fn start_steady() -> Self {
+        let cluster = Self::start(|config| {
+            if config.id.0 != 2 {
+                config.election_ticks = 1_000_000;
+            }
+        });
+        cluster.transfer(1);
         cluster
     }
 
@@ -123,7 +135,9 @@ impl LocalCluster {
     /// Waits until a member has ended by itself. Returns the error.
     pub(crate) fn ended(&self, id: u64) -> Arc<NodeError> {
         let server = self.server(id);
-        let error = self.wait(server.node.ended()).expect("an error ended the member");
+        let ended =
+            self.wait(async { timeout(Duration::from_secs(60), server.node.ended()).await });
+        let error = ended.expect("the member ends").expect("an error ended the member");
         self.running().remove(&id);
         error
     }

@@ -66,10 +66,12 @@ impl Process {
             client: OnceLock::new(),
         };
         process.address = until("a member accepts peers", || {
+            // Look at the status first, because a member may log the line and end at once.
+            let status = process.child.lock().unwrap().try_wait().unwrap();
             if let Some(address) = process.logged("accepting members") {
                 return Some(Ok(address.parse().unwrap()));
             }
-            let status = process.child.lock().unwrap().try_wait().unwrap()?;
+            let status = status?;
             let log = std::fs::read_to_string(log).unwrap();
             Some(Err(format!("{status}: {}", log.lines().last().unwrap_or_default())))
         })?;

@@ -73,6 +73,7 @@ fn take_turns(release: &'static str) {
 
     // etcd and raftwire change places.
     restart(&mut sites[2], Signal::KILL, Etcd(release));
+    sites[0].flags.push("--snapshot-catchup-entries=1".to_owned());
     restart(&mut sites[0], Signal::KILL, Raftwire);
     write(&sites, 6);
     assert_equal(&sites);
@@ -84,11 +85,14 @@ fn take_turns(release: &'static str) {
     restart(&mut sites[1], Signal::TERM, Raftwire);
     lead(&sites, 1);
     write(&sites, 20);
+    // After an election the other member of raftwire may send it.
+    let sent = |sites: &[Site]| -> usize {
+        sites[..2].iter().map(|site| site.log().matches("sent database snapshot").count()).sum()
+    };
+    let before = sent(&sites);
     start(&mut sites[2], Etcd(release));
     assert_equal(&sites);
-    until("the snapshot is sent", || {
-        sites[1].log().contains("sent database snapshot").then_some(())
-    });
+    until("the snapshot is sent", || (sent(&sites) > before).then_some(()));
 
     // After a restart etcd has no entries before its snapshot. So it sends raftwire a snapshot.
     sites[0].end(Signal::TERM);
