@@ -174,7 +174,7 @@ impl<M: TransportMessage> Sender<'_, M> {
 
     /// Writes the unanswered part at `position`.
     async fn write(
-        &mut self,
+        &self,
         client: &mut HttpClient,
         position: usize,
         url: &PeerUrl,
@@ -198,7 +198,7 @@ impl<M: TransportMessage> Sender<'_, M> {
 
     /// Waits for the response to the oldest part. The peer answers the end once it has saved the snapshot.
     async fn await_response(
-        &mut self,
+        &self,
         client: &mut HttpClient,
         is_end: bool,
     ) -> Result<ResponseHead, Failure> {
@@ -213,11 +213,7 @@ impl<M: TransportMessage> Sender<'_, M> {
     }
 
     /// Reads the rest of a response, and checks that the peer has accepted the part.
-    async fn check(
-        &mut self,
-        client: &mut HttpClient,
-        response: &ResponseHead,
-    ) -> Result<(), Failure> {
+    async fn check(&self, client: &mut HttpClient, response: &ResponseHead) -> Result<(), Failure> {
         let (text, _) = client.text(response, self.target.context.config.timeouts.head).await;
         let is_from_peer = response.headers.get(SNAPSHOT).is_some();
         match (is_from_peer, check_post_response(response.status, &text)) {

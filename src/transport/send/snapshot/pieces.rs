@@ -1,10 +1,11 @@
-//! Reads the body of a snapshot on a thread that may block, one piece ahead of the socket.
+//! Reads the body of a snapshot in pieces. By default a thread that may block reads one piece ahead of the socket.
 
 use crate::transport::ConnectionError;
 use std::future::Future;
 use std::io::{self, Read};
 use std::mem::{replace, take};
 use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
@@ -55,8 +56,8 @@ pub(super) struct Pieces {
 enum Next {
     /// A thread reads the next piece.
     Reading(JoinHandle<io::Result<(Unread, Piece)>>),
-    /// The task reads it when it is asked for.
-    Unread(Unread),
+    /// The task reads it when it is asked for. The mutex is never locked, and only makes the reader `Sync`.
+    Unread(Mutex<Unread>),
     Ended,
 }
 
@@ -64,7 +65,7 @@ impl Pieces {
     pub(super) fn new(unread: Unread, uses_threads: bool) -> Self {
         let next = match uses_threads {
             true => Next::Reading(spawn_blocking(|| unread.read(Vec::new()))),
-            false => Next::Unread(unread),
+            false => Next::Unread(unread.into()),
         };
         Self { next, spare: Vec::new() }
     }
@@ -82,7 +83,10 @@ impl Pieces {
                 };
                 (read.map_err(failed_task)?, true)
             }
-            Next::Unread(unread) => (unread.read(take(&mut self.spare)), false),
+            Next::Unread(unread) => {
+                let unread = unread.into_inner().unwrap_or_else(PoisonError::into_inner);
+                (unread.read(take(&mut self.spare)), false)
+            }
             Next::Ended => return Poll::Ready(Err(ConnectionError::Stopped)),
         };
         let (unread, piece) = read.map_err(ConnectionError::Snapshot)?;
@@ -92,7 +96,7 @@ impl Pieces {
                 let spare = take(&mut self.spare);
                 Next::Reading(spawn_blocking(|| unread.read(spare)))
             }
-            (false, false) => Next::Unread(unread),
+            (false, false) => Next::Unread(unread.into()),
         };
         Poll::Ready(Ok(piece))
     }
