@@ -15,6 +15,9 @@ use thiserror::Error;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
+/// How often the periodic check asks for hashes, if members are at different compactions.
+const ATTEMPTS_MAX: u32 = 3;
+
 /// Why the member must not serve clients.
 #[derive(Debug, Error)]
 pub(crate) enum InitialCheckError {
@@ -77,9 +80,30 @@ pub(super) async fn run_periodic(member: &Member, others: &Others) {
     }
 }
 
+/// Returns the hash of this member and those of the others.
+///
+/// Asks again while a compaction has reached only some members. Without their votes, a check could blame a healthy one.
+async fn current_hashes(
+    member: &Member,
+    others: &Others,
+) -> Result<(HashKv, Vec<PeerHash>), Error> {
+    let mut attempts = 1;
+    loop {
+        let own = member.hash_kv(0).await?;
+        let hashes = others.hashes(own.hash_revision, member.timeout).await;
+        let tally = Tally::of_hashes(member, own, &hashes);
+        let is_unsettled = !tally.has_majority && !tally.suspects.is_empty();
+        let lacks_votes = comparable(own, &hashes).count() < answered(&hashes).count();
+        if !(is_unsettled && lacks_votes) || attempts == ATTEMPTS_MAX {
+            return Ok((own, hashes));
+        }
+        attempts += 1;
+        sleep(member.server.node.config().election_timeout()).await;
+    }
+}
+
 async fn check_current(member: &Member, others: &Others) -> Result<(), Error> {
-    let own = member.hash_kv(0).await?;
-    let hashes = others.hashes(own.hash_revision, member.timeout).await;
+    let (own, hashes) = current_hashes(member, others).await?;
     warn_of_missing(&hashes);
     // After the read, this member has applied all entries that the others had when they answered.
     member.read().await?;

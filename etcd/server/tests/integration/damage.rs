@@ -190,7 +190,7 @@ fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
     let after_compactions = Options::new()
         .flag("feature-gates", "CompactHashCheck=true")
         .flag("compact-hash-check-time", "200ms");
-    for (options, compacts) in [(periodic, false), (after_compactions, true)] {
+    for options in [periodic, after_compactions] {
         let cluster = start(options);
         assert_eq!(alarmed(&cluster), [0; 0]);
         restart_with_wrong_value(&cluster);
@@ -198,13 +198,9 @@ fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
         // Without a majority, the alarm would be about another member.
         assert_eq!(cluster.pairs(3).len(), 3);
         let alarmed = until("an alarm", || {
-            // A compaction during the periodic check would leave it without a majority.
-            if compacts {
-                let request = CompactionRequest { revision: 3, physical: false };
-                let _ = wait(
-                    healthy.call::<_, CompactionResponse>("/etcdserverpb.KV/Compact", request),
-                );
-            }
+            let request = CompactionRequest { revision: 3, physical: false };
+            let _ =
+                wait(healthy.call::<_, CompactionResponse>("/etcdserverpb.KV/Compact", request));
             Some(alarmed(&cluster)).filter(|alarmed| !alarmed.is_empty())
         });
         assert_eq!(alarmed, [damaged]);
