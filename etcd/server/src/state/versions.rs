@@ -50,7 +50,7 @@ impl Cluster {
 
     /// Returns the release that this directory is fit for.
     ///
-    /// A file that names no version is one of 3.5 or older, also if the cluster is newer. It waits for its migration then.
+    /// A file without a version counts as 3.5 at most, until it is migrated.
     pub(crate) fn storage_version(&self) -> Option<ClusterVersion> {
         let unnamed = |version: ClusterVersion| version.min(ClusterVersion::of_minor(5));
         self.stored_version.or_else(|| self.decided_version().map(unnamed))

@@ -15,6 +15,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::PathBuf;
 
 fn start<const N: usize>(programs: [Program; N], release: &str, flags: &[&str]) -> [Site; N] {
     let mut sites = Site::founders(std::array::from_fn(|at| ["a", "b", "c"][at]), flags);
@@ -47,6 +48,13 @@ fn downgrade(site: &Site, action: DowngradeAction, version: &str) -> Result<Stri
 fn wait_for_storage(site: &Site, release: &str) {
     let expected = format!("{release}.0");
     until("a migration", || (site.status().storage_version == expected).then_some(()));
+}
+
+/// Returns the newest `.snap` file. The names are in the order of terms and indexes.
+fn newest_snapshot(site: &Site) -> Option<PathBuf> {
+    let files = std::fs::read_dir(site.data_dir().join("member/snap")).unwrap();
+    let paths = files.map(|file| file.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max()
 }
 
 fn wait_for_log(site: &Site, text: &str) {
@@ -117,7 +125,9 @@ fn members_migrate_while_clients_write() {
             scope.spawn(|| {
                 let client = site.client();
                 until("all have migrated", || {
-                    (0..20).for_each(|_| drop(call::<()>(&client, "KV/Put", request.clone())));
+                    (0..20)
+                        .try_for_each(|_| call::<()>(&client, "KV/Put", request.clone()))
+                        .ok()?;
                     sites.iter().all(is_migrated).then_some(())
                 });
             });
@@ -153,12 +163,12 @@ fn the_version_rises_with_the_members_of_etcd() {
     // etcd 3.7 panics if the log after its last snapshot has an entry in the form of 3.5.
     sites[1].flags.push("--snapshot-count=1".into());
     for (release, leader) in [("3.6", 0), ("3.7", 1)] {
+        let before = newest_snapshot(&sites[0]);
         swap(&mut sites[1], Etcd(release));
         lead(&sites, leader);
         wait_for_storage(&sites[0], release);
         // raftwire takes such a snapshot by itself, before it reports the new version.
-        let mut files = std::fs::read_dir(sites[0].data_dir().join("member/snap")).unwrap();
-        assert!(files.any(|file| file.unwrap().path().extension().is_some_and(|it| it == "snap")));
+        assert!(newest_snapshot(&sites[0]) > before);
         wait_for_storage(&sites[1], release);
     }
     swap(&mut sites[0], Etcd("3.7"));

@@ -16,7 +16,6 @@ fn short_timeout(config: &mut NodeConfig) {
 fn with_pre_vote_an_isolated_member_does_not_raise_the_term() {
     let cluster = LocalCluster::start_steady();
     let (leader, follower) = (cluster.leader(), cluster.follower());
-    // Wait until the leader has streams to both followers, so that it keeps its quorum.
     cluster.put(leader, "key", "value");
     cluster.assert_equal();
     let term = cluster.status(leader).term;

@@ -35,27 +35,45 @@ impl LocalCluster {
     /// Starts three members with the ids 1 to 3, and waits for their leader. Elections are fast, but not
     /// so fast that a busy machine causes some.
     pub(crate) fn start(configure: fn(&mut NodeConfig)) -> Self {
-        let cluster = Self {
-            running: Mutex::default(),
-            links: Mutex::new(Links::new()),
-            configure,
-            driver: Driver::start().unwrap(),
-            dir: tempfile::tempdir().unwrap(),
-        };
+        let cluster = Self::new(configure);
         (1..=3).for_each(|id| cluster.start_member(id));
         cluster.leader();
         cluster
     }
 
-    /// Starts three members. Member 1 leads, also on a busy machine. Only member 2 starts elections.
+    /// Starts three members, of which member 1 leads for good, also on a busy machine.
+    ///
+    /// Only member 2 has an election timeout that ends during a test. The other two ignore its requests for votes.
     pub(crate) fn start_steady() -> Self {
-        let cluster = Self::start(|config| {
+        let cluster = Self::new(|config| {
             if config.id.0 != 2 {
                 config.election_ticks = 1_000_000;
             }
         });
-        cluster.transfer(1);
+        [1, 3].into_iter().for_each(|id| cluster.start_member(id));
+        let [first, third] = [1, 3].map(|id| cluster.server(id).node);
+        until("member 1 leads", || {
+            let can_ask = first.open_streams() == 4 && third.open_streams() == 4;
+            let role = first.status().role;
+            if can_ask && role == Role::Follower {
+                first.campaign();
+            }
+            (role == Role::Leader).then_some(())
+        });
+        cluster.leader();
+        cluster.start_member(2);
+        cluster.leader();
         cluster
+    }
+
+    fn new(configure: fn(&mut NodeConfig)) -> Self {
+        Self {
+            running: Mutex::default(),
+            links: Mutex::new(Links::new()),
+            configure,
+            driver: Driver::start().unwrap(),
+            dir: tempfile::tempdir().unwrap(),
+        }
     }
 
     pub(crate) fn links(&self) -> MutexGuard<'_, Links> {
