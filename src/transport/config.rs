@@ -243,7 +243,7 @@ pub struct SnapshotLimits {
     /// The longest `MsgSnap` that is received, in bytes and without its database. 128 MiB by default.
     ///
     /// etcd 3.4 and 3.5 put their whole v2 store into it, which can have 87 MB. Newer releases send a few
-    /// kilobytes. The memory grows as the bytes arrive.
+    /// kilobytes. The memory grows as the bytes arrive. Without [threads](Self::uses_threads), the database has this limit too.
     pub message_bytes_max: u64,
     /// The largest database that is received, in bytes. Unlimited by default, as in etcd.
     ///
@@ -348,9 +348,13 @@ pub struct Timeouts {
     /// answers before the transport needs it for a message.
     pub probe: Duration,
     /// How long a peer may take to save a snapshot after it has received all of it. 2 minutes by default.
+    ///
+    /// A connection that falls silent after the last byte was written also takes this long to fail.
     pub snapshot: Duration,
     /// How long both sides try to continue a snapshot [in parts](SnapshotLimits::sends_parts) after its connection
     /// has broken. 15 s by default. With 0 the snapshot is lost at once.
+    ///
+    /// The sender takes a silent connection for broken after four [`read`](Self::read) timeouts.
     pub resume: Duration,
     /// How long [`stop`](super::Transport::stop) may take to write all queued messages. 1 s by default. Streams
     /// that are still open then end at once.

@@ -49,8 +49,8 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     /// database is there when raft applies the snapshot. After an error, or if the database is incomplete,
     /// the peer learns that the snapshot has failed.
     ///
-    /// Unlike the other methods, this one runs on a [thread of its own](super::SnapshotLimits::uses_threads) and may
-    /// block. Several snapshots may be saved at the same time, even by the same peer.
+    /// Unlike the other methods, this one [by default](super::SnapshotLimits::uses_threads) runs on a thread of its own and
+    /// may block. Several snapshots may be saved at the same time, even by the same peer.
     ///
     /// ```
     /// # use raftwire::MemberId;

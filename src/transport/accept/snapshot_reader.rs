@@ -96,14 +96,20 @@ impl SnapshotReader {
     pub(super) async fn receive_all(&mut self, bytes_max: u64) -> io::Result<()> {
         let Self { socket, unparsed, body, timeout, piece, .. } = self;
         let mut body = BodyReader { socket, unparsed, body, timeout };
-        while piece.len() as u64 <= bytes_max.min(self.bytes_left_max) {
+        while piece.len() as u64 <= bytes_max {
+            if piece.len() as u64 > self.bytes_left_max {
+                return Err(too_large());
+            }
             let Some(next) = body.next().await.map_err(io_error)? else {
                 self.runtime = None;
                 return Ok(());
             };
             piece.unsplit(next);
         }
-        Err(too_large())
+        let text = format!(
+            "without threads a database may have {bytes_max} bytes: raise message_bytes_max"
+        );
+        Err(io::Error::new(io::ErrorKind::FileTooLarge, text))
     }
 
     /// Reads and drops what is left.

@@ -193,7 +193,7 @@ async fn a_body_that_fails_is_never_taken_for_whole() {
 
 #[tokio::test(start_paused = true)]
 async fn without_threads_the_handler_gets_only_whole_databases_that_fit_in_memory() {
-    /// Fails if another thread reads it.
+    /// Panics if another thread reads it.
     struct Bound(std::thread::ThreadId, io::Cursor<Vec<u8>>);
 
     impl io::Read for Bound {
@@ -216,8 +216,12 @@ async fn without_threads_the_handler_gets_only_whole_databases_that_fit_in_memor
         let (one, two, _) = connect_to(Member::of(config), Fault::None, set);
         let error =
             send(&one, SnapshotBody::until_end(bound(LIMIT + 1))).outcome().await.unwrap_err();
-        assert!(error.to_string().contains("larger than this member allows"), "{error}");
+        assert!(error.to_string().contains("raise message_bytes_max"), "{error}");
         send(&one, SnapshotBody::new(bound(LIMIT / 2), LIMIT as u64)).outcome().await.unwrap_err();
+        let mut panics = bound(1);
+        panics.0 = std::thread::scope(|scope| scope.spawn(|| {}).thread().id());
+        let error = send(&one, SnapshotBody::until_end(panics)).outcome().await.unwrap_err();
+        assert!(error.to_string().contains("the reader panicked"), "{error}");
         for len in [0, LIMIT] {
             send(&one, SnapshotBody::until_end(bound(len))).outcome().await.unwrap();
         }

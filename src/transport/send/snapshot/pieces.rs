@@ -4,6 +4,7 @@ use crate::transport::ConnectionError;
 use std::future::Future;
 use std::io::{self, Read};
 use std::mem::{replace, take};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -85,7 +86,8 @@ impl Pieces {
             }
             Next::Unread(unread) => {
                 let unread = unread.into_inner().unwrap_or_else(PoisonError::into_inner);
-                (unread.read(take(&mut self.spare)), false)
+                let read = catch_unwind(AssertUnwindSafe(|| unread.read(take(&mut self.spare))));
+                (read.unwrap_or_else(|_| Err(io::Error::other("the reader panicked"))), false)
             }
             Next::Ended => return Poll::Ready(Err(ConnectionError::Stopped)),
         };
