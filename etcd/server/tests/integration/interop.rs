@@ -187,7 +187,7 @@ fn etcd_opens_the_logs_of_members_and_they_continue() {
             let value = "v".repeat(number * 7 % 3000);
             cluster.put(leader, &format!("key-{}", number % 40), &value);
         }
-        until("a deletion", || cluster.wait(cluster.server(leader).delete("key-1".into())).ok());
+        cluster.delete(leader, "key-1");
         cluster.change(leader, &MemberChange::Remove { id });
         let before = cluster.assert_equal();
         for id in 1..=3 {
@@ -213,7 +213,7 @@ fn etcd_opens_the_logs_of_killed_members() {
     let requests = Running::new(&cluster, load).run(|running| {
         for _ in 0..2 {
             running.await_answers(200);
-            // A kill during the first snapshot would leave a file without a record.
+            // Wait for each member's first snapshot. An earlier kill could leave a `.snap` file that the log does not name.
             for id in 1..=3 {
                 let log = || fs::read_to_string(cluster.log(id)).ok();
                 until("a snapshot", || log()?.contains("saved snapshot").then_some(()));
@@ -253,7 +253,7 @@ fn both_repair_a_torn_record_alike() {
         cluster.put(leader, &format!("key-{number}"), &"v".repeat(6000));
     }
     cluster.assert_equal();
-    // Tear the log of the current leader. A follower would end, because it has acknowledged the lost entry.
+    // Damage the log of the current leader. A follower would exit, because it has already acknowledged the damaged entry.
     let leader = cluster.leader();
     cluster.stop_member(leader);
     let stopped = member(&cluster, leader);

@@ -2,6 +2,7 @@
 //!
 //! The tests `cluster` and `kills` use a process for each member.
 
+use crate::support::local::lead_first;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError, Role};
@@ -104,7 +105,7 @@ fn key(number: usize) -> Bytes {
     format!("key-{number}").into()
 }
 
-/// Keeps member 1 the leader on a busy machine, so that no put has to be repeated.
+/// Makes member 1 the only possible leader, so that no election fails a put.
 fn steady(config: &mut NodeConfig) {
     match config.id.0 {
         1 => config.check_quorum = false,
@@ -145,7 +146,7 @@ async fn restarts_with_the_data_on_disk() {
     }
     let before = cluster.settled().await;
     let cluster = cluster.restart(small).await;
-    // A read waits for the first entry of the new leader.
+    // The read returns once the new leader has applied its first entry.
     cluster.leader().await.read().await.unwrap();
     let after = cluster.settled().await;
     for (before, after) in before.iter().zip(&after) {
@@ -170,15 +171,8 @@ async fn a_disk_error_ends_the_member() {
             _ => os_disk(id),
         });
         let cluster = Cluster { servers, dirs };
-        until(|| (cluster.servers[0].node.open_streams() == 8).then_some(())).await;
-        cluster.servers[0].node.campaign();
+        lead_first(&cluster.servers).await;
         let leader = &cluster.servers[0];
-        // Another member may have won an election before this one has started.
-        until(|| {
-            leader.node.transfer_leader(MemberId(1));
-            (leader.node.status().role == Role::Leader).then_some(())
-        })
-        .await;
         leader.put("before".into(), "x".into()).await.unwrap();
         // The database has nothing to write after this commit, so the fault hits the log.
         leader.node.machine().store().commit().unwrap();

@@ -3,11 +3,12 @@
 
 #![cfg(target_os = "linux")]
 
+use crate::support::local::lead_first;
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::BoxSocket;
 use raftwire_consensus::{NodeConfig, Role};
 use raftwire_storage::disk::{Disk, OsDisk};
-use raftwire_testkit::servers::{CLUSTER, start_all, until};
+use raftwire_testkit::servers::{CLUSTER, start_all};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -80,15 +81,8 @@ async fn cluster_goes_on(tls: Option<Tls>) {
     let disk = |_| -> Arc<dyn Disk> { Arc::new(OsDisk::new()) };
     let members = start_all(&dirs.each_ref().map(TempDir::path), configure, disk);
     let leader: SocketAddr = leader.into_inner().unwrap().unwrap();
-    until(|| members.iter().all(|it| it.node.open_streams() == 8).then_some(())).await;
-    members[0].node.campaign();
+    lead_first(&members).await;
     let is_leader = || members[0].node.status().role == Role::Leader;
-    // Another member may have won an election before this one has started.
-    until(|| {
-        members[0].node.transfer_leader(raftwire::MemberId(1));
-        is_leader().then_some(())
-    })
-    .await;
 
     let puts = async || {
         let (start, mut count) = (Instant::now(), 0);

@@ -15,7 +15,6 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
 
 fn start<const N: usize>(programs: [Program; N], release: &str, flags: &[&str]) -> [Site; N] {
     let mut sites = Site::founders(std::array::from_fn(|at| ["a", "b", "c"][at]), flags);
@@ -48,13 +47,6 @@ fn downgrade(site: &Site, action: DowngradeAction, version: &str) -> Result<Stri
 fn wait_for_storage(site: &Site, release: &str) {
     let expected = format!("{release}.0");
     until("a migration", || (site.status().storage_version == expected).then_some(()));
-}
-
-/// Returns the newest `.snap` file. The names are in the order of terms and indexes.
-fn newest_snapshot(site: &Site) -> Option<PathBuf> {
-    let files = std::fs::read_dir(site.data_dir().join("member/snap")).unwrap();
-    let paths = files.map(|file| file.unwrap().path());
-    paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max()
 }
 
 fn wait_for_log(site: &Site, text: &str) {
@@ -132,7 +124,7 @@ fn members_migrate_while_clients_write() {
                 });
             });
         }
-        // The answer is an error if an earlier attempt has taken effect.
+        // Ignore the answer. A repeated request fails if the first one has started the downgrade.
         until("the downgrade begins", || {
             let _ = downgrade(&sites[0], DowngradeAction::Enable, "3.6");
             (sites[0].versions()?["etcdcluster"] == "3.6.0").then_some(())
@@ -163,12 +155,12 @@ fn the_version_rises_with_the_members_of_etcd() {
     // etcd 3.7 panics if the log after its last snapshot has an entry in the form of 3.5.
     sites[1].flags.push("--snapshot-count=1".into());
     for (release, leader) in [("3.6", 0), ("3.7", 1)] {
-        let before = newest_snapshot(&sites[0]);
+        let before = sites[0].snapshot_files().pop();
         swap(&mut sites[1], Etcd(release));
         lead(&sites, leader);
         wait_for_storage(&sites[0], release);
-        // raftwire takes such a snapshot by itself, before it reports the new version.
-        assert!(newest_snapshot(&sites[0]) > before);
+        // raftwire must take a new snapshot before it reports the new storage version.
+        assert!(sites[0].snapshot_files().pop() > before);
         wait_for_storage(&sites[1], release);
     }
     swap(&mut sites[0], Etcd("3.7"));

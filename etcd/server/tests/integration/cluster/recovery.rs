@@ -1,7 +1,6 @@
 //! Snapshots, restarts, and members that cannot start.
 
 use crate::support::local::LocalCluster;
-use crate::support::until;
 use raftwire_consensus::NodeConfig;
 use std::process::Command;
 
@@ -43,7 +42,7 @@ fn a_cluster_restarts_from_snapshots_and_logs() {
     let cluster = LocalCluster::start(few_entries);
     let leader = cluster.leader();
     cluster.put_many(leader, 0, 150);
-    until("a deletion", || cluster.wait(cluster.server(leader).delete("key-3".into())).ok());
+    cluster.delete(leader, "key-3");
     let before = cluster.assert_equal();
     (1..=3).for_each(|id| cluster.stop_member(id));
     for id in 1..=3 {

@@ -107,7 +107,7 @@ mod strangers {
     fn strangers_get_no_answer_and_commits_go_on() {
         let [authority, other] = [Authority::new(), Authority::new()];
         let options = options(&authority).flag("peer-crl-file", authority.revoke(&[66]).display());
-        // With etcd's default, one slow fsync causes no election.
+        // Use etcd's default election timeout, so that one slow fsync causes no election.
         let cluster = Cluster::start(options.flag("election-timeout", 1000));
         let leader = cluster.leader();
         let address = cluster.process(leader).unwrap().address;

@@ -100,7 +100,7 @@ impl Cluster {
         if compaction("scheduledCompactRev") != compacted {
             return None;
         }
-        // If its first attempt fails, etcd writes this record 4 s later.
+        // Wait until the database has its storage version. etcd writes it 4 s late if its first attempt fails.
         if self.release >= "3.6" && !records.contains_key(&key("meta", "storageVersion")) {
             return None;
         }
@@ -153,11 +153,7 @@ fn key(bucket: &'static str, key: &str) -> (Bytes, Bytes) {
 
 /// Returns the newest raft snapshot of a member. It is the only place where each release shows raft's voters.
 fn snapshot(member: &Member) -> Option<SnapshotMetadata> {
-    let paths = std::fs::read_dir(member.site.data_dir().join("member/snap"))
-        .ok()?
-        .flatten()
-        .map(|entry| entry.path());
-    let newest = paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max()?;
+    let newest = member.site.snapshot_files().pop()?;
     Some(snap::read(&OsDisk::default(), &newest).ok()?.metadata)
 }
 

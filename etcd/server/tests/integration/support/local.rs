@@ -3,7 +3,7 @@
 //! Tests of consensus use it, because they need details that the API does not show.
 
 use super::links::Links;
-use super::until;
+use super::{DEADLINE, until};
 use raftwire::transport::{Driver, PeerUrl};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{
@@ -14,6 +14,7 @@ use raftwire_etcd::Server;
 use raftwire_etcd::kv::Digest;
 use raftwire_mvcc::KeyValue;
 use raftwire_storage::disk::OsDisk;
+use raftwire_testkit::servers;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -41,9 +42,9 @@ impl LocalCluster {
         cluster
     }
 
-    /// Starts three members, of which member 1 leads for good, also on a busy machine.
+    /// Starts three members. Member 1 stays the leader, also on a busy machine.
     ///
-    /// Only member 2 has an election timeout that ends during a test. The other two ignore its requests for votes.
+    /// Members 1 and 3 have an election timeout of hours. So they start no election, and ignore vote requests from member 2.
     pub(crate) fn start_steady() -> Self {
         let cluster = Self::new(|config| {
             if config.id.0 != 2 {
@@ -153,8 +154,7 @@ impl LocalCluster {
     /// Waits until a member has ended by itself. Returns the error.
     pub(crate) fn ended(&self, id: u64) -> Arc<NodeError> {
         let server = self.server(id);
-        let ended =
-            self.wait(async { timeout(Duration::from_secs(60), server.node.ended()).await });
+        let ended = self.wait(async { timeout(DEADLINE, server.node.ended()).await });
         let error = ended.expect("the member ends").expect("an error ended the member");
         self.running().remove(&id);
         error
@@ -167,6 +167,12 @@ impl LocalCluster {
     pub(crate) fn try_put(&self, id: u64, key: &str, value: &str) -> Result<(), ProposeError> {
         let (key, value) = (key.to_owned().into(), value.to_owned().into());
         self.wait(self.server(id).put(key, value)).map(|_| ())
+    }
+
+    /// Deletes a key through a member. Repeats failed requests.
+    #[track_caller]
+    pub(crate) fn delete(&self, id: u64, key: &'static str) {
+        until("a deletion", || self.wait(self.server(id).delete(key.into())).ok());
     }
 
     /// Puts a value through a member. Repeats failed requests, so the put may take effect twice.
@@ -284,4 +290,18 @@ impl LocalCluster {
         }
         digests[0]
     }
+}
+
+/// Makes the first of three running members the leader.
+pub(crate) async fn lead_first(servers: &[Server]) {
+    servers::until(|| servers.iter().all(|it| it.node.open_streams() == 8).then_some(())).await;
+    let node = &servers[0].node;
+    node.campaign();
+    // Another member may have won an earlier election. Then it must hand over the leadership.
+    servers::until(|| {
+        let status = node.status();
+        node.transfer_leader(status.id);
+        (status.role == Role::Leader).then_some(())
+    })
+    .await;
 }

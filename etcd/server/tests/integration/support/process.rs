@@ -66,7 +66,7 @@ impl Process {
             client: OnceLock::new(),
         };
         process.address = until("a member accepts peers", || {
-            // Look at the status first, because a member may log the line and end at once.
+            // Read the exit status before the log. A member may log its address and exit right after that.
             let status = process.child.lock().unwrap().try_wait().unwrap();
             if let Some(address) = process.logged("accepting members") {
                 return Some(Ok(address.parse().unwrap()));

@@ -99,6 +99,16 @@ impl Site {
         self.dir.path().join("data")
     }
 
+    /// Returns the member's `.snap` files, with the newest one last. There are none before its first start.
+    pub(crate) fn snapshot_files(&self) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.data_dir().join("member/snap")).into_iter().flatten();
+        let paths = files.flatten().map(|file| file.path());
+        let mut paths: Vec<_> =
+            paths.filter(|it| it.extension() == Some("snap".as_ref())).collect();
+        paths.sort();
+        paths
+    }
+
     /// Returns the program that was started and not ended.
     pub(crate) fn program(&self) -> Option<Program> {
         self.running.as_ref().map(|(program, _)| *program)

@@ -1,8 +1,6 @@
 //! The v2 API in a cluster that has only raftwire.
 
-use super::{
-    FORM, JSON, Watcher, ask, basic, dump, index, insist, must, restart, snapshot_files, start, web,
-};
+use super::{FORM, JSON, Watcher, ask, basic, dump, index, insist, must, restart, start, web};
 use crate::gateway::web::{Web, soon};
 use crate::support::site::Program::Raftwire;
 use crate::support::site::{Site, lead};
@@ -115,7 +113,7 @@ fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
     dump(&site);
     site.end(Signal::TERM);
     // Mark the snapshots as if the member had once started from a snapshot of raftwire 0.1.0.
-    for path in snapshot_files(&site) {
+    for path in site.snapshot_files() {
         let mut snapshot = snap::read(&OsDisk::new(), &path).unwrap();
         let json = snapshot.data.take().unwrap();
         snapshot.data = Some([br#"{"RaftwireMadeUpIndex":true,"#, &json[1..]].concat().into());

@@ -85,7 +85,7 @@ fn take_turns(release: &'static str) {
     restart(&mut sites[1], Signal::TERM, Raftwire);
     lead(&sites, 1);
     write(&sites, 20);
-    // After an election the other member of raftwire may send it.
+    // Count the snapshots of both raftwire members, because the leader may change.
     let sent = |sites: &[Site]| -> usize {
         sites[..2].iter().map(|site| site.log().matches("sent database snapshot").count()).sum()
     };

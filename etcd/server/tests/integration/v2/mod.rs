@@ -27,9 +27,7 @@ use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use rustix::process::Signal;
 use serde_json::Value;
-use std::fs;
 use std::io::BufRead;
-use std::path::PathBuf;
 use tonic::body::Body;
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
@@ -83,18 +81,13 @@ fn basic(user_and_password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
 }
 
-fn snapshot_files(site: &Site) -> Vec<PathBuf> {
-    let files = fs::read_dir(site.data_dir().join("member/snap")).unwrap().flatten();
-    files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).collect()
-}
-
 /// Returns the v2 store in a snapshot with all that was written. The member needs a low `--snapshot-count`.
 fn dump(site: &Site) -> String {
     let wanted = index(site);
     until("a snapshot", || {
         // Each such read is an entry of the log.
         index(site);
-        let newest = snapshot_files(site).into_iter().max()?;
+        let newest = site.snapshot_files().pop()?;
         let dump =
             String::from_utf8(snap::read(&OsDisk::new(), &newest).ok()?.data?.into()).unwrap();
         dump.contains(&format!(r#""CurrentIndex":{wanted},"#)).then_some(dump)
