@@ -1,7 +1,10 @@
 //! Simulates three members, a partition and snapshots with turmoil. A run repeats exactly from its seed.
 //!
-//! Run it with `cargo run --example simulation`. The transport needs three things for that: a [`Dial`] that uses the
-//! simulated network, a loop that passes it the accepted connections, and snapshots that use no threads.
+//! Run it with `cargo run --example simulation`. To run in a simulation, the transport needs:
+//!
+//! - a [`Dial`] that connects over the simulated network,
+//! - a loop that accepts connections and passes them to `Transport::accept`,
+//! - `snapshot_limits.uses_threads` set to false.
 
 use raftwire::raftpb::{Message, MessageType, Snapshot};
 use raftwire::transport::{

@@ -133,7 +133,7 @@ fn strangers_cost_little_and_get_nothing() {
     }
     let hello = client_hello(&tls, &two.driver);
     let (live, cpu, start) = (ALLOCATOR.live_bytes(), one.cpu_time(), Instant::now());
-    // `cpu_time` has run on the member's thread, so the open streams have reported their events.
+    // Clear the events after `cpu_time`. That call waits for the member's thread, so no event of an opened stream comes later.
     one.inbox.events.lock().unwrap().clear();
 
     let request = b"GET /raft/stream/msgapp/2 HTTP/1.1\r\nX-Raft-To: 1\r\n\r\n";

@@ -243,7 +243,9 @@ pub struct SnapshotLimits {
     /// The longest `MsgSnap` that is received, in bytes and without its database. 128 MiB by default.
     ///
     /// etcd 3.4 and 3.5 put their whole v2 store into it, which can have 87 MB. Newer releases send a few
-    /// kilobytes. The memory grows as the bytes arrive. Without [threads](Self::uses_threads), the database has this limit too.
+    /// kilobytes. The memory grows as the bytes arrive.
+    ///
+    /// If [`uses_threads`](Self::uses_threads) is off, this also limits the size of a received database.
     pub message_bytes_max: u64,
     /// The largest database that is received, in bytes. Unlimited by default, as in etcd.
     ///
@@ -258,11 +260,11 @@ pub struct SnapshotLimits {
     /// Each part has a checksum, and a snapshot [continues](Timeouts::resume) after a broken connection. The sender
     /// keeps up to 8 MiB of it in memory. Otherwise a snapshot is one request, as it always is to etcd.
     pub sends_parts: bool,
-    /// Whether other threads read the body of a snapshot and save a received one. True by default.
+    /// Whether the transport reads and saves snapshots on separate threads. True by default.
     ///
     /// Turn it off in a simulation, so that a run repeats exactly. The reader of a body and
     /// [`save_snapshot`](super::MessageHandler::save_snapshot) then run on the transport's thread, and must not wait for a
-    /// task. The handler gets a database only once all of it is in memory, so `message_bytes_max` limits that too.
+    /// task. The transport receives the whole database into memory before it calls the handler. `message_bytes_max` limits its size.
     pub uses_threads: bool,
 }
 
@@ -349,12 +351,12 @@ pub struct Timeouts {
     pub probe: Duration,
     /// How long a peer may take to save a snapshot after it has received all of it. 2 minutes by default.
     ///
-    /// A connection that falls silent after the last byte was written also takes this long to fail.
+    /// If the network fails after the sender has written the last byte, the sender also waits this long.
     pub snapshot: Duration,
     /// How long both sides try to continue a snapshot [in parts](SnapshotLimits::sends_parts) after its connection
     /// has broken. 15 s by default. With 0 the snapshot is lost at once.
     ///
-    /// The sender takes a silent connection for broken after four [`read`](Self::read) timeouts.
+    /// The sender treats a connection as broken if a part gets no response within four [`read`](Self::read) timeouts.
     pub resume: Duration,
     /// How long [`stop`](super::Transport::stop) may take to write all queued messages. 1 s by default. Streams
     /// that are still open then end at once.

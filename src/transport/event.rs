@@ -113,8 +113,8 @@ pub enum Event<'a> {
     /// Messages or a snapshot could not be sent as requests of their own.
     ///
     /// [`Lost`](Self::Lost) or [`SnapshotLost`](Self::SnapshotLost) follows for them.
-    /// The transport tries again with the next message. It reports an error of messages once, as for [`Failed`](Self::Failed).
-    /// Each lost snapshot has its own event.
+    /// The transport tries again with the next message. For messages it reports the same error only once, as for
+    /// [`Failed`](Self::Failed). For snapshots it reports every error.
     #[non_exhaustive]
     NotPosted {
         /// The peer that was dialed.

@@ -49,8 +49,8 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     /// database is there when raft applies the snapshot. After an error, or if the database is incomplete,
     /// the peer learns that the snapshot has failed.
     ///
-    /// Unlike the other methods, this one [by default](super::SnapshotLimits::uses_threads) runs on a thread of its own and
-    /// may block. Several snapshots may be saved at the same time, even by the same peer.
+    /// This method runs on its own thread and may block, unless [`uses_threads`](super::SnapshotLimits::uses_threads) is off.
+    /// The transport may call it for several snapshots at the same time, even if they come from the same peer.
     ///
     /// ```
     /// # use raftwire::MemberId;

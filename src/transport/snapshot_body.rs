@@ -30,7 +30,7 @@ impl SnapshotBody {
     /// Sends what `reader` returns, which must be exactly `bytes` long.
     ///
     /// If the reader fails or returns more or fewer bytes, the snapshot is lost and the peer discards it. The
-    /// reader runs on a thread that may block, [by default](super::SnapshotLimits::uses_threads).
+    /// reader runs on its own thread and may block, unless [`uses_threads`](super::SnapshotLimits::uses_threads) is off.
     pub fn new(reader: impl Read + Send + 'static, bytes: u64) -> Self {
         Self { source: Source::Reader(Box::new(reader)), bytes: Some(bytes) }
     }

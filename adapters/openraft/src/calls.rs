@@ -40,7 +40,7 @@ pub(crate) struct Call {
 
 impl Calls {
     pub(crate) fn new() -> Self {
-        // Call numbers start at a random value. So a late answer to a call from before a restart matches no new call.
+        // Start the call numbers at a random value. After a restart, a late answer to an old call then matches no new call.
         Self(Mutex::new(State { last_number: fastrand::u64(..1 << 62), open: HashMap::new() }))
     }
 

@@ -43,7 +43,7 @@ pub struct SnapshotReader {
     pub(super) reads_are_large: bool,
     pub(super) counters: Arc<SnapshotCounters>,
     pub(super) timeout: BodyTimeout,
-    /// The runtime that reads the socket. It is `None` once `piece` has all the rest of the database.
+    /// The runtime that reads the socket. `None` if the whole database is already in memory.
     pub(super) runtime: Option<Handle>,
     /// Resolves when nobody waits for the snapshot anymore.
     pub(super) canceled: oneshot::Receiver<()>,

@@ -216,7 +216,7 @@ async fn snapshots_wait_for_their_turn_within_a_limit_in_bytes() {
         |group| one.transport.send_snapshot_in(GroupId(group), TWO, &snapshot(9, 1), body(vec![5]));
     // The second round shows that all places are free again.
     for _ in 0..2 {
-        // Two snapshots are sent at once. 63 more may wait, because each counts a little more than 16 KiB.
+        // The transport sends two snapshots at once. The queue has room for 63 more, at a little over 16 KiB each.
         let sent: Vec<_> = (0..2 + 63).map(|group| send(group).unwrap()).collect();
         assert_eq!(send(99).unwrap_err(), SendError::QueueFull);
         sent[40].cancel();

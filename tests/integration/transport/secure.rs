@@ -41,7 +41,7 @@ async fn exchange_everything(tls: &Tls) {
     file.rewind().unwrap();
     one.transport.send_snapshot(&snapshot(9, 10), SnapshotBody::file(file).unwrap()).unwrap();
     let probing = async {
-        // `snapshots` empties its list, so it comes last.
+        // Check the probe first, because `snapshots()` returns each outcome only once.
         while one.peer(2).probes.round_trip.is_none() || one.recorder.snapshots().is_empty() {
             sleep(ms(1)).await;
         }

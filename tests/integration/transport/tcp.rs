@@ -202,7 +202,7 @@ async fn send_useless_requests(from: std::net::Ipv4Addr, to: std::net::SocketAdd
 async fn a_peer_connects_at_once_despite_300_unknown_clients() {
     for last in [2, 1] {
         let one = Member::of(default_config(1));
-        // The queue holds all clients. Otherwise the system could drop the peer's attempt to connect.
+        // Make the listen backlog large enough for all clients. Otherwise the kernel could drop the peer's connection.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let listener = socket.listen(1024).unwrap().into_std().unwrap();

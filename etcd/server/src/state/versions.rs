@@ -48,9 +48,9 @@ impl Cluster {
         ClusterVersion::parse(self.downgrade.as_ref()?)
     }
 
-    /// Returns the release that this directory is fit for.
+    /// Returns the storage version, which says which etcd release can start on this directory.
     ///
-    /// A file without a version counts as 3.5 at most, until it is migrated.
+    /// A database that has no stored version counts as 3.5, or as the cluster's version if that is lower.
     pub(crate) fn storage_version(&self) -> Option<ClusterVersion> {
         let unnamed = |version: ClusterVersion| version.min(ClusterVersion::of_minor(5));
         self.stored_version.or_else(|| self.decided_version().map(unnamed))

@@ -82,7 +82,8 @@ pub(super) async fn run_periodic(member: &Member, others: &Others) {
 
 /// Returns the hash of this member and those of the others.
 ///
-/// Asks again while a compaction has reached only some members. Without their votes, a check could blame a healthy one.
+/// Asks again if the hashes differ, no majority agrees, and only some members have applied a compaction.
+/// Hashes from different compactions cannot be compared, so the check could otherwise blame a healthy member.
 async fn current_hashes(
     member: &Member,
     others: &Others,

@@ -185,7 +185,8 @@ async fn migrate(member: &Member) {
 async fn take_snapshot(member: &Member) -> Result<(), Error> {
     let node = &member.server.node;
     member.read().await?;
-    // The status can lack these entries in `applied`, but never in `commit`. A second read waits until `commit` is applied.
+    // Use the commit index, because the applied index in the status can be out of date.
+    // The second read returns once the member has applied all entries up to that index.
     let commit = node.status().commit;
     member.read().await?;
     node.snapshot_now();

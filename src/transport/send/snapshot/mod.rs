@@ -176,7 +176,7 @@ async fn send<M: TransportMessage>(
     result.await.inspect_err(|_| target.peer.urls().failed(&url))
 }
 
-/// Runs `work` until the snapshot is canceled, or the peer is closed or cut.
+/// Runs `work`. Stops early if the snapshot is canceled, the peer is removed, the transport stops, or `cut_peer` is called.
 async fn until_stopped<T>(
     work: impl Future<Output = T>,
     peer: &Peer,
@@ -196,9 +196,9 @@ async fn until_stopped<T>(
     .await
 }
 
-/// Wakes the task regularly while `sending` runs, because `cut_peer` does not.
+/// Runs `sending` with a timer that wakes the task, so that the task notices a call of `cut_peer`.
 ///
-/// A waiting snapshot has no such timer, because thousands may wait. It notices a cut when its turn comes.
+/// A queued snapshot has no timer, because thousands may be queued. It notices that call when it starts to send.
 async fn checking_cuts<T>(sending: impl Future<Output = T>) -> T {
     let (mut sending, mut checks) = (pin!(sending), interval(CUT_CHECK));
     poll_fn(|cx| {

@@ -57,7 +57,7 @@ pub(super) struct Pieces {
 enum Next {
     /// A thread reads the next piece.
     Reading(JoinHandle<io::Result<(Unread, Piece)>>),
-    /// The task reads it when it is asked for. The mutex is never locked, and only makes the reader `Sync`.
+    /// The sending task reads the next piece itself. The mutex is never locked. It only makes this type `Sync`.
     Unread(Mutex<Unread>),
     Ended,
 }
@@ -71,7 +71,7 @@ impl Pieces {
         Self { next, spare: Vec::new() }
     }
 
-    /// Returns the next piece. After the end or an error, this fails.
+    /// Returns the next piece. Returns an error if the body has already ended or failed.
     pub(super) fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
