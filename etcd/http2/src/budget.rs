@@ -80,6 +80,16 @@ impl Budget {
         self.part_bytes / 2 * 2 - free + self.unreserved.load(Ordering::Relaxed)
     }
 
+    /// Returns whether requests wait for memory, or may soon be refused.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_room_for_requests(&self) -> bool {
+        // A semaphore has no free permit while a task waits for it.
+        self.first.available_permits() == 0
+            || self.further.available_permits() == 0
+            || self.unreserved.load(Ordering::Relaxed) > self.part_bytes / 2
+    }
+
     /// Returns how many bytes a connection may reserve, and how many bytes of responses it may hold.
     ///
     /// A single message may be longer.
@@ -175,6 +185,11 @@ impl Account {
             }
             _ => self.unreserved.all() > self.budget.part_bytes / 2,
         }
+    }
+
+    /// Returns whether requests of any connection lack memory.
+    pub(crate) fn lacks_room_for_requests(&self) -> bool {
+        self.budget.lacks_room_for_requests() || self.is_overdrawn()
     }
 
     /// Returns whether the connection may take a further response from its handler.

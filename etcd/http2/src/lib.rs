@@ -31,6 +31,8 @@ pub use budget::{Budget, Reserved};
 pub use connection::{serve, serve_within};
 pub use frame::Reason;
 pub use hpack::Field;
+#[doc(hidden)]
+pub use limits::Resource;
 pub use limits::{Download, Limits, Subscription};
 pub use request::parse_timeout;
 
@@ -80,6 +82,18 @@ pub trait Handler: Send {
     /// If its content type is that of gRPC, each frame of its body has whole messages. Only the last frame may end
     /// with the beginning of a message, which the client has cut off or which is too long.
     fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<Self::Body>>;
+
+    /// Returns whether other requests lack a resource. A stalled request that may hold it then ends.
+    ///
+    /// By default, [`Limits::stall_timeout`] always applies.
+    #[doc(hidden)]
+    fn is_scarce(&self, _resource: Resource) -> bool {
+        true
+    }
+
+    /// Tells a server that stops whether the client still waits for answers. A [`Subscription`] does not count.
+    #[doc(hidden)]
+    fn set_owes_answers(&mut self, _owes_answers: bool) {}
 }
 
 /// The answer to a call: the body of a successful response, or any other response.

@@ -50,3 +50,18 @@ pub struct Subscription;
 /// Add it to the extensions of a response that holds something that other clients need.
 #[derive(Clone, Copy, Debug)]
 pub struct Download;
+
+/// What a stalled client may keep from others.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Resource {
+    /// The place of its connection.
+    Connections,
+    /// The memory for requests that the handler collects itself. The connection knows about its own [`Budget`].
+    Requests,
+    /// What the handler holds for a call until the connection takes its answer.
+    Calls,
+    /// What the handler holds for a response until the client has read it.
+    Responses,
+}

@@ -40,6 +40,8 @@ pub(crate) struct Stream<H: Handler> {
     pub(crate) deadline: Option<Instant>,
     /// Whether the client may read the response as slowly as it likes.
     pub(crate) is_subscription: bool,
+    /// Whether the response is a [`Subscription`](crate::Subscription), for whose end no stop waits.
+    pub(crate) is_endless: bool,
     pub(crate) pace: Pace,
 }
 

@@ -1,11 +1,13 @@
 //! Ends what takes too long: requests after their deadline, stalled messages, and silent connections.
 //!
+//! A stall ends a request only while other requests lack something that it may hold.
+//!
 //! A connection has one timer, which only moves if something is due earlier. So a request sets no timer.
 
 use super::{Connection, SETTINGS_MAX, UNREAD_RESPONSES_MAX};
 use crate::frame::{self, Head, Reason};
 use crate::stream::{Incoming, Stream};
-use crate::{Error, Handler, Limits};
+use crate::{Error, Handler, Limits, Resource};
 use bytes::BufMut;
 use std::io;
 use std::pin::Pin;
@@ -16,6 +18,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How often a connection looks for stalls within [`Limits::stall_timeout`].
 const TICKS: u8 = 10;
+
+/// After so many ticks a client must have sent its first settings, in any case. By default that is Go's limit of 120 s.
+const SETTINGS_TICKS: u8 = 4 * TICKS;
 
 /// How many bytes of a message must move within [`Limits::stall_timeout`].
 const STREAM_BYTES_MIN: usize = 16 << 10;
@@ -45,6 +50,8 @@ pub(super) struct Clock {
     tick: Option<Instant>,
     /// For how many ticks the client has owed its first settings, or the rest of some header fields.
     head_ticks: u8,
+    /// Until when the client's changes of its settings are paid for.
+    settings_earned: Instant,
 }
 
 impl Clock {
@@ -60,6 +67,7 @@ impl Clock {
             deadline: None,
             tick: None,
             head_ticks: 0,
+            settings_earned: now,
         }
     }
 
@@ -71,6 +79,13 @@ impl Clock {
     /// Records that a block of header fields is complete.
     pub(super) const fn end_head(&mut self) {
         self.head_ticks = 0;
+    }
+
+    /// Returns how many further changes of its settings the client has earned: one for each second.
+    pub(super) fn earned_settings(&mut self) -> u32 {
+        let seconds = self.heard.saturating_duration_since(self.settings_earned).as_secs();
+        self.settings_earned += Duration::from_secs(seconds);
+        u32::try_from(seconds).unwrap_or(u32::MAX)
     }
 
     /// Returns the deadline of a request that came with the last read.
@@ -127,9 +142,14 @@ impl<H: Handler> Stream<H> {
         has_begun && !inflow.is_waiting && inflow.passed_bytes == 0
     }
 
+    /// Returns whether the request still takes memory.
+    const fn holds_request(&self) -> bool {
+        self.inflow.reservation.is_some() || self.inflow.head_bytes > 0
+    }
+
     /// Returns whether the stream holds nothing that other clients need.
     const fn may_wait(&self) -> bool {
-        self.is_subscription && self.inflow.reservation.is_none() && self.inflow.head_bytes == 0
+        self.is_subscription && !self.holds_request()
     }
 }
 
@@ -189,8 +209,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         if self.awaits_head()
             && let Some(clock) = &mut self.clock
         {
-            clock.head_ticks += 1;
-            if clock.head_ticks >= TICKS {
+            clock.head_ticks = clock.head_ticks.saturating_add(1);
+            let is_late = self.settings_left == SETTINGS_MAX && clock.head_ticks >= SETTINGS_TICKS;
+            if is_late
+                || (clock.head_ticks >= TICKS && self.handler.is_scarce(Resource::Connections))
+            {
                 return Err(timed_out("the client has not sent its settings or header fields"));
             }
         }
@@ -202,6 +225,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let is_blocked = !self.may_collect() || !self.may_answer_calls();
         let mut are_calls_stalled = self.pace.tick(is_blocked, CONNECTION_BYTES_MIN);
         let lacks_memory = !self.account.has_room_for_response();
+        let lacks_responses = lacks_memory || self.handler.is_scarce(Resource::Responses);
+        let lacks_requests = !self.waiting_for_memory.is_empty()
+            || self.account.lacks_room_for_requests()
+            || self.handler.is_scarce(Resource::Requests);
         let mut stalled = Vec::new();
         let (mut is_sender_stalled, mut is_reader_stalled, mut unread) = (false, false, 0);
         for (id, stream) in &mut self.streams {
@@ -213,12 +240,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 is_reader_stalled |= is_stalled;
                 unread += usize::from(stream.pace.ticks > TICKS / 2);
             }
-            stalled.extend(is_stalled.then_some(*id));
+            let holds_request = must_send || stream.inflow.reservation.is_some();
+            let is_in_the_way = (must_read && lacks_responses) || (holds_request && lacks_requests);
+            stalled.extend((is_stalled && is_in_the_way).then_some(*id));
         }
         // The other calls may wait for what these responses hold, and would stall in turn.
         are_calls_stalled |= is_reader_stalled && unread >= UNREAD_RESPONSES_MAX;
         if are_calls_stalled {
-            stalled.extend(self.streams.iter().filter(|(_, it)| !it.may_wait()).map(|(id, _)| id));
+            let lacks_calls = lacks_requests || self.handler.is_scarce(Resource::Calls);
+            let is_in_the_way = |it: &Stream<H>| {
+                !it.may_wait() && (lacks_responses || (lacks_calls && it.holds_request()))
+            };
+            stalled
+                .extend(self.streams.iter().filter(|(_, it)| is_in_the_way(it)).map(|(id, _)| id));
         }
         // The requests in line would take the memory next, and stall in turn.
         if !std::mem::take(&mut self.has_received_data) && is_sender_stalled {

@@ -77,7 +77,7 @@ const CONNECTION_WINDOW: usize = 4 << 20;
 /// The size of each window until the client's SETTINGS arrive.
 const WINDOW: u16 = u16::MAX;
 
-/// How often a client may change its settings. Each change may concern all streams.
+/// How often a client may change its settings in a burst. Each change may concern all streams.
 const SETTINGS_MAX: u32 = 1000;
 
 /// How many streams are remembered that ended before their request was complete. Its rest may still arrive.
@@ -143,7 +143,12 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin, H: Handler>(
         if !connection.is_stopping && stop.as_mut().poll(cx).is_ready() {
             connection.announce_stop();
         }
-        connection.poll(cx)
+        let ended = connection.poll(cx);
+        if connection.is_stopping {
+            let owes_answers = connection.owes_answers();
+            connection.handler.set_owes_answers(owes_answers);
+        }
+        ended
     });
     // One task answers hundreds of calls at once, which is more than tokio's budget for a task.
     let result = unconstrained(serving).await;
@@ -329,6 +334,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         // This wakes the task after the runtime has looked at the sockets.
         let _ = pin!(yield_now()).poll(cx);
         Poll::Pending
+    }
+
+    fn owes_answers(&self) -> bool {
+        self.output.len() > 0 || self.needs_flush || self.streams.values().any(|it| !it.is_endless)
     }
 
     fn has_room(&self) -> bool {

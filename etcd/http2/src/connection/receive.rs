@@ -251,6 +251,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             abort: None,
             deadline,
             is_subscription: answer.is_some(),
+            is_endless: false,
             pace: Pace::default(),
         };
         self.streams.insert(id, stream);
@@ -277,6 +278,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         if head.has(frame::ACK) {
             return Ok(());
         }
+        // Some clients adapt their windows for as long as the connection lives.
+        let earned = self.clock.as_mut().map_or(0, Clock::earned_settings);
+        self.settings_left = self.settings_left.saturating_add(earned).min(SETTINGS_MAX);
         self.settings_left = self.settings_left.checked_sub(1).ok_or(Violation::Connection(
             Reason::EnhanceYourCalm,
             "too many changes of its settings",

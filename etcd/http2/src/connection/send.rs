@@ -60,7 +60,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match part {
             Part::Head { head, is_last } => {
-                stream.is_subscription |= head.extensions.get::<Subscription>().is_some();
+                stream.is_endless = head.extensions.get::<Subscription>().is_some();
+                stream.is_subscription |= stream.is_endless;
                 stream.is_subscription &= head.extensions.get::<Download>().is_none();
                 // The handler has no more use for the head of the request.
                 stream.inflow.head_bytes = 0;

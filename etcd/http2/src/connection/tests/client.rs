@@ -3,7 +3,7 @@
 use crate::frame::{self, Head};
 use crate::hpack::write_field;
 use crate::{BodyError, Error, Field, Handler, Limits, PREFACE, Reason, Reply, RequestBody};
-use crate::{Download, Subscription, serve_within};
+use crate::{Download, Resource, Subscription, serve_within};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::{BoxFuture, pending, ready};
 use futures_util::stream;
@@ -43,6 +43,10 @@ pub(super) struct Server {
     /// The paths of the calls, in the order in which they began.
     pub(super) begun: Arc<Mutex<Vec<Bytes>>>,
     pub(super) stop: Arc<tokio::sync::Notify>,
+    /// What other requests lack. `None` stands for everything.
+    pub(super) scarce: Arc<Mutex<Option<Vec<Resource>>>>,
+    /// What a connection has last reported during a stop.
+    pub(super) owes_answers: Arc<Mutex<Option<bool>>>,
 }
 
 impl Server {
@@ -117,6 +121,14 @@ impl Handler for Server {
             }
             _ => Response::new(request.into_body().boxed_unsync()),
         }))
+    }
+
+    fn is_scarce(&self, resource: Resource) -> bool {
+        self.scarce.lock().unwrap().as_ref().is_none_or(|scarce| scarce.contains(&resource))
+    }
+
+    fn set_owes_answers(&mut self, owes_answers: bool) {
+        *self.owes_answers.lock().unwrap() = Some(owes_answers);
     }
 }
 

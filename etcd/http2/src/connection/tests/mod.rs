@@ -3,6 +3,7 @@
 mod chance;
 mod client;
 mod memory;
+mod pressure;
 mod time;
 mod turns;
 
