@@ -6,6 +6,7 @@ use crate::transport::connection_slots::Slot;
 use crate::transport::context::TaskContext;
 use crate::transport::socket::below_tls;
 use crate::transport::{BoxSocket, Event};
+use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
 
 impl<M: 'static> TaskContext<M> {
     /// Adds TLS to a connection if the settings have it. Returns `None` if the connection has ended.
@@ -32,6 +33,15 @@ impl<M: 'static> TaskContext<M> {
                     slot.authenticated();
                 }
                 Some(Box::new(stream))
+            }
+            // The client has left, as a probe of the port does. Nothing was refused.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe
+                ) =>
+            {
+                None
             }
             Err(error) => {
                 let reason = format!("the TLS handshake failed: {error}");
