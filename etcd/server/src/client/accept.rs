@@ -1,12 +1,13 @@
 //! Accepts connections.
 
-use super::http1::{HEAD_TIME_MAX, serve_http1};
-use crate::config::files_max;
+use super::http1::Http1;
+use super::places::Places;
 use bytes::BytesMut;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use raftwire::tls::{Tls, common_name};
 use raftwire::transport::{BoxSocket, Listener, SocketOptions};
+use rustix::io::Errno;
 use std::error::Error;
 use std::io::{self, Cursor};
 use std::net::SocketAddr;
@@ -14,7 +15,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, BufReader, join, split};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tracing::{debug, warn};
@@ -22,8 +22,8 @@ use tracing::{debug, warn};
 /// How long to wait after a connection could not be accepted, for example because there are too many.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Files that connections must leave for the log, the database and the other members, as in etcd.
-const RESERVED_FILES: u64 = 150;
+/// How long a connection lives that [`Acceptor::answer`] serves. Later requests must reach the member itself.
+const EARLY_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Anybody who reaches a port can cause any number of rejections. So the log gets only this many lines in a period.
 const REJECTIONS_MAX: u32 = 50;
@@ -63,7 +63,7 @@ const TLS_RECORD_BYTES: usize = 17 << 10;
 /// Limits the connections to several listeners. Clones share the limit.
 #[derive(Clone, Debug)]
 pub(crate) struct Acceptor {
-    connections: Arc<Semaphore>,
+    pub(super) places: Arc<Places>,
     /// Who connects: `client` or `peer`.
     endpoint: &'static str,
     /// When the period began, and how many connections it has rejected.
@@ -72,10 +72,8 @@ pub(crate) struct Acceptor {
 
 impl Default for Acceptor {
     fn default() -> Self {
-        let files =
-            usize::try_from(files_max().saturating_sub(RESERVED_FILES)).unwrap_or(usize::MAX);
         Self {
-            connections: Arc::new(Semaphore::new(files.clamp(1, Semaphore::MAX_PERMITS))),
+            places: Arc::default(),
             endpoint: "client",
             rejections: Arc::new(Mutex::new((Instant::now(), 0))),
         }
@@ -91,7 +89,14 @@ impl Acceptor {
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
     ) {
         let answer = move |request| std::future::ready(answer(request).map(Body::new));
-        let serve = move |socket, _| serve_http1(socket, BytesMut::new(), false, answer.clone());
+        let http1 = Arc::new(Http1::new(self.places.clone()));
+        let serve = move |socket, _| {
+            let (http1, answer) = (http1.clone(), answer.clone());
+            async move {
+                let serving = http1.serve(socket, BytesMut::new(), |request, _| answer(request));
+                timeout(EARLY_TIME_MAX, serving).await?
+            }
+        };
         Self { endpoint, ..self }.accept(port, serve).await;
     }
 
@@ -108,19 +113,25 @@ impl Acceptor {
         // A watcher may stop reading. Pings tell whether it is alive.
         options.user_timeout = None;
         loop {
-            let permit = self.connections.clone().acquire_owned().await;
             let (socket, from) = match listener.accept(&options).await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     warn!("cannot accept a connection: {error}");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    let pause = tokio::time::sleep(ACCEPT_PAUSE);
+                    match Errno::from_io_error(&error) {
+                        Some(Errno::MFILE | Errno::NFILE) => self.places.make_room(pause).await,
+                        _ => pause.await,
+                    }
                     continue;
                 }
             };
+            // One connection for each listener waits here, with one of the reserved files. The others wait in the kernel.
+            let place = self.places.take().await;
             let (this, serve, tls) = (self.clone(), serve.clone(), tls.clone());
             tokio::spawn(async move {
-                let _permit = permit;
-                let (socket, remote) = match secure(socket, from, tls, is_tls_optional).await {
+                let _place = place;
+                let secured = secure(socket, from, tls, is_tls_optional, &this.places).await;
+                let (socket, remote) = match secured {
                     Ok(secured) => secured,
                     Err(error) => return this.log_rejection(from, &error),
                 };
@@ -132,6 +143,12 @@ impl Acceptor {
     }
 
     fn log_rejection(&self, from: Option<SocketAddr>, error: &io::Error) {
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+        // Probes connect and close. So do clients of gRPC that dial several addresses, and keep the fastest.
+        if matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
+        {
+            return debug!(?from, "a connection ended before its handshake: {error}");
+        }
         let mut rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
         let (begin, count) = &mut *rejections;
         if begin.elapsed() >= REJECTIONS_PERIOD {
@@ -155,10 +172,11 @@ async fn secure(
     address: Option<SocketAddr>,
     mut tls: Option<Tls>,
     is_tls_optional: bool,
+    places: &Places,
 ) -> io::Result<(BoxSocket, Remote)> {
     if is_tls_optional && tls.is_some() {
         let mut first = Vec::with_capacity(1);
-        timeout(HEAD_TIME_MAX, socket.read_buf(&mut first)).await??;
+        places.while_idle(socket.read_buf(&mut first)).await?;
         tls = tls.filter(|_| first.first() == Some(&TLS_HANDSHAKE));
         let (reader, writer) = split(socket);
         socket = Box::new(join(Cursor::new(first).chain(reader), writer));

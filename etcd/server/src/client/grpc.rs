@@ -9,7 +9,7 @@ use http_body_util::StreamBody;
 use hyper::body::{Body as _, Frame};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Response};
-use raftwire_http2::{Reply, RequestBody};
+use raftwire_http2::{Reply, RequestBody, Subscription};
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -150,7 +150,9 @@ pub(super) fn reply(answer: Result<Encoded, Error>) -> Reply<Body> {
 /// Converts the answer of a method with several requests into an HTTP response.
 pub(super) fn stream_response(answer: Result<Encoded, Error>) -> Response<Body> {
     let whole = |message| response(Body::new(Messages(Some(stream::iter([Ok(message)]).boxed()))));
-    reply(answer).map_or_else(|response| response, whole)
+    let mut response = reply(answer).map_or_else(|response| response, whole);
+    response.extensions_mut().insert(Subscription);
+    response
 }
 
 /// Returns a response without messages.

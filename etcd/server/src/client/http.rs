@@ -2,10 +2,12 @@
 
 use super::accept::Remote;
 use super::access::Access;
-use super::gateway::{self, Chunks, Gateway, Session, drain};
+use super::body::{Chunks, discard};
+use super::gateway::{self, Gateway, Session};
 use super::health;
 use super::http1::respond;
 use super::v2;
+use crate::auth::Connection;
 use crate::config::files_max;
 use crate::member::Member;
 use crate::service::Dispatcher;
@@ -74,20 +76,25 @@ impl Http {
         }
     }
 
+    /// Returns what the calls of the gateway on this connection share, once there was one.
+    pub(super) fn gateway_connection(&self) -> Option<&Connection> {
+        self.session.get().map(|session| &session.connection)
+    }
+
     pub(super) async fn answer(self: Arc<Self>, request: Request<Chunks>) -> Response<Body> {
         let (head, body) = request.into_parts();
         if self.serves == Serves::Metrics {
-            drain(body).await;
+            discard(&head.headers, body).await;
             return self.page(&head).await;
         }
         if let Some(refusal) = self.refusal(&head) {
-            drain(body).await;
+            discard(&head.headers, body).await;
             return refusal;
         }
         let origin = self.site.access.allowed_origin(&head);
         let mut response = match self.gateway_for(&head) {
             _ if head.method == Method::OPTIONS => {
-                drain(body).await;
+                discard(&head.headers, body).await;
                 Response::new(Body::empty())
             }
             Some(gateway) => {
@@ -102,7 +109,7 @@ impl Http {
                 Box::pin(v2::answer(port, head, body, name, &self.last_password)).await
             }
             None => {
-                drain(body).await;
+                discard(&head.headers, body).await;
                 self.page(&head).await
             }
         };

@@ -1,9 +1,10 @@
 //! Passes the requests on a connection of HTTP/2 to their methods.
 
-use super::gateway::chunks;
+use super::body::chunks;
 use super::grpc;
 use super::gzip::Encoding;
 use super::http::Http;
+use super::places::Places;
 use crate::auth::{Caller, Connection};
 use crate::error::Error;
 use crate::service::{Dispatcher, Kind, Metadata, MethodId, PREFIX_BYTES};
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::{Request, Response};
-use raftwire_http2::{Field, Handler, Reply, RequestBody, Subscription};
+use raftwire_http2::{Field, Handler, Reply, RequestBody, Resource, Subscription};
 use std::future::ready;
 use std::sync::Arc;
 use tokio_util::task::TaskTracker;
@@ -25,7 +26,11 @@ const GRPC: &[u8] = b"application/grpc";
 pub(super) struct Http2 {
     pub(super) dispatcher: Arc<Dispatcher>,
     pub(super) connection: Connection,
+    /// A member that stops waits for these.
     pub(super) calls: TaskTracker,
+    /// Is held while the connection may owe its client an answer.
+    pub(super) owed: Option<TaskTrackerToken>,
+    pub(super) places: Arc<Places>,
     pub(super) http: Arc<Http>,
 }
 
@@ -35,8 +40,6 @@ pub(super) struct CallHead {
     caller: Caller,
     metadata: Metadata,
     encoding: Encoding,
-    /// A member that stops waits for calls, but not for streams.
-    open: Option<TaskTrackerToken>,
 }
 
 impl Handler for Http2 {
@@ -57,14 +60,12 @@ impl Handler for Http2 {
             MethodId::of_path(str::from_utf8(path).ok()?).filter(|_| self.http.serves_grpc())?;
         // A web page can make a browser send any other content type, with the browser's certificate.
         fields.iter().find(|it| it.name == "content-type" && it.value.starts_with(GRPC))?;
-        let open = match method.row().kind {
-            Kind::Unary => Some(self.calls.token()),
-            Kind::Download | Kind::Subscription => None,
-            Kind::Bidirectional => return None,
-        };
+        if method.row().kind == Kind::Bidirectional {
+            return None;
+        }
         let (metadata, encoding, token) =
             grpc::read_fields(fields.iter().map(|it| (&*it.name, &*it.value)));
-        Some(CallHead { method, caller: self.connection.caller(token), metadata, encoding, open })
+        Some(CallHead { method, caller: self.connection.caller(token), metadata, encoding })
     }
 
     fn is_first(&self, head: &CallHead) -> bool {
@@ -73,7 +74,7 @@ impl Handler for Http2 {
 
     #[expect(clippy::result_large_err, reason = "the connection takes this type")]
     fn call(&self, head: CallHead, body: Bytes) -> BoxFuture<'static, Reply<Body>> {
-        let CallHead { method, caller, mut metadata, encoding, open } = head;
+        let CallHead { method, caller, mut metadata, encoding } = head;
         metadata.address = self.http.remote.address;
         (metadata.received_bytes, metadata.unpacked_bytes) =
             (body.len(), self.unpacked_bytes(&body));
@@ -81,7 +82,6 @@ impl Handler for Http2 {
         let read = move || grpc::one_request(body, &encoding, bytes_max);
         let answer = self.dispatcher.call(method, caller, metadata, read);
         Box::pin(answer.map(move |answer| {
-            drop(open);
             let mut reply = grpc::reply(answer);
             if let (Err(response), Kind::Subscription) = (&mut reply, method.row().kind) {
                 response.extensions_mut().insert(Subscription);
@@ -97,6 +97,28 @@ impl Handler for Http2 {
             return self.open_stream(request);
         }
         Box::pin(self.http.clone().answer(request.map(chunks)))
+    }
+
+    fn is_scarce(&self, resource: Resource) -> bool {
+        let budgets = &self.dispatcher.member.budgets;
+        match resource {
+            Resource::Connections => self.places.are_scarce(),
+            Resource::Calls => budgets.lack_room_for_writes(),
+            Resource::Responses => {
+                let mut own =
+                    std::iter::once(&self.connection).chain(self.http.gateway_connection());
+                budgets.lack_room_for_responses()
+                    || own.any(|it| it.caller(None).share.responses.is_used_up())
+            }
+            // The gateway and the v2 API end their stalled requests themselves.
+            _ => false,
+        }
+    }
+
+    fn set_owes_answers(&mut self, owes_answers: bool) {
+        if owes_answers != self.owed.is_some() {
+            self.owed = owes_answers.then(|| self.calls.token());
+        }
     }
 }
 

@@ -2,45 +2,50 @@
 
 use super::accept::{Acceptor, Port, Remote};
 use super::access::Access;
-use super::gateway::{Gateway, chunks};
+use super::body::chunks;
+use super::gateway::Gateway;
 use super::http::{Http, Serves, Site};
-use super::http1::{HEAD_TIME_MAX, serve_http1};
+use super::http1::Http1;
 use super::http2::Http2;
+use super::places::Places;
+use super::pressure::Pressure;
 use super::v2;
 use crate::auth::Connection;
 use crate::config::ClientConfig;
 use crate::service::Dispatcher;
 use bytes::BytesMut;
-use hyper::Request;
-use hyper::body::Incoming;
 use raftwire::transport::BoxSocket;
 use raftwire_http2::{Budget, Limits, PREFACE, serve_within};
 use std::error::Error;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// As in Go's server, pings are never more frequent.
 const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// How long open calls may take to end. A call for a lock may wait forever.
-const DRAIN_TIME_MAX: Duration = Duration::from_millis(200);
+/// How long a stop waits for clients of HTTP/2 to close their connections. Until then, a call may be on its way.
+const CLOSE_TIME_MAX: Duration = Duration::from_millis(200);
 
 /// The clients of one member, at all its addresses.
-#[derive(Debug)]
 pub(crate) struct Clients {
     site: Arc<Site>,
     acceptor: Acceptor,
     /// The limits for connections, with the memory that they share.
     limits: Limits,
-    /// Tells listeners and connections to accept nothing new.
-    stopping: CancellationToken,
-    /// Counts the open calls, and the connections of HTTP/2.
-    calls: TaskTracker,
+    /// Its token for the stop and its count of calls also serve the listeners and HTTP/2.
+    http1: Http1,
+    /// Counts the connections of HTTP/2.
+    connections: TaskTracker,
+}
+
+impl fmt::Debug for Clients {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Clients").field("limits", &self.limits).finish_non_exhaustive()
+    }
 }
 
 impl Clients {
@@ -59,36 +64,49 @@ impl Clients {
         if config.streams_max > 0 {
             limits.streams_max = config.streams_max;
         }
-        let (dispatcher, calls) = (Arc::new(dispatcher), TaskTracker::new());
+        let (dispatcher, acceptor) = (Arc::new(dispatcher), Acceptor::default());
+        let (member, places) = (dispatcher.member.clone(), acceptor.places.clone());
+        let has_v2 = member.config.enable_v2;
+        let pressure = Pressure { member, memory: limits.budget.clone(), places: places.clone() };
+        let on_downloads = pressure.clone();
+        let http1 = Http1 {
+            // Scripts for the v2 API look for header fields with their capitals.
+            capitalizes: has_v2,
+            is_scarce: Arc::new(move || on_downloads.is_on_downloads()),
+            ..Http1::new(places)
+        };
         let gateway = config.has_gateway.then(|| {
-            let memory = limits.budget.clone();
-            Arc::new(Gateway::new(dispatcher.clone(), calls.clone(), memory, config.streams_max))
+            let calls = http1.calls.clone();
+            Arc::new(Gateway::new(dispatcher.clone(), calls, pressure.clone(), config.streams_max))
         });
         let access = Access::new(config);
-        let has_v2 = dispatcher.member.config.enable_v2;
-        let v2 =
-            has_v2.then(|| v2::Port::new(dispatcher.clone(), limits.budget.clone(), calls.clone()));
-        Self {
-            site: Arc::new(Site { dispatcher, access, gateway, v2, certificates_name_users }),
-            acceptor: Acceptor::default(),
-            limits,
-            stopping: CancellationToken::new(),
-            calls,
-        }
+        let v2 = has_v2.then(|| v2::Port::new(dispatcher.clone(), pressure));
+        let site = Arc::new(Site { dispatcher, access, gateway, v2, certificates_name_users });
+        Self { site, acceptor, limits, http1, connections: TaskTracker::new() }
     }
 
     /// Answers the clients that connect to `port`, until [`drain`](Self::drain) is called.
     pub(crate) async fn serve(self: Arc<Self>, port: Port, serves: Serves) {
         let this = self.clone();
         let serve = move |socket, remote| this.clone().serve_connection(socket, serves, remote);
-        self.stopping.run_until_cancelled(self.acceptor.clone().accept(port, serve)).await;
+        self.http1.stopping.run_until_cancelled(self.acceptor.clone().accept(port, serve)).await;
     }
 
-    /// Sends the clients to other members, and waits a little for the open calls.
+    /// Sends the clients to other members, and waits until the open calls have their answers.
+    ///
+    /// As in etcd, they have the time of a request. A call for a lock could wait forever. Watches and other streams
+    /// without an end do not count.
     pub(crate) async fn drain(&self) {
-        self.stopping.cancel();
-        self.calls.close();
-        let _ = timeout(DRAIN_TIME_MAX, self.calls.wait()).await;
+        let Http1 { stopping, calls, .. } = &self.http1;
+        stopping.cancel();
+        calls.close();
+        self.connections.close();
+        let draining = async {
+            calls.wait().await;
+            let _ = timeout(CLOSE_TIME_MAX, self.connections.wait()).await;
+            calls.wait().await;
+        };
+        let _ = timeout(self.site.dispatcher.member.timeout, draining).await;
     }
 
     async fn serve_connection(
@@ -97,27 +115,30 @@ impl Clients {
         serves: Serves,
         remote: Remote,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let received = read_preface(&mut socket).await?;
+        let received = read_preface(&mut socket, &self.acceptor.places).await?;
         let http = Arc::new(Http::new(self.site.clone(), serves, remote));
         if !received.starts_with(PREFACE) {
-            let answer = |request: Request<Incoming>| http.clone().answer(request.map(chunks));
-            // Scripts for the v2 API look for header fields with their capitals.
-            serve_http1(socket, received, self.site.v2.is_some(), answer).await?;
+            let serving = self.http1.serve(socket, received, |request, follow| {
+                http.clone().answer(request.map(|body| chunks(follow(body))))
+            });
+            // The future is large, and connections of HTTP/2 have no use for it.
+            Box::pin(serving).await?;
             http.finish().await;
             return Ok(());
         }
         let user = http.remote.common_name.clone().filter(|_| self.site.certificates_name_users);
         let dispatcher = self.site.dispatcher.clone();
         let connection = Connection::new(&dispatcher.member, user);
-        // A call may be on its way until the client closes the connection, so a stop waits for that.
-        let _open = self.calls.token();
-        let handler = Http2 { dispatcher, connection, calls: self.calls.clone(), http };
-        Ok(serve_within(socket, received, handler, self.stopping.cancelled(), &self.limits).await?)
+        let _open = self.connections.token();
+        let Http1 { stopping, calls, places, .. } = &self.http1;
+        let (calls, owed, places) = (calls.clone(), Some(calls.token()), places.clone());
+        let handler = Http2 { dispatcher, connection, calls, owed, places, http };
+        Ok(serve_within(socket, received, handler, stopping.cancelled(), &self.limits).await?)
     }
 }
 
 /// Reads until it is clear whether the client speaks HTTP/2.
-async fn read_preface(socket: &mut BoxSocket) -> io::Result<BytesMut> {
+async fn read_preface(socket: &mut BoxSocket, places: &Places) -> io::Result<BytesMut> {
     let reading = async {
         let mut received = BytesMut::new();
         while received.len() < PREFACE.len() && PREFACE.starts_with(&received) {
@@ -127,22 +148,32 @@ async fn read_preface(socket: &mut BoxSocket) -> io::Result<BytesMut> {
         }
         Ok(received)
     };
-    timeout(HEAD_TIME_MAX, reading).await?
+    places.while_idle(reading).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use tokio::io::{AsyncWriteExt, duplex};
-    use tokio::time::Instant;
+    use tokio::time::{Instant, sleep};
 
     #[tokio::test(start_paused = true)]
-    async fn a_preface_that_never_ends_is_cut_off() {
+    async fn a_preface_that_never_ends_is_cut_off_when_its_place_is_needed() {
+        let (places, day) = (Places::new(1), Duration::from_secs(24 * 3600));
         for len in [0, 10] {
             let ((mut client, server), begin) = (duplex(100), Instant::now());
             client.write_all(&PREFACE[..len]).await.unwrap();
-            let error = read_preface(&mut (Box::new(server) as BoxSocket)).await.unwrap_err();
-            assert_eq!((error.kind(), begin.elapsed()), (io::ErrorKind::TimedOut, HEAD_TIME_MAX));
+            let place = places.take().await;
+            let reading = async {
+                let _place = place;
+                read_preface(&mut (Box::new(server) as BoxSocket), &places).await.unwrap_err();
+                begin.elapsed()
+            };
+            let other = async {
+                sleep(day).await;
+                places.take().await
+            };
+            assert_eq!(tokio::join!(reading, other).0, day);
         }
     }
 }

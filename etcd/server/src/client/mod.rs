@@ -1,9 +1,11 @@
 //! The port for clients, with gRPC and plain HTTP.
 //!
 //! ```text
-//! accept     accepts connections, with TLS
-//! stall      ends a download that the client does not read
+//! places     limits the number of connections
+//! pressure   when a client that has stalled is in the way
+//! body       the body of a request that is not for gRPC
 //! http1      HTTP/1.1
+//! accept     accepts connections, with TLS
 //! gzip       unpacks messages
 //! grpc       the messages and the status of gRPC in HTTP
 //! gateway    the methods with JSON
@@ -17,6 +19,7 @@
 
 mod accept;
 mod access;
+mod body;
 mod gateway;
 mod grpc;
 mod gzip;
@@ -25,7 +28,8 @@ mod http;
 mod http1;
 mod http2;
 mod listener;
-mod stall;
+mod places;
+mod pressure;
 mod v2;
 
 pub(crate) use accept::{Acceptor, Port};

@@ -2,8 +2,10 @@
 
 use super::turns::Turns;
 use crate::config::Host;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 pub(crate) use tokio::sync::OwnedSemaphorePermit as Permit;
 
@@ -17,6 +19,9 @@ const CONNECTION_RESPONSES: u32 = 32;
 
 /// How many results of disk reads may wait for one connection to take them. Each has up to 2 MiB.
 const CONNECTION_COLD_READS: u32 = 8;
+
+/// For how long after a refused range its memory counts as scarce. Connections look for that every 3 s.
+const REFUSAL_TIME: Duration = Duration::from_secs(5);
 
 /// The budgets of a member.
 #[derive(Debug)]
@@ -45,6 +50,8 @@ pub(crate) struct Budgets {
     pub(crate) passwords: Turns,
     /// For the conversion of long messages from and to JSON.
     pub(crate) conversions: Turns,
+    /// When a range was last refused for lack of memory.
+    range_refused: Mutex<Option<Instant>>,
 }
 
 impl Budgets {
@@ -66,7 +73,27 @@ impl Budgets {
             hashes: Turns::new(1),
             passwords: Turns::new((host.processors / 2).max(1)),
             conversions: Turns::new(1),
+            range_refused: Mutex::default(),
         }
+    }
+
+    /// Records that a range was refused for lack of memory.
+    pub(crate) fn note_refused_range(&self) {
+        *self.range_refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Returns whether long responses lack memory, or will soon.
+    pub(crate) fn lack_room_for_responses(&self) -> bool {
+        let refused = *self.range_refused.lock().unwrap_or_else(PoisonError::into_inner);
+        refused.is_some_and(|at| at.elapsed() < REFUSAL_TIME)
+            || [&self.range_mib, &self.ranges_in_parts]
+                .iter()
+                .any(|budget| budget.free.available_permits() < budget.size as usize / 8)
+    }
+
+    /// Returns whether large writes or transactions wait for room.
+    pub(crate) fn lack_room_for_writes(&self) -> bool {
+        self.large_bytes.is_used_up() || self.txn_parts.is_used_up()
     }
 
     /// Returns the share of a new connection.
@@ -111,6 +138,11 @@ impl Budget {
     /// Takes an amount if that needs no wait.
     pub(crate) fn try_take(&self, amount: usize) -> Option<Permit> {
         self.free.clone().try_acquire_many_owned(self.permits(amount)).ok()
+    }
+
+    /// Returns whether nothing is free. That is always so while a request waits.
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.free.available_permits() == 0
     }
 
     fn permits(&self, amount: usize) -> u32 {

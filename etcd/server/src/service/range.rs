@@ -186,7 +186,12 @@ async fn read_long<T: Send + 'static>(
             }
         }
     };
-    Ok(member.budgets.long_reads.run(read).await??)
+    let result = member.budgets.long_reads.run(read).await?;
+    if matches!(result, Err(StoreError::TooLong)) {
+        // Responses that their clients do not read now have to make room.
+        member.budgets.note_refused_range();
+    }
+    Ok(result?)
 }
 
 /// The pairs of a long range.

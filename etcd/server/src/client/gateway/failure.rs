@@ -2,6 +2,10 @@
 
 use crate::client::http1::respond;
 use crate::error::Error;
+use bytes::Bytes;
+use futures_util::stream;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use serde_json::json;
@@ -60,6 +64,11 @@ impl Failure {
         };
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = respond(status, "application/json", self.json());
+        if self.is_in_stream {
+            // As in etcd, the error is a chunk like any response of the stream.
+            let chunk = Ok::<_, Error>(Frame::data(Bytes::from(self.json())));
+            *response.body_mut() = Body::new(StreamBody::new(stream::iter([chunk])));
+        }
         if self.code == Code::Unauthenticated
             && let Ok(reason) = HeaderValue::try_from(self.message)
         {

@@ -20,11 +20,11 @@ mod session;
 mod to_json;
 mod websocket;
 
-pub(super) use requests::{Chunks, chunks, drain};
 pub(super) use session::{Gateway, Session};
 #[cfg(feature = "__fuzzing")]
 pub(crate) use {from_json::from_json, requests::Scanner, to_json::JsonWriter};
 
+use super::body::{Chunks, discard};
 use crate::service::MethodId;
 use failure::Failure;
 use hyper::{Method, Request, Response};
@@ -50,6 +50,7 @@ pub(super) async fn answer(session: Arc<Session>, request: Request<Chunks>) -> R
         Some(_) => Failure::new(Code::Unimplemented, "Method Not Allowed"),
         None => Failure::new(Code::NotFound, "Not Found"),
     };
-    drain(request.into_body()).await;
+    let (head, body) = request.into_parts();
+    discard(&head.headers, body).await;
     failure.into_response()
 }

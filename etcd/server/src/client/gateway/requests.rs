@@ -2,17 +2,15 @@
 
 use super::from_json::from_json;
 use super::session::{Room, Session};
-use crate::client::stall::{STALL_BYTES, STALL_TIME};
+use crate::client::body::Chunks;
+use crate::client::pressure::{STALL_BYTES, STALL_TIME, unless_in_the_way};
 use crate::error::Error;
 use crate::service::Input;
 use bytes::{Buf, Bytes};
-use futures_util::stream::{self, BoxStream, Fuse};
-use futures_util::{StreamExt, TryStreamExt};
-use http_body_util::BodyExt;
-use hyper::body::Body;
+use futures_util::{StreamExt, stream};
 use prost_reflect::MessageDescriptor;
 use std::sync::Arc;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 
 /// A request up to this length needs no memory of the budget.
 const FREE_BYTES: usize = 2 << 10;
@@ -22,17 +20,8 @@ const ITEMS_MAX: usize = 1 << 16;
 /// With a high `--max-txn-ops`, a request may have so many for each operation.
 const ITEMS_PER_OP: usize = 32;
 
-/// The body of a request, as it arrives.
-pub(in crate::client) type Chunks = Fuse<BoxStream<'static, Result<Bytes, Error>>>;
-
-pub(in crate::client) fn chunks(body: impl Body<Data = Bytes> + Send + 'static) -> Chunks {
-    body.into_data_stream().map_err(|_| Error::Canceled).boxed().fuse()
-}
-
-/// Drops the rest of a body. A response before its end would reset the stream, or close the connection.
-pub(in crate::client) async fn drain(mut chunks: Chunks) {
-    let _ = timeout(STALL_TIME, async { while let Some(Ok(_)) = chunks.next().await {} }).await;
-}
+/// The longest body with several requests that a client may announce. A stream without an end announces no length.
+const STREAM_BYTES_MAX: usize = u32::MAX as usize;
 
 /// The requests of a call.
 pub(super) struct Requests {
@@ -44,6 +33,8 @@ pub(super) struct Requests {
     /// The announced length of the body.
     length: Option<usize>,
     has_returned_any: bool,
+    /// Whether the member has stopped waiting for the body.
+    pub(super) has_stalled: bool,
 }
 
 impl Requests {
@@ -53,7 +44,24 @@ impl Requests {
         chunks: Chunks,
         length: Option<usize>,
     ) -> Self {
-        Self { session, message, chunks, rest: Bytes::new(), length, has_returned_any: false }
+        Self {
+            session,
+            message,
+            chunks,
+            rest: Bytes::new(),
+            length,
+            has_returned_any: false,
+            has_stalled: false,
+        }
+    }
+
+    /// Refuses a body that is announced as too long, before it arrives.
+    pub(super) fn check_length(&self, has_many: bool) -> Result<(), Error> {
+        let max = if has_many { STREAM_BYTES_MAX } else { self.text_bytes_max() };
+        match self.length {
+            Some(bytes) if bytes > max => Err(Error::MessageTooLarge { bytes, max }),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the first request. As in etcd, an empty body is an empty request.
@@ -69,7 +77,7 @@ impl Requests {
         Input::Many(requests.fuse().boxed())
     }
 
-    /// Returns the next request as protobuf, with its memory. It must begin before `deadline`.
+    /// Returns the next request as protobuf, with its memory. The client has stalled unless it begins before `deadline`.
     async fn next(
         &mut self,
         deadline: Option<Instant>,
@@ -81,7 +89,7 @@ impl Requests {
                 // etcd keeps a watch open if its body has a stray quote or bracket, and scripts may rely on that.
                 Some(_) if self.has_returned_any => return Ok(None),
                 Some(_) => return Err(invalid("a request must be an object of JSON")),
-                None if self.receive(deadline).await? => {}
+                None if self.receive(deadline, false).await? => {}
                 None => return Ok(None),
             }
         }
@@ -98,9 +106,7 @@ impl Requests {
 
     /// Returns the text of the object that has begun.
     async fn collect(&mut self) -> Result<(Vec<u8>, Option<Room>), Error> {
-        let member = &self.session.gateway.dispatcher.member;
-        // base64 takes a third more than the bytes, and the names of the fields add to that.
-        let max = member.message_bytes_max.saturating_mul(2);
+        let (member, max) = (&self.session.gateway.dispatcher.member, self.text_bytes_max());
         let items_max = member.config.txn_ops_max.saturating_mul(ITEMS_PER_OP).max(ITEMS_MAX);
         let (mut text, mut room, mut scanner) = (Vec::new(), None, Scanner::default());
         let (mut due_bytes, mut deadline) = (0, None);
@@ -126,20 +132,28 @@ impl Requests {
             if deadline.is_none() || bytes >= due_bytes {
                 (due_bytes, deadline) = (bytes + STALL_BYTES, Some(Instant::now() + STALL_TIME));
             }
-            if !self.receive(deadline).await? {
+            if !self.receive(deadline, room.is_some()).await? {
                 return Err(invalid("unexpected EOF"));
             }
         }
     }
 
     /// Waits for the next chunk. Returns `false` at the end of the body.
-    async fn receive(&mut self, deadline: Option<Instant>) -> Result<bool, Error> {
+    async fn receive(&mut self, deadline: Option<Instant>, has_room: bool) -> Result<bool, Error> {
+        let is_in_the_way = || self.session.is_request_in_the_way(has_room);
         let chunk = match deadline {
-            Some(deadline) => timeout_at(deadline, self.chunks.next()).await,
-            None => Ok(self.chunks.next().await),
+            Some(deadline) => unless_in_the_way(self.chunks.next(), deadline, is_in_the_way).await,
+            None => Some(self.chunks.next().await),
         };
-        let chunk = chunk.map_err(|_| invalid("the rest of the request did not arrive in time"))?;
+        self.has_stalled = chunk.is_none();
+        let chunk =
+            chunk.ok_or_else(|| invalid("the rest of the request did not arrive in time"))?;
         Ok(chunk.transpose()?.map(|chunk| self.rest = chunk).is_some())
+    }
+
+    /// base64 takes a third more than the bytes, and the names of the fields add to that.
+    fn text_bytes_max(&self) -> usize {
+        self.session.gateway.dispatcher.member.message_bytes_max.saturating_mul(2)
     }
 }
 

@@ -1,16 +1,17 @@
 //! Calls a method, and returns its responses as JSON.
 
 use super::failure::Failure;
-use super::requests::{Chunks, Requests, drain};
+use super::requests::Requests;
 use super::session::Session;
 use super::to_json::JsonWriter;
+use crate::client::body::{self, Chunks, drain};
 use crate::client::grpc::read_fields;
 use crate::error::Error;
 use crate::member::Permit;
 use crate::service::{Encoded, Input, Kind, MethodId, Parts};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH};
+use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, Method, Request};
 use raftwire_http2::parse_timeout;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Code;
 
-/// A part of the responses.
+/// A part of the responses. A response of a stream is never split between two parts.
 pub(super) struct Json {
     pub(super) text: Bytes,
     /// Whether the text ends with the end of a response.
@@ -48,9 +49,9 @@ impl Responses {
         let (gateway, kind) = (&session.gateway, method.row().kind);
         let (descriptor, (head, chunks)) = (gateway.descriptor(method)?, request.into_parts());
         let deadline = deadline(&head.headers)?;
-        let length = head.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+        let length = body::length(&head.headers);
         let mut requests = Requests::new(session.clone(), descriptor.input(), chunks, length);
-        let call = (kind == Kind::Unary).then(|| gateway.calls.token());
+        requests.check_length(kind == Kind::Bidirectional)?;
         let open = until(deadline, gateway.open_calls.clone().acquire_owned()).await?.ok();
 
         let (mut metadata, _, token) = read_fields(metadata(&head.headers));
@@ -60,7 +61,7 @@ impl Responses {
         } else {
             let first = requests.first().await;
             // The body of a WebSocket ends only with the connection.
-            if head.method == Method::POST {
+            if head.method == Method::POST && !requests.has_stalled {
                 drain(requests.chunks).await;
             }
             let (request, room) = first?;
@@ -68,6 +69,9 @@ impl Responses {
             // The dispatcher has a budget of its own for calls that may wait for any time.
             (Input::One(request), room.filter(|_| !method.row().may_last()))
         };
+        // For a POST, the connection makes a stop wait.
+        let has_end = matches!(kind, Kind::Unary | Kind::Download);
+        let call = (has_end && head.method != Method::POST).then(|| gateway.calls.token());
         let caller = session.connection.caller(token);
         let answer = gateway.dispatcher.call(method, caller, metadata, || Ok(input));
         let (answer, place) = until(deadline, session.with_place(answer)).await?;

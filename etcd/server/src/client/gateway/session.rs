@@ -1,13 +1,14 @@
 //! What the calls of the gateway share, and the memory that they may take.
 
 use crate::auth::Connection;
+use crate::client::pressure::Pressure;
 use crate::error::Error;
 use crate::member::Permit;
 use crate::messages::DESCRIPTORS;
 use crate::service::{Dispatcher, MethodId};
 use futures_util::future::{BoxFuture, poll_immediate};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
-use raftwire_http2::{Budget, Reserved};
+use raftwire_http2::Reserved;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -32,11 +33,11 @@ const RESPONSES_MAX: usize = 4;
 #[derive(Debug)]
 pub(in crate::client) struct Gateway {
     pub(super) dispatcher: Arc<Dispatcher>,
-    /// Counts the open calls with one response. A member that stops waits for them.
+    /// Counts the calls on WebSockets that have an end. A member that stops waits for them.
     pub(super) calls: TaskTracker,
     /// A permit for each call that may be open.
     pub(super) open_calls: Arc<Semaphore>,
-    memory: Budget,
+    pressure: Pressure,
     /// Most members never get a request in JSON, and never decode the descriptors.
     descriptors: OnceLock<Option<DescriptorPool>>,
 }
@@ -45,14 +46,14 @@ impl Gateway {
     pub(in crate::client) fn new(
         dispatcher: Arc<Dispatcher>,
         calls: TaskTracker,
-        memory: Budget,
+        pressure: Pressure,
         streams_max: u32,
     ) -> Self {
         // etcd's gateway sends all calls over one gRPC connection. So --max-concurrent-streams limits all clients of
         // the gateway together.
         let calls_max = if streams_max == 0 { usize::MAX } else { streams_max as usize };
         let open_calls = Arc::new(Semaphore::new(calls_max.min(Semaphore::MAX_PERMITS)));
-        Self { dispatcher, calls, open_calls, memory, descriptors: OnceLock::new() }
+        Self { dispatcher, calls, open_calls, pressure, descriptors: OnceLock::new() }
     }
 
     pub(super) fn descriptor(&self, method: MethodId) -> Result<MethodDescriptor, Error> {
@@ -84,7 +85,7 @@ pub(super) type Room = (Option<Permit>, Reserved);
 /// The gateway for one connection.
 pub(in crate::client) struct Session {
     pub(super) gateway: Arc<Gateway>,
-    pub(super) connection: Connection,
+    pub(in crate::client) connection: Connection,
     pub(super) address: Option<SocketAddr>,
     request_bytes: Arc<Semaphore>,
     waiting_requests: Semaphore,
@@ -121,7 +122,16 @@ impl Session {
         let _waiting = self.waiting_requests.try_acquire().map_err(|_| Error::NoRoom)?;
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(REQUEST_BYTES_MAX);
         let own = self.request_bytes.clone().acquire_many_owned(permits).await.ok();
-        Ok((own, self.gateway.memory.reserve(bytes).await))
+        Ok((own, self.gateway.pressure.memory.reserve(bytes).await))
+    }
+
+    /// Returns whether others lack what an incomplete request holds. `has_room` tells whether it is long.
+    pub(super) fn is_request_in_the_way(&self, has_room: bool) -> bool {
+        let Gateway { open_calls, pressure, .. } = &*self.gateway;
+        let lacks_memory = pressure.is_on_requests() || self.request_bytes.available_permits() == 0;
+        (has_room && lacks_memory)
+            || pressure.places.are_scarce()
+            || open_calls.available_permits() == 0
     }
 
     /// Polls `response` only while the connection may hold one more response. Returns the permit for that, too.

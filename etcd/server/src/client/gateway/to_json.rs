@@ -16,6 +16,8 @@ const OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(t
 const WHOLE_BYTES_MAX: usize = 16 << 10;
 
 /// A part ends after the field with which it reaches this length. The HTTP/2 server counts as much of a response.
+///
+/// In a stream it goes on to the end of its response. The services have all of such a response in memory anyway.
 const PART_BYTES: usize = 2 << 20;
 
 /// Why the output of a service is not what its descriptor says.
@@ -55,7 +57,9 @@ impl JsonWriter {
 
     /// Converts the input, or the beginning of a long one.
     pub(crate) fn write(&mut self) -> Result<Bytes, Mismatch> {
-        while !self.input.is_empty() && self.output.len() < PART_BYTES {
+        while !self.input.is_empty()
+            && (self.output.len() < PART_BYTES || (self.is_stream && !self.levels.is_empty()))
+        {
             match self.levels.last() {
                 Some(level) => self.write_field(&level.message.clone())?,
                 None => self.begin_response()?,
@@ -163,7 +167,7 @@ mod tests {
 
     #[test]
     fn long_messages_have_the_json_of_short_ones() {
-        for (value_bytes, count, part_count) in [(4, 2, 1), (400, 100, 1), (200_000, 3, 2)] {
+        for (value_bytes, count, part_count) in [(4, 2, 1), (400, 100, 1), (400_000, 3, 2)] {
             let value = "QUJD".repeat(value_bytes / 4);
             let pairs = vec![json!({ "key": "YQ==", "version": "2", "value": value }); count];
             let range = json!({ "response_range": { "kvs": pairs, "more": true, "count": "7" } });
@@ -173,7 +177,7 @@ mod tests {
             let lease = json!({ "TTL": "-1", "keys": vec![value; 2 * count] });
             for (name, response) in [("TxnResponse", txn), ("LeaseTimeToLiveResponse", lease)] {
                 let parts = parts(&format!("etcdserverpb.{name}"), &response);
-                assert_eq!(parts.len(), part_count);
+                assert!(parts.len() == part_count && parts.iter().all(|it| it.ends_with(b"}\n")));
                 let text = String::from_utf8(parts.concat()).unwrap();
                 let lines: Vec<Value> = text.lines().map(|it| it.parse().unwrap()).collect();
                 assert!(lines == vec![json!({ "result": response }); 2], "{name} {value_bytes}");

@@ -1,9 +1,9 @@
 //! A call as a WebSocket (RFC 6455). Each message is a request, or a response.
 
 use super::failure::Failure;
-use super::requests::Chunks;
 use super::responses::Responses;
 use super::session::Session;
+use crate::client::body::Chunks;
 use crate::client::http1::respond;
 use crate::error::Error;
 use crate::service::{Kind, MethodId};

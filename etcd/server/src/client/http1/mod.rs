@@ -76,7 +76,8 @@ impl Http1 {
         answer: impl Fn(Request<Incoming>, &dyn Fn(Incoming) -> RequestBody) -> F,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let exchange = Exchange::default();
-        let socket = Socket::new(socket, received.freeze(), exchange.clone(), self.is_scarce.clone());
+        let socket =
+            Socket::new(socket, received.freeze(), exchange.clone(), self.is_scarce.clone());
         let service = service_fn(|request| {
             exchange.begin(self.calls.token());
             let answer = answer(request, &|body| exchange.request_body(body));
@@ -85,8 +86,12 @@ impl Http1 {
         });
         let mut builder = Builder::new();
         // The timeout of `hyper` would include the pause before a head.
-        builder.title_case_headers(self.capitalizes).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-        let mut connection = pin!(builder.serve_connection(TokioIo::new(socket), service).with_upgrades());
+        builder
+            .title_case_headers(self.capitalizes)
+            .header_read_timeout(None)
+            .max_buf_size(HEAD_BYTES_MAX);
+        let mut connection =
+            pin!(builder.serve_connection(TokioIo::new(socket), service).with_upgrades());
         // Each poll locks the token, so each connection has its own.
         let mut stop = pin!(self.stopping.child_token().cancelled_owned());
         let (mut is_stopping, mut known) = (false, (Phase::Idle, 0));
@@ -117,7 +122,9 @@ impl Http1 {
     async fn limit(&self, phase: Phase) -> io::Error {
         match phase {
             Phase::Idle => self.places.evicted().await,
-            Phase::Head => timeout(HEAD_TIME_MAX, self.places.evicted()).await.unwrap_or_else(Into::into),
+            Phase::Head => {
+                timeout(HEAD_TIME_MAX, self.places.evicted()).await.unwrap_or_else(Into::into)
+            }
             Phase::Answering | Phase::Flushing => pending().await,
         }
     }

@@ -44,7 +44,8 @@ impl<S> Socket<S> {
         loop {
             ready!(timer.as_mut().poll(cx));
             if (self.is_scarce)() {
-                let text = "the client has stopped reading, and others need its memory or its place";
+                let text =
+                    "the client has stopped reading, and others need its memory or its place";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
             }
             timer.as_mut().reset(Instant::now() + CHECK_PERIOD);
@@ -147,7 +148,8 @@ mod tests {
             });
             let exchange = Exchange::default();
             exchange.state().is_download = is_download;
-            let mut writer = Socket::new(server, Bytes::new(), exchange, Arc::new(move || is_scarce));
+            let mut writer =
+                Socket::new(server, Bytes::new(), exchange, Arc::new(move || is_scarce));
             assert_eq!(writer.write_all(&vec![0; 100 << 10]).await.is_err(), is_cut);
         }
     }

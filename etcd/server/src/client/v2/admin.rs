@@ -135,7 +135,7 @@ async fn body(call: &mut Call<'_>) -> Result<Vec<u8>, Failure> {
     call.read_body(BODY_BYTES_MAX, GROWTH).await.map_err(|cause| Failure::refused(400, cause))
 }
 
-/// Returns a list as a response. A long list holds reserved memory, so a client that stops reading is disconnected.
+/// Returns a list as a response. A long list holds reserved memory, which other clients may need.
 fn listing(json: Bytes) -> Response<Body> {
     let mut response = response::json(200, json);
     response.extensions_mut().insert(Download);

@@ -2,15 +2,15 @@
 
 use super::Port;
 use super::response::CLUSTER_ID;
-use crate::client::gateway::Chunks;
-use crate::client::stall::{STALL_BYTES, STALL_TIME};
+use crate::client::body::{self, Chunks};
+use crate::client::pressure::{STALL_BYTES, STALL_TIME, unless_in_the_way};
 use crate::service::v2::{Credentials, V2};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use hyper::Response;
-use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use raftwire_http2::Reserved;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tonic::body::Body;
 
 /// A body up to this length needs no memory of the budget.
@@ -59,24 +59,35 @@ impl Call<'_> {
         bytes_max: usize,
         growth: usize,
     ) -> Result<Vec<u8>, String> {
-        let length =
-            self.head.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+        const TOO_LARGE: &str = "http: POST too large";
+        let (length, pressure) = (body::length(&self.head.headers), &self.port.pressure);
+        if length.is_some_and(|length| length > bytes_max) {
+            return Err(TOO_LARGE.to_owned());
+        }
         let mut body = Vec::new();
         let (mut due_bytes, mut deadline) = (STALL_BYTES, Instant::now() + STALL_TIME);
         loop {
-            let chunk = timeout_at(deadline, self.body.next()).await;
-            let chunk = chunk.map_err(|_| "the rest of the request did not arrive in time")?;
+            let is_in_the_way = || match self.room {
+                Some(_) => pressure.is_on_requests(),
+                None => pressure.places.are_scarce(),
+            };
+            let Some(chunk) = unless_in_the_way(self.body.next(), deadline, is_in_the_way).await
+            else {
+                // The response must not wait for the rest.
+                *self.body = stream::empty().boxed().fuse();
+                return Err("the rest of the request did not arrive in time".to_owned());
+            };
             let Some(chunk) = chunk.transpose().map_err(|_| "unexpected EOF")? else {
                 return Ok(body);
             };
             let bytes = body.len() + chunk.len();
-            if bytes.max(length.unwrap_or(0)) > bytes_max {
-                return Err("http: POST too large".to_owned());
+            if bytes > bytes_max {
+                return Err(TOO_LARGE.to_owned());
             }
             let must_reserve = bytes > FREE_BYTES && self.room.is_none();
             if must_reserve {
                 self.room =
-                    Some(self.port.memory.reserve(length.unwrap_or(bytes_max) * growth).await);
+                    Some(pressure.memory.reserve(length.unwrap_or(bytes_max) * growth).await);
             }
             if must_reserve || bytes >= due_bytes {
                 (due_bytes, deadline) = (bytes + STALL_BYTES, Instant::now() + STALL_TIME);

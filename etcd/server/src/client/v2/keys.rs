@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::{Method as Verb, Response};
-use raftwire_http2::Download;
+use raftwire_http2::{Download, Subscription};
 use raftwire_v2::{Code, Error, KEYS, Method, Request, to_utf8};
 use std::convert::Infallible;
 use tonic::body::Body;
@@ -51,21 +51,23 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
     {
         return Err(Error::new(Code::Unauthorized, "Insufficient credentials").into());
     }
-    let (mut response, index, is_download) = if request.waits && !request.needs_quorum {
+    let (mut response, index) = if request.waits && !request.needs_quorum {
         let (index, lines) = v2.watch(&request)?;
         let body = StreamBody::new(lines.map(|line| Ok::<_, Infallible>(Frame::data(line))));
-        // The connection of a watcher that has stopped reading keeps an event alive.
-        (response::new(200, Some(JSON), Body::new(body)), index, true)
+        let mut response = response::new(200, Some(JSON), Body::new(body));
+        response.extensions_mut().insert(Subscription);
+        (response, index)
     } else {
         let Answer { json, is_created, is_long, index } = v2.keys(request, omits_nodes).await?;
-        (response::json(if is_created { 201 } else { 200 }, json), index, is_long)
+        let mut response = response::json(if is_created { 201 } else { 200 }, json);
+        if is_long {
+            response.extensions_mut().insert(Download);
+        }
+        (response, index)
     };
     let (commit, term) = v2.member.server.node.with_status(|status| (status.commit, status.term));
     let indexes = [(ETCD_INDEX, index), (RAFT_INDEX, commit), (RAFT_TERM, term)];
     response.headers_mut().extend(indexes.map(|(name, number)| (name, number.into())));
-    if is_download {
-        response.extensions_mut().insert(Download);
-    }
     Ok(response)
 }
 

@@ -16,7 +16,8 @@ mod form;
 mod keys;
 mod response;
 
-use super::gateway::{Chunks, drain};
+use super::body::{Chunks, discard};
+use super::pressure::Pressure;
 use crate::service::Dispatcher;
 use crate::service::v2::{Credentials, LastPassword};
 use call::Call;
@@ -25,28 +26,24 @@ use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Response};
 use raftwire::ClusterId;
-use raftwire_http2::Budget;
 use raftwire_v2::path;
 use std::sync::Arc;
-use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 
 /// What all requests of the v2 API share.
 #[derive(Debug)]
 pub(super) struct Port {
     dispatcher: Arc<Dispatcher>,
-    /// The memory for long bodies.
-    memory: Budget,
-    /// Counts the open requests. A member that stops waits for them.
-    calls: TaskTracker,
+    /// It has the memory for long bodies.
+    pressure: Pressure,
     cluster_id: HeaderValue,
 }
 
 impl Port {
-    pub(super) fn new(dispatcher: Arc<Dispatcher>, memory: Budget, calls: TaskTracker) -> Self {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>, pressure: Pressure) -> Self {
         let id = ClusterId(dispatcher.member.cluster_id).to_string();
         let cluster_id = id.try_into().expect("a header field may have hexadecimal digits");
-        Self { dispatcher, memory, calls, cluster_id }
+        Self { dispatcher, pressure, cluster_id }
     }
 }
 
@@ -64,7 +61,6 @@ pub(super) async fn answer(
             response::not_found("The v2 API needs a cluster of version 3.4 or 3.5.\n")
         }
         Some(port) => {
-            let _open = port.calls.token();
             let authorization = head.headers.get(AUTHORIZATION).map_or(&[][..], |it| it.as_bytes());
             let credentials = Credentials { authorization, common_name, last_password };
             let v2 = &port.dispatcher.v2;
@@ -72,7 +68,7 @@ pub(super) async fn answer(
         }
     };
     if !body.is_done() {
-        Box::pin(drain(body)).await;
+        Box::pin(discard(&head.headers, body)).await;
     }
     if head.method == Method::HEAD {
         let length = std::mem::take(response.body_mut()).size_hint().exact();

@@ -3,6 +3,8 @@
 #![cfg(unix)]
 
 mod access;
+mod chunks;
 mod forms;
+pub(crate) mod raw;
 mod streams;
 pub(crate) mod web;

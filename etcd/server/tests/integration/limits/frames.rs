@@ -90,9 +90,14 @@ impl Connection {
     /// Sends a whole request, and returns its stream.
     pub(super) fn begin(&mut self, path: &str, fields: &[(&str, &str)], body: &[u8]) -> u32 {
         let stream = self.open(path, fields);
-        self.send(stream, body);
-        self.write(DATA, END_STREAM, stream, &[]);
+        self.end(stream, body);
         stream
+    }
+
+    /// Sends the rest of a request.
+    pub(super) fn end(&mut self, stream: u32, rest: &[u8]) {
+        self.send(stream, rest);
+        self.write(DATA, END_STREAM, stream, &[]);
     }
 
     /// Sends a whole request, and returns the first answer to it.

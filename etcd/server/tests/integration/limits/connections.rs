@@ -1,0 +1,93 @@
+//! What happens to a connection before and between its requests.
+
+use super::start_site;
+use crate::gateway::raw::Raw;
+use crate::gateway::web::{Web, soon};
+use bytes::Bytes;
+use futures_util::stream::{self, FuturesUnordered, StreamExt};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::body::Body;
+
+/// This is less than the time after which a client counts as stalled.
+const AT_ONCE: Duration = Duration::from_secs(20);
+
+#[test]
+fn at_the_limit_an_idle_connection_makes_room() {
+    let limited = ["sh", "-c", r#"ulimit -n 160 && exec "$@""#, "sh"];
+    let site = start_site(|site| site.wrapper = limited.map(Into::into).into());
+    let connect = || Raw::connect(&site.client_address, None);
+    soon(async {
+        let mut watch = connect().await;
+        watch.send("POST /v3/watch", r#"{"create_request":{"key":"YQ=="}}"#).await;
+        watch.chunk().await.unwrap();
+        // Each round needs all other places. Its connections have had a request, or half of one, or none.
+        let mut open = Vec::new();
+        for last_bytes in ["", "GET /version", "PRI *"] {
+            for number in 0..9 {
+                let mut raw = connect().await;
+                if last_bytes != "PRI *" || number == 0 {
+                    timeout(AT_ONCE, raw.ask("GET /version", "")).await.unwrap();
+                }
+                raw.write(last_bytes).await;
+                open.push(raw);
+            }
+        }
+        let closed: FuturesUnordered<_> = open.iter_mut().map(Raw::closed).collect();
+        assert_eq!(closed.take(18).count().await, 18);
+        connect().await.ask("POST /v3/kv/put", r#"{"key":"YQ=="}"#).await;
+        assert!(watch.chunk().await.unwrap().contains("events"));
+    });
+}
+
+#[test]
+fn a_body_that_is_announced_as_huge_gets_its_answer_at_once() {
+    let site = start_site(|_| {});
+    let (huge, long) = (1_000_000_000_000, 10_000_000);
+    for (line, length, status) in [
+        ("POST /v3/kv/put", huge, 429),
+        ("POST /v3/kv/put", long, 429),
+        ("POST /v3/watch", huge, 429),
+        ("POST /v3/maintenance/snapshot", huge, 429),
+        ("POST /v3/unknown", huge, 404),
+        ("PUT /v2/keys/a", huge, 400),
+        ("PUT /v2/auth/roles/a", huge, 400),
+        ("GET /v2/keys/missing", long, 404),
+        ("POST /version", huge, 405),
+        ("GET /health", huge, 200),
+        ("OPTIONS /v3/kv/put", huge, 200),
+    ] {
+        let over_http1 = async {
+            let mut raw = Raw::connect(&site.client_address, None).await;
+            raw.begin(line, length, "").await;
+            let head = raw.head().await;
+            assert_eq!(
+                (head.status(), head.field("connection")),
+                (status, Some("close")),
+                "{line}"
+            );
+            raw.body(&head).await;
+            raw.closed().await;
+        };
+        let over_http2 = async {
+            let web = Web { address: site.client_address.clone(), is_http2: true };
+            let length = length.to_string();
+            let fields = [
+                ("content-length", &*length),
+                ("content-type", "application/x-www-form-urlencoded"),
+            ];
+            let never = StreamBody::new(stream::pending::<Result<Frame<Bytes>, tonic::Status>>());
+            assert_eq!(web.send(line, &fields, Body::new(never)).await.status(), status, "{line}");
+        };
+        soon(async {
+            timeout(AT_ONCE, async { tokio::join!(over_http1, over_http2) }).await.expect(line)
+        });
+    }
+    // Python's client reads only after it has sent all.
+    soon(async {
+        let mut raw = Raw::connect(&site.client_address, None).await;
+        assert_eq!(raw.send("POST /v3/kv/put", &" ".repeat(long)).await.status(), 429);
+    });
+}
