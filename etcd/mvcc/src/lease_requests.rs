@@ -1,11 +1,13 @@
 //! The requests about leases.
 
 use crate::error::Error;
-use crate::lease::LeaseClock;
-use crate::read::Source;
+use crate::lease::Lease;
+use crate::read::{KEYS_PER_LOCK, Source};
 use crate::schema;
 use crate::store::Store;
 use bytes::Bytes;
+use std::convert::Infallible;
+use std::ops::Bound;
 use std::time::Duration;
 
 /// What a client can know about a lease.
@@ -30,12 +32,23 @@ impl Store {
     ///
     /// The id is 0 or in use, or the time to live is too long.
     pub fn grant_lease(&self, id: i64, ttl: i64, now: Duration) -> Result<i64, Error> {
+        self.grant_lease_with(id, ttl, || now)
+    }
+
+    /// Does what [`grant_lease`](Self::grant_lease) does. It reads the time once it has the locks.
+    #[doc(hidden)]
+    pub fn grant_lease_with(
+        &self,
+        id: i64,
+        ttl: i64,
+        now: impl FnOnce() -> Duration,
+    ) -> Result<i64, Error> {
         let ttl_min = self.shared.options.lease_ttl_min;
         let state = &mut *self.shared.write();
         let lease = state.leases.grant(id, ttl, ttl_min)?;
         state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.record(id).into()));
         if let Some(clock) = &mut *self.shared.clock() {
-            clock.set(id, now.saturating_add(Duration::from_secs(lease.seconds())));
+            clock.add(id, lease, now().saturating_add(Duration::from_secs(lease.seconds())));
         }
         Ok(lease.ttl)
     }
@@ -48,16 +61,16 @@ impl Store {
     ///
     /// The lease does not exist.
     pub fn revoke_lease(&self, id: i64) -> Result<i64, Error> {
-        let revision = self.writer().change(|changes| {
+        self.writer().change(|changes| {
             let lease = changes.state().leases.remove(id).ok_or(Error::LeaseNotFound)?;
+            // No renewal may succeed once a watch has seen the deletions.
+            if let Some(clock) = &mut *self.shared.clock() {
+                clock.remove(id);
+            }
             changes.delete_lease(id, lease, self.shared.options.large_lease_keys);
             changes.state().unsaved.set(schema::LEASE, bucket_key(id), None);
             Ok(changes.revision())
-        })?;
-        if let Some(clock) = &mut *self.shared.clock() {
-            clock.remove(id);
-        }
-        Ok(revision)
+        })
     }
 
     /// Sets how long a lease lives after the next election. 0 is its full time to live.
@@ -69,6 +82,9 @@ impl Store {
         let state = &mut *self.shared.write();
         let Some(lease) = state.leases.get_mut(id) else { return };
         lease.remaining_ttl = remaining_ttl;
+        if let Some(clock) = &mut *self.shared.clock() {
+            clock.set_checkpoint(id, remaining_ttl > 0);
+        }
         if persist {
             state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.record(id).into()));
         }
@@ -77,103 +93,43 @@ impl Store {
     /// Returns those of the leases that have a [checkpoint](Self::checkpoint_lease).
     #[must_use]
     pub fn checkpointed_leases(&self, ids: &[i64]) -> Vec<i64> {
+        if let Some(clock) = self.shared.clock().as_ref().filter(|clock| !clock.is_starting) {
+            return ids.iter().copied().filter(|id| clock.has_checkpoint(*id)).collect();
+        }
         let leases = &self.shared.read().leases;
         let has_one = |id: &i64| leases.get(*id).is_some_and(|lease| lease.remaining_ttl > 0);
         ids.iter().copied().filter(has_one).collect()
     }
 
-    /// Starts the time of all leases, because this member became the leader.
-    ///
-    /// Each lease lives `extension` longer, because its client could not renew it during the election.
-    pub fn start_leases(&self, now: Duration, extension: Duration) {
-        self.start_leases_in(0, now, extension);
-    }
-
-    /// Does what [`start_leases`](Self::start_leases) does, and records the term of the leader.
-    pub fn start_leases_in(&self, term: u64, now: Duration, extension: Duration) {
-        let state = self.shared.read();
-        let leases = state.leases.iter().map(|(id, lease)| (id, lease.seconds()));
-        let mut clock = LeaseClock::start(leases, now, extension);
-        clock.term = term;
-        *self.shared.clock() = Some(clock);
-    }
-
-    /// Returns the term in which this member counts the time of the leases. Only a leader does that.
-    #[must_use]
-    pub fn lease_term(&self) -> Option<u64> {
-        self.shared.clock().as_ref().map(|clock| clock.term)
-    }
-
-    /// Returns whether a quorum must confirm the leader of `term` before it answers a renewal.
-    ///
-    /// # Errors
-    ///
-    /// The time of the leases does not run in this term.
-    pub fn must_confirm_leases(&self, term: u64, now: Duration) -> Result<bool, Error> {
-        let mut clock = self.shared.clock();
-        let clock = clock.as_mut().filter(|clock| clock.term == term).ok_or(Error::NotPrimary)?;
-        Ok(clock.must_confirm(now))
-    }
-
-    /// Records that a quorum has confirmed the leader of `term`, who asked at the time `asked`.
-    ///
-    /// `valid_for` must be shorter than the time in which the others can elect another leader.
-    pub fn confirm_leases(&self, term: u64, asked: Duration, valid_for: Duration) {
-        if let Some(clock) = self.shared.clock().as_mut().filter(|clock| clock.term == term) {
-            clock.confirm(asked, valid_for);
-        }
-    }
-
-    /// Stops the time of all leases, because another member is the leader.
-    pub fn stop_leases(&self) {
-        *self.shared.clock() = None;
-    }
-
-    /// Renews a lease, and returns its time to live in seconds.
-    ///
-    /// # Errors
-    ///
-    /// The lease does not exist or has expired, or this member is not the leader.
-    pub fn renew_lease(&self, id: i64, now: Duration) -> Result<i64, Error> {
-        let state = self.shared.read();
-        let mut clock = self.shared.clock();
-        let clock = clock.as_mut().ok_or(Error::NotPrimary)?;
-        let lease = state.leases.get(id).ok_or(Error::LeaseNotFound)?;
-        if clock.expiry(id).is_some_and(|expiry| expiry <= now) {
-            return Err(Error::LeaseExpired);
-        }
-        clock.set(id, now.saturating_add(Duration::from_secs(lease.ttl.unsigned_abs())));
-        Ok(lease.ttl)
-    }
-
-    /// Returns up to `count_max` expired leases, for the leader to revoke through the log.
-    ///
-    /// A lease that is not revoked is returned again after 3 seconds.
-    #[must_use]
-    pub fn expired_leases(&self, now: Duration, count_max: usize) -> Vec<i64> {
-        let mut clock = self.shared.clock();
-        clock.as_mut().map_or_else(Vec::new, |clock| clock.expired(now, count_max))
-    }
-
     /// Returns the state of a lease.
+    ///
+    /// Its keys are read as by [`check_lease_keys`](Self::check_lease_keys).
     #[must_use]
     pub fn lease(&self, id: i64, with_keys: bool, now: Duration) -> Option<LeaseStatus> {
+        let mut keys = Vec::new();
+        if with_keys {
+            let Ok(()) = self.check_lease_keys(id, |key| {
+                keys.push(Bytes::copy_from_slice(key));
+                Ok::<_, Infallible>(())
+            });
+        }
         let state = self.shared.read();
-        let lease = state.leases.get(id)?;
-        let expiry = self.shared.clock().as_ref().and_then(|clock| clock.expiry(id));
-        Some(LeaseStatus {
-            granted_ttl: lease.ttl,
-            remaining: expiry.map(|expiry| expiry.saturating_sub(now)),
-            keys: lease
-                .keys
-                .iter()
-                .filter(|_| with_keys)
-                .map(|key| Bytes::copy_from_slice(key))
-                .collect(),
-        })
+        let granted_ttl = state.leases.get(id)?.ttl;
+        let time = self.shared.clock().as_ref().and_then(|clock| clock.time(id));
+        let remaining = time.map(|(_, expiry)| expiry.saturating_sub(now));
+        Some(LeaseStatus { granted_ttl, remaining, keys })
+    }
+
+    /// Returns the number of keys of a lease. An unknown lease has none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lease_key_count(&self, id: i64) -> usize {
+        self.shared.read().leases.get(id).map_or(0, |lease| lease.keys.len())
     }
 
     /// Passes each key of a lease to `check`, which must not use the store. An unknown lease has no keys.
+    ///
+    /// Writes go on after each 1000 keys. A key that is attached or detached meanwhile may be passed or not.
     ///
     /// # Errors
     ///
@@ -183,19 +139,38 @@ impl Store {
         id: i64,
         mut check: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let state = self.shared.read();
-        state
-            .leases
-            .get(id)
-            .into_iter()
-            .flat_map(|lease| lease.keys.iter())
-            .try_for_each(|key| check(key))
+        let mut next: Option<Box<[u8]>> = None;
+        loop {
+            let state = self.shared.read();
+            let Some(lease) = state.leases.get(id) else { return Ok(()) };
+            let start = next.as_deref().map_or(Bound::Unbounded, Bound::Included);
+            let mut keys = lease.keys.range::<[u8], _>((start, Bound::Unbounded));
+            keys.by_ref().take(KEYS_PER_LOCK).try_for_each(|key| check(key))?;
+            let Some(key) = keys.next() else { return Ok(()) };
+            next = Some(key.clone());
+        }
     }
 
     /// Returns the ids of all leases.
     #[must_use]
     pub fn leases(&self) -> Vec<i64> {
-        self.shared.read().leases.iter().map(|(id, _)| id).collect()
+        self.map_leases(|id, _| id)
+    }
+
+    /// Returns something about each lease. Writes go on after each 1000 leases.
+    pub(crate) fn map_leases<T>(&self, map: impl Fn(i64, &Lease) -> T) -> Vec<T> {
+        let (mut all, mut last) = (Vec::new(), None);
+        loop {
+            all.reserve(KEYS_PER_LOCK);
+            let (state, before) = (self.shared.read(), all.len());
+            for (id, lease) in state.leases.after(last).take(KEYS_PER_LOCK) {
+                all.push(map(id, lease));
+                last = Some(id);
+            }
+            if all.len() - before < KEYS_PER_LOCK {
+                return all;
+            }
+        }
     }
 }
 

@@ -47,6 +47,7 @@
 //! | work | how |
 //! |---|---|
 //! | reading many keys | in steps of 1000 keys, at one revision. [`RangeReader`] returns them in parts |
+//! | listing leases or their keys, starting their times | in steps of 1000 |
 //! | compaction, revoking a large lease | takes effect at once. [`Store::clean_up`] does the rest in steps |
 //! | watches of slow clients | read the history themselves |
 //! | commits | only take the changes from the store |
@@ -58,17 +59,18 @@
 //! cancel watches, look at leases or check the quota do not read the file.
 //!
 //! No reader locks the store while it reads the file. A transaction that writes does, if it also
-//! needs stored pairs: for a range, a previous pair, or a value or lease to keep.
+//! needs stored pairs: for a single key, a previous pair, or a value or lease to keep. It reads a range
+//! under the lock only if it changes keys of that range both before and after it.
 
 // The layers, from the top. No module imports one of a higher layer.
 //
-// 1. Further methods of `Store`: clean_up, commit, damage, hashing, lease_requests, quota, range_reader,
-//    read_txn, watch.
+// 1. Further methods of `Store`: clean_up, commit, damage, hashing, lease_requests, lease_times, quota,
+//    range_reader, read_txn, watch.
 // 2. The locks: store.
-// 3. Work on the state: load, read, settle, txn, write.
+// 3. Work on the state: load, read, settle, txn, txn_reads, write.
 // 4. What the main lock protects: state.
 // 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, unsaved.
-// 6. Plain data and helpers: check, error, key_range, lock, messages, record, revision, schema.
+// 6. Plain data and helpers: check, error, key_range, lock, messages, raft_thread, record, revision, schema.
 
 #![forbid(unsafe_code)]
 
@@ -88,10 +90,12 @@ mod index;
 mod key_range;
 mod lease;
 mod lease_requests;
+mod lease_times;
 mod load;
 mod lock;
 pub mod messages;
 mod quota;
+mod raft_thread;
 mod range_reader;
 mod read;
 mod read_txn;
@@ -104,6 +108,7 @@ mod state;
 mod store;
 mod survivors;
 mod txn;
+mod txn_reads;
 mod unsaved;
 mod watch;
 mod write;
@@ -116,6 +121,8 @@ pub use hashing::HashKv;
 pub use lease_requests::LeaseStatus;
 pub use messages::KeyValue;
 pub use quota::LEASE_BYTES;
+#[doc(hidden)]
+pub use raft_thread::{is_raft_thread, mark_raft_thread};
 pub use range_reader::{Hold, RangeReader};
 pub use state::WrittenKeys;
 pub use store::{Options, Store};

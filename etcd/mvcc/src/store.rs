@@ -8,6 +8,7 @@ use crate::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     TxnRequest, TxnResponse,
 };
+use crate::raft_thread::is_raft_thread;
 use crate::read::{self, Source};
 use crate::schema;
 use crate::state::{OnMiss, State, WrittenKeys};
@@ -19,7 +20,7 @@ use raftwire_bolt::Database;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::task::Waker;
 
@@ -65,6 +66,8 @@ pub(crate) struct Shared {
     pub(crate) applying: Mutex<()>,
     /// Held by the [`Writer`].
     writing: Mutex<()>,
+    /// Whether another thread than that of raft is the writer. Only a debug build sets it.
+    has_other_writer: AtomicBool,
     state: RwLock<State>,
     hub: Mutex<Hub>,
     /// When leases expire, if this member is the leader.
@@ -110,6 +113,14 @@ impl Writer<'_> {
         // A woken task must not wait for the lock.
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Drop for Writer<'_> {
+    fn drop(&mut self) {
+        if cfg!(debug_assertions) {
+            self.shared.has_other_writer.store(false, Ordering::Relaxed);
+        }
     }
 }
 
@@ -190,6 +201,7 @@ impl Store {
             committing: Mutex::default(),
             applying: Mutex::default(),
             writing: Mutex::default(),
+            has_other_writer: AtomicBool::default(),
             revision: AtomicI64::new(state.revision),
             state: RwLock::new(state),
             hub: Mutex::default(),
@@ -204,7 +216,7 @@ impl Store {
     /// state.
     ///
     /// Watches continue with the first revision that they have not seen. Dropping the old state
-    /// releases much memory, which takes a while.
+    /// releases much memory, which takes a while. The time of the leases stops.
     #[must_use]
     pub fn replace(&self, new: Self) -> Self {
         let (mut state, mut other) = (self.shared.write(), new.shared.write());
@@ -212,6 +224,9 @@ impl Store {
         self.shared.hub().interrupt(state.revision + 1, &mut wakers);
         other.replacements = state.replacements + 1;
         mem::swap(&mut *state, &mut *other);
+        // The times belong to the old leases.
+        let times = self.shared.clock().take();
+        *new.shared.clock() = times;
         self.shared.revision.store(state.revision, Ordering::Release);
         drop((state, other));
         wakers.into_iter().for_each(Waker::wake);
@@ -288,8 +303,16 @@ impl Store {
         let branch = Branch::new(&view, request)?;
         match writer {
             Some(writer) if branch.writes(request) => {
+                let reads = branch.begin_reads(&view, request)?;
                 drop(view);
-                writer.change(|changes| branch.write(changes, request))
+                let mut response =
+                    writer.change(|changes| branch.write(changes, request, reads.as_ref()))?;
+                if let Some(reads) = reads {
+                    let finished = reads.finish(&self.view(), &mut response);
+                    // The caller takes an error for a transaction without effect.
+                    finished.inspect_err(|error| self.shared.write().fail(error))?;
+                }
+                Ok(response)
             }
             _ => branch.read(&mut view, request),
         }
@@ -297,7 +320,12 @@ impl Store {
 
     /// Keeps other writers away, but not readers.
     pub(crate) fn writer(&self) -> Writer<'_> {
-        Writer { shared: &self.shared, _writing: lock(&self.shared.writing) }
+        self.shared.assert_may_wait();
+        let writing = lock(&self.shared.writing);
+        if cfg!(debug_assertions) {
+            self.shared.has_other_writer.store(!is_raft_thread(), Ordering::Relaxed);
+        }
+        Writer { shared: &self.shared, _writing: writing }
     }
 
     /// Returns the current revision. An empty store has revision 1.
@@ -427,7 +455,16 @@ impl Store {
 }
 
 impl Shared {
+    /// Another thread writes because its request is slow, so it may keep the lock for seconds.
+    fn assert_may_wait(&self) {
+        debug_assert!(
+            !(is_raft_thread() && self.has_other_writer.load(Ordering::Relaxed)),
+            "raft's thread locks the store while another thread writes"
+        );
+    }
+
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.assert_may_wait();
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -438,6 +475,7 @@ impl Shared {
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
+        self.assert_may_wait();
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -458,6 +496,23 @@ pub(crate) mod tests {
         let file = Box::new(tempfile::tempfile().unwrap());
         let database = Database::with_file(file, &Default::default()).unwrap();
         Store::open(database, Options::default()).unwrap()
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    fn the_thread_of_raft_must_not_lock_the_store_beside_another_writer() {
+        let store = empty_store();
+        let may_read = || {
+            let read = || {
+                crate::mark_raft_thread();
+                store.key_count()
+            };
+            std::thread::scope(|scope| scope.spawn(read).join().is_ok())
+        };
+        let writer = store.writer();
+        assert!(!may_read());
+        drop(writer);
+        assert!(may_read());
     }
 
     #[test]

@@ -12,8 +12,10 @@ use crate::messages::{
 };
 use crate::read::{self, Content, Source, check_revision, decode, find, find_one};
 use crate::state::State;
+use crate::txn_reads::TxnReads;
 use crate::write::Changes;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 /// The branch that a transaction takes, and those of the transactions in it.
@@ -74,13 +76,45 @@ impl Branch {
         })
     }
 
+    /// Reads the ranges of a branch that writes, as far as they need none of its changes.
+    pub(crate) fn begin_reads<'a>(
+        &self,
+        source: &impl Source,
+        txn: &'a TxnRequest,
+    ) -> Result<Option<TxnReads<'a>>, Error> {
+        let (mut has_range, mut requests) = (false, Vec::new());
+        self.visit(txn, &mut |request| {
+            has_range |= matches!(request, Request::Range(range) if !range.range_end.is_empty());
+        });
+        if !has_range {
+            return Ok(None);
+        }
+        self.visit(txn, &mut |request| requests.push(request));
+        TxnReads::begin(source, &requests).map(Some)
+    }
+
+    /// Passes the requests of all levels to `visit`, in the order of their execution.
+    fn visit<'a>(&self, txn: &'a TxnRequest, visit: &mut impl FnMut(&'a Request)) {
+        let mut nested = self.nested.iter();
+        for request in self.requests(txn).iter().filter_map(|op| op.request.as_ref()) {
+            match request {
+                Request::Txn(txn) => nested.next().into_iter().for_each(|it| it.visit(txn, visit)),
+                request => visit(request),
+            }
+        }
+    }
+
     /// Executes a branch that does not write.
     pub(crate) fn read<S: Source>(
         &self,
         source: &mut S,
         txn: &TxnRequest,
     ) -> Result<TxnResponse, Error> {
-        let mut response = self.execute(source, txn, &|_, _| Ok(None))?;
+        let read = |source: &mut S, request: &Request| match request {
+            Request::Range(range) => Ok(Some(Response::Range(read::range(source, range)?))),
+            _ => Ok(None),
+        };
+        let mut response = self.execute(source, txn, &read)?;
         response.header = ResponseHeader::at(source.revision());
         Ok(response)
     }
@@ -90,7 +124,9 @@ impl Branch {
         &self,
         changes: &mut Changes<'_>,
         txn: &TxnRequest,
+        reads: Option<&TxnReads<'_>>,
     ) -> Result<TxnResponse, Error> {
+        let ranges = Cell::new(0);
         let write = |changes: &mut Changes<'_>, request: &Request| {
             Ok(match request {
                 Request::Put(request) => {
@@ -101,7 +137,13 @@ impl Branch {
                     let old = old_pairs(changes, request)?;
                     Some(Response::DeleteRange(delete_range(changes, request, old)))
                 }
-                Request::Range(_) | Request::Txn(_) => None,
+                Request::Range(range) => Some(Response::Range(match reads {
+                    Some(reads) => {
+                        reads.read_locked(ranges.replace(ranges.get() + 1), changes, range)?
+                    }
+                    None => read::range(changes, range)?,
+                })),
+                Request::Txn(_) => None,
             })
         };
         let mut response = self.execute(changes, txn, &write)?;
@@ -113,18 +155,17 @@ impl Branch {
         &self,
         source: &mut S,
         txn: &TxnRequest,
-        write: &impl Fn(&mut S, &Request) -> Result<Option<Response>, Error>,
+        run: &impl Fn(&mut S, &Request) -> Result<Option<Response>, Error>,
     ) -> Result<TxnResponse, Error> {
         let mut nested = self.nested.iter();
         let mut responses = Vec::new();
         for op in self.requests(txn) {
             let response = match &op.request {
-                Some(Request::Range(range)) => Some(Response::Range(read::range(source, range)?)),
                 Some(Request::Txn(txn)) => match nested.next() {
-                    Some(branch) => Some(Response::Txn(branch.execute(source, txn, write)?)),
+                    Some(branch) => Some(Response::Txn(branch.execute(source, txn, run)?)),
                     None => None,
                 },
-                Some(request) => write(source, request)?,
+                Some(request) => run(source, request)?,
                 None => None,
             };
             responses.push(ResponseOp { response });

@@ -2,13 +2,14 @@
 
 mod clock;
 
-pub(crate) use clock::LeaseClock;
+pub(crate) use clock::{LeaseClock, spread};
 
 use crate::error::Error;
 use crate::hash::hash_of;
 use crate::index::Summary;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// The longest time to live that a client can ask for, in seconds. It is etcd's limit.
 const TTL_MAX: i64 = 9_000_000_000;
@@ -90,8 +91,14 @@ impl Leases {
         self.by_id.remove(&id)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, &Lease)> {
-        self.by_id.iter().map(|(id, lease)| (*id, lease))
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Returns the leases in the order of their ids, beginning after one.
+    pub(crate) fn after(&self, id: Option<i64>) -> impl Iterator<Item = (i64, &Lease)> {
+        let start = id.map_or(Bound::Unbounded, Bound::Excluded);
+        self.by_id.range((start, Bound::Unbounded)).map(|(id, lease)| (*id, lease))
     }
 
     /// Attaches a changed key to the lease of its new version.
