@@ -33,6 +33,11 @@ impl<S: StateMachine> Member<S> {
         self.raft.propose(entries).map_err(|_| ProposeError::Dropped)
     }
 
+    /// Returns the term, if this member leads.
+    pub(crate) fn led_term(&self) -> Option<u64> {
+        (self.raft.role() == Role::Leader).then(|| self.raft.term())
+    }
+
     /// Returns whether this member leads and its unapplied entries take too much memory.
     pub(super) fn is_full(&self) -> bool {
         self.raft.role() == Role::Leader && self.has_large_log()

@@ -24,6 +24,7 @@ pub(super) struct Proposal<O> {
     pub(super) answer: Answer<Result<O, ProposeError>>,
     /// When the client made the request, or 0 if times are not recorded.
     pub(super) proposed_ns: u64,
+    line: Line,
 }
 
 /// Where a proposal waits for the loop.
@@ -33,6 +34,8 @@ pub(super) enum Line {
     Normal,
     /// It goes into the log in the next turn.
     First,
+    /// It waits until the log has room, and is dropped unless this member then leads in this term.
+    Leading(u64),
 }
 
 /// A client's request for the member itself.
@@ -81,6 +84,17 @@ pub(super) struct Queues<S: StateMachine> {
     proposed_bytes: usize,
     /// Stream readers that wait until the loop has taken the inputs.
     readers: Vec<Waker>,
+}
+
+impl<S: StateMachine> Queues<S> {
+    /// Drops the proposals that need another leadership than the current one.
+    pub(super) fn drop_outdated(&mut self, led_term: Option<u64>) {
+        let is_outdated = |it: &mut Proposal<S::Outcome>| matches!(it.line, Line::Leading(term) if Some(term) != led_term);
+        for proposal in self.proposals.extract_if(.., is_outdated) {
+            // An error means that the client has left.
+            let _ = proposal.answer.send(Err(ProposeError::Dropped));
+        }
+    }
 }
 
 /// The size of an allocation that many proposals share. This wastes little memory, because the log
@@ -191,7 +205,7 @@ impl<S: StateMachine> Mailbox<S> {
             }
             encode(request, encoded);
             let proposal =
-                Proposal { request, data: encoded.split().freeze(), answer, proposed_ns };
+                Proposal { request, data: encoded.split().freeze(), answer, proposed_ns, line };
             if is_first {
                 proposals.push(proposal);
             } else {

@@ -168,6 +168,20 @@ impl<S: StateMachine> Node<S> {
         self.propose_in(Line::First, bytes, encode).await
     }
 
+    /// Proposes a decision of the leader of `term`, as [`propose`](Self::propose) does.
+    ///
+    /// The request is [dropped](ProposeError::Dropped) unless this member leads in that term when it appends the
+    /// entry. So it never reaches a later leader, which may have decided otherwise.
+    #[doc(hidden)]
+    pub async fn propose_as_leader(
+        &self,
+        term: u64,
+        bytes: usize,
+        encode: impl FnOnce(u64, &mut BytesMut),
+    ) -> Result<S::Outcome, ProposeError> {
+        self.propose_in(Line::Leading(term), bytes, encode).await
+    }
+
     async fn propose_in(
         &self,
         line: Line,

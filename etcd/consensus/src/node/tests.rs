@@ -42,6 +42,15 @@ async fn propose(node: &Node<Tally>, text: &str) -> Result<u64, ProposeError> {
 }
 
 #[tokio::test]
+async fn a_decision_of_an_earlier_term_is_dropped() {
+    let (node, _dir) = start().await;
+    let decide = |term| node.propose_as_leader(term, 0, |id, out| out.extend(request(id, "")));
+    let term = node.status().term;
+    assert_eq!(decide(term - 1).await, Err(ProposeError::Dropped));
+    assert_eq!(decide(term).await, Ok(1));
+}
+
+#[tokio::test]
 async fn the_client_of_a_slow_request_gets_its_answer_at_once() {
     let (node, _dir) = start().await;
     assert_eq!(propose(&node, "fast").await, Ok(1));
