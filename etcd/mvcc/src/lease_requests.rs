@@ -120,11 +120,11 @@ impl Store {
         Some(LeaseStatus { granted_ttl, remaining, keys })
     }
 
-    /// Returns the number of keys of a lease. An unknown lease has none.
+    /// Returns whether a lease has so many keys that a look at each takes about a millisecond or longer.
     #[doc(hidden)]
     #[must_use]
-    pub fn lease_key_count(&self, id: i64) -> usize {
-        self.shared.read().leases.get(id).map_or(0, |lease| lease.keys.len())
+    pub fn has_large_lease(&self) -> bool {
+        self.shared.read().leases.has_large()
     }
 
     /// Passes each key of a lease to `check`, which must not use the store. An unknown lease has no keys.
@@ -210,6 +210,21 @@ mod tests {
         store.stop_leases();
         assert!(store.expired_leases(99 * SECOND, 9).is_empty());
         assert_eq!(store.leases(), [8, 9]);
+    }
+
+    #[test]
+    fn counts_a_lease_as_large_while_it_has_many_keys() {
+        let store = empty_store();
+        store.grant_lease(7, 9, SECOND).unwrap();
+        let put = |number: usize, lease| {
+            let put = PutRequest { key: number.to_string().into(), lease, ..Default::default() };
+            store.put(&put).unwrap();
+            store.has_large_lease()
+        };
+        assert!(!(1..crate::lease::LARGE_KEYS).any(|number| put(number, 7)));
+        assert_eq!([put(0, 7), put(0, 7), put(0, 0), put(0, 7)], [true, true, false, true]);
+        store.revoke_lease(7).unwrap();
+        assert!(!store.has_large_lease());
     }
 
     #[test]

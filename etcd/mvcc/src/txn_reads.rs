@@ -6,7 +6,9 @@
 
 use crate::error::Error;
 use crate::key_range::KeyRange;
-use crate::messages::{RangeRequest, RangeResponse, Request, Response, ResponseHeader, TxnResponse};
+use crate::messages::{
+    RangeRequest, RangeResponse, Request, Response, ResponseHeader, TxnResponse,
+};
 use crate::read::{self, Source};
 
 /// How each range of a branch is read, in the order of execution.

@@ -100,6 +100,8 @@ errors! {
     NotLearner = FailedPrecondition "etcdserver: can only promote a learner member";
     LearnerBehind = FailedPrecondition
         "etcdserver: can only promote a learner member which is in sync with leader";
+    PromoteAtLeader { leader: String } = FailedPrecondition "etcdserver: the leader does not accept this user \
+        from another member; send the promotion to the leader, {leader}";
     TooManyLearners = FailedPrecondition "etcdserver: too many learner members in cluster";
     NoClusterVersion = FailedPrecondition "etcdserver: cluster version not found during downgrade";
     DowngradeInProgress = FailedPrecondition "etcdserver: cluster has a downgrade job in progress";

@@ -14,10 +14,15 @@ use std::ops::Bound;
 /// The longest time to live that a client can ask for, in seconds. It is etcd's limit.
 const TTL_MAX: i64 = 9_000_000_000;
 
+/// The number of keys from which a lease is large.
+pub(crate) const LARGE_KEYS: usize = 5000;
+
 /// All leases. Every member has the same ones.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     by_id: BTreeMap<i64, Lease>,
+    /// How many of them are large.
+    large: usize,
 }
 
 /// A lease.
@@ -88,7 +93,13 @@ impl Leases {
     }
 
     pub(crate) fn remove(&mut self, id: i64) -> Option<Lease> {
-        self.by_id.remove(&id)
+        let lease = self.by_id.remove(&id)?;
+        self.large -= usize::from(lease.keys.len() >= LARGE_KEYS);
+        Some(lease)
+    }
+
+    pub(crate) const fn has_large(&self) -> bool {
+        self.large > 0
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -109,16 +120,16 @@ impl Leases {
             && let Some(lease) = self.by_id.get_mut(&old_id)
         {
             lease.hash = lease.hash.wrapping_sub(hash_of(old));
-            if old_id != new_id {
-                lease.keys.remove(key);
+            if old_id != new_id && lease.keys.remove(key) {
+                self.large -= usize::from(lease.keys.len() + 1 == LARGE_KEYS);
             }
         }
         if new_id != 0
             && let Some(lease) = self.by_id.get_mut(&new_id)
         {
             lease.hash = lease.hash.wrapping_add(hash_of(new));
-            if old_id != new_id {
-                lease.keys.insert(key.into());
+            if old_id != new_id && lease.keys.insert(key.into()) {
+                self.large += usize::from(lease.keys.len() == LARGE_KEYS);
             }
         }
     }

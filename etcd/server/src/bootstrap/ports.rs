@@ -9,8 +9,9 @@ use super::parts::Parts;
 use crate::client::{Acceptor, Port, Serves};
 use crate::config::protection::{Protection, ProtectionError};
 use crate::config::values::ports::PortsConfig;
-use crate::config::{Config, ListenUrl};
+use crate::config::{Config, ListenUrl, ServiceConfig};
 use crate::member::Server;
+use crate::state::State;
 use certificates::Findings;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
@@ -216,15 +217,16 @@ impl Ports {
         mut node: NodeConfig,
         options: &StartOptions,
         disk: Arc<dyn Disk>,
-        snapshot_rate: Option<u64>,
+        service: &ServiceConfig,
+        prepare: impl FnOnce(&NodeConfig, &State),
     ) -> Result<Server, NodeError> {
         node.tls.clone_from(&self.peer_tls);
         let PortsConfig { raft_read_timeout: read, raft_write_timeout: write, .. } = self.config;
-        Server::start_with(node, options, disk, |transport| {
+        Server::start_with(node, options, service, disk, prepare, |transport| {
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
-            transport.snapshot_limits.bytes_per_second = snapshot_rate;
+            transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
         })
     }

@@ -9,7 +9,7 @@ use super::threads::ClientThreads;
 use super::{defrag, format_0, founders, log, systemd};
 use crate::config::{Config, ConfigError, Settings};
 use crate::member::{Member, Release};
-use crate::peer::PeerHandler;
+use crate::peer::{PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again, v2};
 use raftwire_consensus::{NodeError, StartOptions};
@@ -151,9 +151,10 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     options.kept_snapshots = kept(founding.max_snapshots);
     options.wal_dir.clone_from(&founding.wal_dir);
     options.force_new_cluster = founding.force_new_cluster;
-    let (disk, snapshot_rate) =
-        (Arc::new(OsDisk::default()), config.service.upkeep.snapshot_rate());
-    let server = ports.start_server(node, &options, disk, snapshot_rate).map_err(failed)?;
+    let disk = Arc::new(OsDisk::default());
+    let prepare = |node: &_, state: &_| threads.handle.block_on(learn_patch(node, state));
+    let server =
+        ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&parts.member);

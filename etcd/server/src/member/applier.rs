@@ -3,7 +3,7 @@
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
-use crate::state::{ClusterVersion, Reply, State, entry, io_error, is_slow, v2_members};
+use crate::state::{ClusterVersion, Reply, State, entry, io_error, v2_members};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
@@ -39,6 +39,8 @@ pub struct Applier {
     applied: Mutex<u64>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
+    /// Since when the next entry has been waiting for a commit, if it does.
+    waiting_since: Mutex<Option<Instant>>,
     /// The times of leases count from this moment.
     started: Instant,
     /// How long commits of the store take.
@@ -109,6 +111,7 @@ impl Applier {
             disk,
             applied,
             cleaning: Mutex::default(),
+            waiting_since: Mutex::default(),
             started,
             commit_seconds,
             slow_log: SlowLog::new(Duration::MAX),
@@ -184,6 +187,11 @@ impl Applier {
         }
     }
 
+    /// Returns for how long no entry has been applied, because the database does not reach the disk.
+    pub(super) fn stalled_for(&self) -> Duration {
+        lock(&self.waiting_since).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     fn must_wait(&self) -> bool {
         self.store().unsaved().1 > UNSAVED_BYTES_MAX
     }
@@ -200,18 +208,19 @@ impl StateMachine for Applier {
         entries: impl Iterator<Item = Committed<'a>>,
         answers: &mut Answers<'_, Applied>,
     ) -> io::Result<()> {
-        let (mut applied, mut now) = (lock(&self.applied), self.now());
-        let (begin, mut count, mut last) = (now, 0, None);
+        let (mut applied, now) = (lock(&self.applied), || self.now());
+        let (begin, mut count, mut last) = (now(), 0, None);
         self.state.v2.set_time(unix_nanos());
         for committed in entries {
             (count, last) = (count + 1, committed.request);
             // Such a request is slow, so this is not the member's thread.
             if committed.request.is_some() && self.must_wait() {
+                *lock(&self.waiting_since) = Some(Instant::now());
                 self.commit_store()?;
-                now = self.now();
+                *lock(&self.waiting_since) = None;
             }
             let is_awaited = |id| answers.is_awaited(committed.index, id);
-            if let Some((id, reply)) = self.state.apply(committed, now, &is_awaited)? {
+            if let Some((id, reply)) = self.state.apply(committed, &now, &is_awaited)? {
                 answers.push(id, Applied { index: committed.index, reply });
             }
             *applied = committed.index;
@@ -221,7 +230,7 @@ impl StateMachine for Applier {
     }
 
     fn is_slow(&self, request: &Bytes) -> bool {
-        self.must_wait() || is_slow(request)
+        self.must_wait() || self.state.is_slow(request)
     }
 
     fn can_replay(&self, request: &Bytes) -> bool {

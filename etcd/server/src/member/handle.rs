@@ -15,7 +15,7 @@ use raftwire_mvcc::{HashKv, Store};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, SetOnce};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::timeout;
 
 /// What the services, the peers and the tasks of one member share.
@@ -36,14 +36,13 @@ pub(crate) struct Member {
     /// Is set when the member finds that its data is damaged.
     pub(crate) damage: SetOnce<()>,
     pub(crate) times: Times,
+    /// Whether this member has read the times of leases for checkpoints that it has not applied yet.
+    pub(crate) is_checkpointing: watch::Sender<bool>,
 }
 
 impl Member {
     pub(crate) fn new(server: Server, config: ServiceConfig, host: &Host) -> Self {
-        let (node, state) = (server.node.config(), &server.node.machine().state);
-        state.tokens().ttl = config.auth.token_ttl;
-        state.set_bcrypt_cost(config.auth.bcrypt_cost);
-        state.set_stores_checkpoints(config.upkeep.gates.stores_checkpoints());
+        let node = server.node.config();
         let chosen = config.versions.minor().map(ClusterVersion::of_minor);
         Self {
             release: Release::new(chosen, config.enable_v2, node),
@@ -56,6 +55,7 @@ impl Member {
             leaderless: Notify::new(),
             damage: SetOnce::new(),
             times: Times::new(),
+            is_checkpointing: watch::Sender::new(false),
             server,
         }
     }
@@ -115,6 +115,15 @@ impl Member {
     /// Returns the user for the entries that the member proposes by itself, if they need one.
     pub(crate) fn root(&self) -> Option<User> {
         self.state().auth_revision().map(|auth_revision| User { name: ROOT.into(), auth_revision })
+    }
+
+    /// Reads the store on a thread that may wait for a long write.
+    pub(crate) async fn wait_for_store<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let store = self.store().clone();
+        self.budgets.cold_reads.run(move || read(&store)).await
     }
 
     /// Returns the hash of the keys and values up to a revision.

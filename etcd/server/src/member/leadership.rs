@@ -37,10 +37,13 @@ pub(crate) fn leads(member: &Member) -> bool {
 }
 
 /// Returns whether the member knows a leader. It does not while its disk hangs.
+///
+/// If only the disk of the database hangs, raft goes on. But watches get no events once the member stops applying.
 pub(crate) fn has_leader(member: &Member) -> bool {
     let node = &member.server.node;
     node.with_status(|status| status.leader.is_some())
         && node.since_tick() < node.config().election_timeout()
+        && node.machine().stalled_for() <= member.timeout
 }
 
 /// Lets another member lead, if this one does.

@@ -2,15 +2,17 @@
 
 use super::handle::Member;
 use super::leadership::{confirm_term, led, led_term};
-use super::propose::propose;
 use crate::error::Error;
 use crate::messages::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use crate::state::Operation;
+use raftwire_consensus::ProposeError;
 use raftwire_mvcc::Error as StoreError;
 use raftwire_mvcc::messages::ResponseHeader;
+use std::pin::pin;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// Stands for the time to live of a lease that the leader has neither renewed nor revoked.
 pub(crate) const ASK_AGAIN: i64 = -1;
@@ -26,37 +28,41 @@ pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 /// A leader that was paused or cut off does not know that it was replaced. So it answers only if a
 /// quorum has confirmed it within the last tick. No election is that fast.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    let ttls = renew_confirmed(member, ids).await?;
-    // Otherwise the next leader would give a lease only the time that it had before the renewal.
-    let checkpointed = member.store().checkpointed_leases(ids);
-    if !checkpointed.is_empty() {
+    let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
+    let ttls = renew_confirmed(member, term, ids).await?;
+    if *member.is_checkpointing.borrow() || !member.store().checkpointed_leases(ids).is_empty() {
         // The future of a proposal is large, and few renewals need it.
-        Box::pin(remove_checkpoints(member, &checkpointed)).await?;
+        Box::pin(undo_checkpoints(member, term, ids)).await?;
     }
     Ok(ttls)
 }
 
-async fn renew_confirmed(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
+async fn renew_confirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let (node, store) = (&member.server.node, member.store());
-    let term = node.with_status(led).ok_or(Error::NotLeader)?;
+    let ttls = renew_in_memory(member, term, ids)?;
     let asked = node.machine().now();
     let must_confirm = store.must_confirm_leases(term, asked).map_err(|_| Error::NotLeader)?;
-    // The leases must not expire while the quorum is asked.
-    let ttls = renew_in_memory(member, ids, asked)?;
     // A follower may have applied the grant of an unknown lease before this member.
     if !must_confirm && !ttls.contains(&0) {
         return Ok(ttls);
     }
-    confirm_term(member, term).await?;
+    let (config, mut confirmed) = (node.config(), pin!(confirm_term(member, term)));
+    // The confirmation waits for a long write. The leases must not expire meanwhile.
+    loop {
+        match timeout(config.tick, &mut confirmed).await {
+            Ok(confirmed) => break confirmed?,
+            Err(_) => drop(renew_in_memory(member, term, ids)?),
+        }
+    }
     // Without `check_quorum`, a follower votes for another member at any time.
-    let config = node.config();
     let valid_for = if config.check_quorum { config.tick } else { Duration::ZERO };
     store.confirm_leases(term, asked, valid_for);
-    renew_in_memory(member, ids, node.machine().now())
+    renew_in_memory(member, term, ids)
 }
 
-fn renew_in_memory(member: &Member, ids: &[i64], now: Duration) -> Result<Vec<i64>, Error> {
-    let renew = |id: &i64| match member.store().renew_lease(*id, now) {
+fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    let now = || member.server.node.machine().now();
+    let renew = |id: &i64| match member.store().renew_lease_in(term, *id, now) {
         Err(StoreError::NotPrimary) => Err(Error::NotLeader),
         Err(StoreError::LeaseExpired) => Ok(ASK_AGAIN),
         Err(StoreError::LeaseNotFound) => Ok(0),
@@ -65,25 +71,60 @@ fn renew_in_memory(member: &Member, ids: &[i64], now: Duration) -> Result<Vec<i6
     ids.iter().map(renew).collect()
 }
 
+/// Keeps the next leader from giving renewed leases only the time that they had before.
+async fn undo_checkpoints(member: &Member, term: u64, ids: &[i64]) -> Result<(), Error> {
+    // Checkpoints that are on their way through the log may have times from before the renewal.
+    let mut is_checkpointing = member.is_checkpointing.subscribe();
+    if *is_checkpointing.borrow_and_update() {
+        // The sender lives as long as the member, so there is no error.
+        let _ = member.in_time(is_checkpointing.changed()).await?;
+    }
+    remove_checkpoints(member, term, &member.store().checkpointed_leases(ids)).await
+}
+
 /// Writes to the log how long leases live after the next election.
 pub(crate) async fn checkpoint(
     member: &Member,
+    term: u64,
     checkpoints: Vec<LeaseCheckpoint>,
 ) -> Result<(), Error> {
     if checkpoints.is_empty() {
         return Ok(());
     }
-    let request = LeaseCheckpointRequest { checkpoints };
-    propose(member, member.root().as_ref(), Operation::LeaseCheckpoint(request)).await.map(drop)
+    decide(member, term, Operation::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints })).await
 }
 
 /// Gives leases their full time after the next election.
-pub(crate) async fn remove_checkpoints(member: &Member, ids: &[i64]) -> Result<(), Error> {
+pub(crate) async fn remove_checkpoints(
+    member: &Member,
+    term: u64,
+    ids: &[i64],
+) -> Result<(), Error> {
     for ids in ids.chunks(CHECKPOINTS_MAX) {
         let full = ids.iter().map(|&id| LeaseCheckpoint { id, remaining_ttl: 0 });
-        checkpoint(member, full.collect()).await?;
+        checkpoint(member, term, full.collect()).await?;
     }
     Ok(())
+}
+
+/// Executes an operation that follows from the times of `term`. A later leader has other times, and must not get it.
+async fn decide(member: &Member, term: u64, operation: Operation) -> Result<(), Error> {
+    let proposed = member.server.propose_as_leader(term, member.root(), operation);
+    match member.in_time(proposed).await? {
+        Err(ProposeError::Dropped) => Err(Error::NotLeader),
+        applied => Ok(applied?.reply.map(drop)?),
+    }
+}
+
+/// Returns the seconds that a lease was granted and the time that is left, or `None` for an unknown lease.
+///
+/// It fails for the times of another term, which lack the renewals at the leaders in between.
+pub(crate) fn time(member: &Member, term: u64, id: i64) -> Result<Option<(i64, Duration)>, Error> {
+    match member.store().lease_time_in(term, id, || member.server.node.machine().now()) {
+        Ok(time) => Ok(Some(time)),
+        Err(StoreError::LeaseNotFound) => Ok(None),
+        Err(_) => Err(Error::NotLeader),
+    }
 }
 
 /// Returns the state of a lease, or `None` for an unknown lease.
@@ -91,17 +132,17 @@ pub(crate) async fn time_to_live(
     member: &Member,
     request: LeaseTimeToLiveRequest,
 ) -> Result<Option<LeaseTimeToLiveResponse>, Error> {
-    let term = led_term(member).await?;
+    let (term, id) = (led_term(member).await?, request.id);
     confirm_term(member, term).await?;
-    // The times of an earlier term lack the renewals at the leaders in between.
-    if member.store().lease_term() != Some(term) {
-        return Err(Error::NotLeader);
+    let mut keys = Vec::new();
+    if request.keys {
+        let lease = member.wait_for_store(move |store| store.lease(id, true, Duration::ZERO));
+        let Some(lease) = lease.await? else { return Ok(None) };
+        keys = lease.keys;
     }
-    let (now, id) = (member.server.node.machine().now(), request.id);
-    let Some(lease) = member.store().lease(id, request.keys, now) else { return Ok(None) };
-    let remaining = lease.remaining.ok_or(Error::NotLeader)?;
+    // This comes last, because the keys may take a while.
+    let Some((granted_ttl, remaining)) = time(member, term, id)? else { return Ok(None) };
     let ttl = remaining.as_secs().try_into().unwrap_or(i64::MAX);
-    let (granted_ttl, keys) = (lease.granted_ttl, lease.keys);
     // A follower of etcd fills in the header, and panics if there is none.
     let header = Some(ResponseHeader::default());
     Ok(Some(LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }))

@@ -8,8 +8,8 @@ use raftwire::MemberId;
 use raftwire_consensus::{ChangeRefused, MemberChange, ProposeError};
 use tokio::time::sleep;
 
-/// Promotes a learner if this member is the leader. No other member knows whether it has caught up.
-pub(crate) async fn promote(member: &Member, id: MemberId) -> Result<(), Error> {
+/// Fails unless this member leads, and a learner has caught up. No other member knows that.
+pub(crate) async fn check_promotion(member: &Member, id: MemberId) -> Result<(), Error> {
     confirm_term(member, led_term(member).await?).await?;
     let status = member.status();
     if status.voters.contains(&id.0) {
@@ -24,10 +24,7 @@ pub(crate) async fn promote(member: &Member, id: MemberId) -> Result<(), Error> 
         // The status may lack the last answer of the learner until the next heartbeat.
         sleep(node.config().tick.saturating_mul(2)).await;
     }
-    if !is_ready() {
-        return Err(Error::LearnerBehind);
-    }
-    change(member, MemberChange::Promote { id }).await
+    is_ready().then_some(()).ok_or(Error::LearnerBehind)
 }
 
 /// Changes the members through the log.

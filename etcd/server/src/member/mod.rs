@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! applier      connects the state to consensus
+//! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state
 //! budget       the memory that requests may take
 //! turns        the threads for work that waits for the disk
@@ -23,10 +24,13 @@ mod handle;
 pub(crate) mod leadership;
 pub(crate) mod leases;
 pub(crate) mod membership;
+pub(crate) mod patch;
 mod propose;
 pub(crate) mod quorum;
 mod release;
 mod server;
+#[cfg(test)]
+mod tests;
 mod turns;
 pub(crate) mod v2;
 

@@ -1,7 +1,9 @@
 //! A running member with its key-value store.
 
 use super::applier::{Applied, Applier};
-use crate::state::{Operation, Proposal, User, cluster_id, database_options, io_error};
+use super::patch;
+use crate::config::ServiceConfig;
+use crate::state::{Operation, Proposal, State, User, cluster_id, database_options, io_error};
 use bytes::{Bytes, BytesMut};
 use raftwire::transport::TransportConfig;
 use raftwire_bolt::Database;
@@ -36,18 +38,34 @@ impl Server {
     }
 
     /// Starts a member that accepts no peers yet, on files that etcd may have left. See [`Node::start_with`].
+    ///
+    /// The member applies its log as soon as it runs. So the state gets its settings from `service` before that, and
+    /// `prepare` may add to them.
     pub(crate) fn start_with(
         config: NodeConfig,
         options: &StartOptions,
+        service: &ServiceConfig,
         disk: Arc<dyn Disk>,
+        prepare: impl FnOnce(&NodeConfig, &State),
         adjust: impl FnOnce(&mut TransportConfig),
     ) -> Result<Self, NodeError> {
         let (open, files) = (Self::opener(&config, disk.clone()), disk.clone());
-        let open = move |dir: &Path| create_database(&*files, dir).and_then(|()| open(dir));
+        let open = |dir: &Path| {
+            let applier = create_database(&*files, dir).and_then(|()| open(dir))?;
+            let state = &applier.state;
+            state.tokens().ttl = service.auth.token_ttl;
+            state.set_bcrypt_cost(service.auth.bcrypt_cost);
+            state.set_stores_checkpoints(service.upkeep.gates.stores_checkpoints());
+            prepare(&config, state);
+            Ok(applier)
+        };
         let mut options = options.clone();
         options.state_may_be_ahead = true;
         options.is_only_founder &= cluster_id([config.id]) == config.cluster;
-        Ok(Self { node: Node::start_with(config, &options, open, disk, adjust)? })
+        let node = Node::start_with(config.clone(), &options, open, disk, adjust)?;
+        // Only the member's own tasks run on this thread. An embedder may add others, so `start` sets no mark.
+        node.handle().spawn(async { raftwire_mvcc::mark_raft_thread() });
+        Ok(Self { node })
     }
 
     /// Returns the function that opens the store in a directory.
@@ -60,7 +78,12 @@ impl Server {
         // As in etcd, a lease lives for at least 1.5 election timeouts.
         let ttl_min = (config.election_timeout().as_millis() * 3).div_ceil(2000);
         options.lease_ttl_min = ttl_min.try_into().unwrap_or(i64::MAX);
-        move |dir| Applier::open(files, dir, options)
+        let patch = patch::load(&config.dir);
+        move |dir| Applier::open(files, dir, options).inspect(|it| it.state.set_patch(patch))
+    }
+
+    pub(crate) fn state(&self) -> &State {
+        &self.node.machine().state
     }
 
     /// Puts `value` at `key`. Returns once the put is committed and applied on this member.
@@ -107,6 +130,18 @@ impl Server {
         };
         self.node.answered(applied.index);
         Ok(applied)
+    }
+
+    /// Proposes a request, unless this member no longer leads in `term` when it appends the entry.
+    pub(crate) async fn propose_as_leader(
+        &self,
+        term: u64,
+        user: Option<User>,
+        operation: Operation,
+    ) -> Result<Applied, ProposeError> {
+        let (bytes, proposal) = (operation.encoded_len(), Proposal::from(operation));
+        let encode = move |id, out: &mut BytesMut| proposal.encode_entry(id, user.as_ref(), out);
+        self.node.propose_as_leader(term, bytes, encode).await
     }
 
     /// Waits until this member has all writes that any member acknowledged before the call, and

@@ -1,8 +1,8 @@
 //! Answers the HTTP requests of other members, with the statuses, headers and texts of etcd.
 
 use super::protocol::{
-    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTE, RENEW_MANY, REVISION,
-    RUNNING_HASH, TIME_TO_LIVE, VERSION, in_time, malformed,
+    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTABLE, PROMOTE, RENEW_MANY,
+    REVISION, RUNNING_HASH, TIME_TO_LIVE, VERSION, VERSION_AND_PATCH, in_time, malformed,
 };
 use super::{LeaderClient, PeerClient, lease_answers, versions};
 use crate::auth::{Connection, Permission};
@@ -10,33 +10,53 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::messages::HashKvRequest;
 use raftwire::MemberId;
-use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
+use raftwire::transport::{Driver, HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire_mvcc::Error as StoreError;
 use serde_json::json;
+use std::io;
 use std::sync::{Arc, OnceLock, Weak};
-use tracing::debug;
+use tokio::task::JoinSet;
+use tracing::{debug, error};
 
 /// Answers other members.
 ///
 /// The transport of the member has this handler, so it can refer to the member only later.
+///
+/// The transport runs on raft's thread, which must not wait for the store. So the handler answers on a thread of its
+/// own. That also keeps forwarded renewals ahead of this member's clients.
 #[derive(Clone, Debug, Default)]
-pub struct PeerHandler(Arc<OnceLock<Weak<Member>>>);
+pub struct PeerHandler(Arc<OnceLock<io::Result<Attached>>>);
+
+#[derive(Debug)]
+struct Attached {
+    member: Weak<Member>,
+    thread: Driver,
+}
 
 impl PeerHandler {
     /// Lets `member` answer from now on. Only the first call counts.
     pub(crate) fn attach(&self, member: &Arc<Member>) {
-        let _ = self.0.set(Arc::downgrade(member));
+        self.0.get_or_init(|| {
+            let thread = Driver::start_named("peers", "peers").inspect_err(|error| {
+                error!(%error, "cannot start the thread that answers other members. Restart the member");
+            })?;
+            Ok(Attached { member: Arc::downgrade(member), thread })
+        });
     }
 }
 
 impl HttpHandler for PeerHandler {
     fn answer(&self, request: HttpRequest) -> ResponseFuture {
-        let member = self.0.get().and_then(Weak::upgrade);
+        // The task ends with this set, when the transport gives up.
+        let mut task = JoinSet::new();
+        if let Some(Ok(Attached { member, thread })) = self.0.get() {
+            let member = member.clone();
+            let answer = async move { Some(answer(&member.upgrade()?, &request).await) };
+            task.spawn_on(answer, thread.handle());
+        }
         Box::pin(async move {
-            match member {
-                Some(member) => answer(&member, &request).await,
-                None => HttpResponse::error(503, "the member is starting"),
-            }
+            let response = task.join_next().await.and_then(Result::ok).flatten();
+            response.unwrap_or_else(|| HttpResponse::error(503, "the member is starting"))
         })
     }
 }
@@ -45,8 +65,11 @@ async fn answer(member: &Arc<Member>, request: &HttpRequest) -> HttpResponse {
     let HttpRequest { head, body, .. } = request;
     let path = head.target.split('?').next().unwrap_or_default();
     let ids = (path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH));
+    if let ("GET", Some(id)) = (head.method.as_str(), path.strip_prefix(PROMOTABLE)) {
+        return with_member(member, answer_promotable(member, id).await);
+    }
     match (head.method.as_str(), path, ids) {
-        ("GET", VERSION, _) => versions::answer(member)
+        ("GET", VERSION, _) => versions::answer(member, head.target == VERSION_AND_PATCH)
             .map_or_else(|| HttpResponse::error(503, "the member is starting"), json_response),
         ("GET", MEMBERS, _) => with_cluster(member, json_response(member.cluster().members_json())),
         ("GET", DOWNGRADE, _) => with_cluster(member, answer_downgrade(member).await),
@@ -99,8 +122,7 @@ async fn answer_hash(member: &Member, cluster: Option<&[u8]>, body: &[u8]) -> Ht
                 "compact_revision": hash.compact_revision,
                 "hash_revision": hash.hash_revision,
             });
-            let response = with_cluster(member, json_response(hash.to_string()));
-            response.with(MEMBER_ID, &format!("{:x}", member.id.0))
+            with_member(member, with_cluster(member, json_response(hash.to_string())))
         }
         // A member of etcd recognises these errors by their text.
         Err(Error::Compacted) => HttpResponse::error(400, &StoreError::Compacted.to_string()),
@@ -120,14 +142,18 @@ async fn answer_running_hash(member: &Member, revision: &str) -> HttpResponse {
     {
         return HttpResponse::error(503, &error.to_string());
     }
-    let current = member.store().revision();
-    let response = match member.store().running_hash(revision) {
+    let read = member.wait_for_store(move |store| (store.revision(), store.running_hash(revision)));
+    let (current, hash) = match read.await {
+        Ok(read) => read,
+        Err(error) => return HttpResponse::error(503, &error.to_string()),
+    };
+    let response = match hash {
         Some(hash) => HttpResponse::new(200, hash.to_string()),
         // This member has applied the same entries as the one that asks, and has fewer revisions.
         None if revision > current => HttpResponse::new(200, "missing"),
         None => HttpResponse::error(404, "the revision is unknown"),
     };
-    response.with(MEMBER_ID, &format!("{:x}", member.id.0)).with(REVISION, &current.to_string())
+    with_member(member, response).with(REVISION, &current.to_string())
 }
 
 /// As in etcd, the other member passes on the token of its client, and a follower forwards the request.
@@ -136,13 +162,29 @@ async fn answer_promotion(member: &Arc<Member>, id: &str, token: Option<&[u8]>) 
         return HttpResponse::error(404, &format!("member {id} not found in cluster"));
     };
     let promoted = async {
-        Connection::new(member, None).caller(token).admit(member, Permission::Root).await?;
-        let client = Arc::new(PeerClient::new(member.server.node.config().tls.clone()));
-        Arc::new(LeaderClient::new(member.clone(), client)).promote(MemberId(id), token).await?;
+        let caller = Connection::new(member, None).caller(token);
+        caller.admit(member, Permission::Root).await?;
+        leader_client(member).promote(MemberId(id), &caller).await?;
         // The leader may have applied the change before this member.
         member.read().await
     };
-    match in_time(promoted).await {
+    promotion_response(member, id, in_time(promoted).await)
+}
+
+/// Answers a member that will propose a promotion itself. It changes nothing, and so needs no user.
+async fn answer_promotable(member: &Arc<Member>, id: &str) -> HttpResponse {
+    let Ok(id) = id.parse() else { return HttpResponse::error(400, "invalid member id") };
+    let checked = in_time(leader_client(member).check_promotion(MemberId(id))).await;
+    promotion_response(member, id, checked)
+}
+
+fn leader_client(member: &Arc<Member>) -> Arc<LeaderClient> {
+    let client = Arc::new(PeerClient::new(member.server.node.config().tls.clone()));
+    Arc::new(LeaderClient::new(member.clone(), client))
+}
+
+fn promotion_response(member: &Member, id: u64, result: Result<(), Error>) -> HttpResponse {
+    match result {
         Ok(()) => json_response(member.cluster().members_json()),
         Err(Error::MemberNotFound) => HttpResponse::error(404, "membership: ID not found"),
         Err(Error::NotLearner) => {
@@ -159,6 +201,10 @@ async fn answer_promotion(member: &Arc<Member>, id: &str, token: Option<&[u8]>) 
 
 fn with_cluster(member: &Member, response: HttpResponse) -> HttpResponse {
     response.with(CLUSTER_ID, &format!("{:x}", member.cluster_id))
+}
+
+fn with_member(member: &Member, response: HttpResponse) -> HttpResponse {
+    response.with(MEMBER_ID, &format!("{:x}", member.id.0))
 }
 
 fn wrong_method() -> HttpResponse {

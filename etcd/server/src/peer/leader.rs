@@ -1,14 +1,13 @@
 //! Requests that only the leader can answer. Other members forward them.
 
 use super::client::PeerClient;
-use super::protocol::{PROMOTE, TIME_TO_LIVE, post};
+use super::protocol::{TIME_TO_LIVE, post};
 use crate::error::Error;
 use crate::member::{Member, leases};
 use crate::messages::{
     LeaseInternalRequest, LeaseInternalResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use bytes::Bytes;
-use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use raftwire::MemberId;
@@ -38,7 +37,7 @@ pub(crate) struct LeaderClient {
 
 /// Another member that leads.
 pub(super) struct Leader {
-    id: MemberId,
+    pub(super) id: MemberId,
     pub(super) term: u64,
     pub(super) urls: Vec<PeerUrl>,
 }
@@ -65,34 +64,6 @@ impl LeaderClient {
         };
         self.ask(|| leases::time_to_live(&self.member, request), post(TIME_TO_LIVE, body), parse)
             .await
-    }
-
-    /// Gives a learner a vote. This member may apply the change later. The leader checks the client's token again.
-    pub(crate) async fn promote(
-        self: &Arc<Self>,
-        id: MemberId,
-        token: Option<&[u8]>,
-    ) -> Result<(), Error> {
-        let parse = |response: Response<Bytes>| match response.status() {
-            StatusCode::OK => Some(Ok(())),
-            StatusCode::NOT_FOUND => Some(Err(Error::MemberNotFound)),
-            StatusCode::PRECONDITION_FAILED => {
-                // In etcd's protocol, only the text tells these two apart.
-                let is_behind = String::from_utf8_lossy(response.body()).contains("in sync");
-                Some(Err(if is_behind { Error::LearnerBehind } else { Error::NotLearner }))
-            }
-            // The leader cannot check a certificate that a client has shown to this member.
-            _ if token.is_none() && self.member.state().auth_revision().is_some() => {
-                Some(Err(Error::UserEmpty))
-            }
-            _ => None,
-        };
-        let mut request = post(&format!("{PROMOTE}{}", id.0), Bytes::new());
-        if let (Some(request), Some(Ok(token))) = (&mut request, token.map(HeaderValue::from_bytes))
-        {
-            request.headers_mut().insert(AUTHORIZATION, token);
-        }
-        self.ask(|| self.promote_here(id), request, parse).await
     }
 
     /// Returns the answer of the leader, and waits until there is one.
@@ -135,7 +106,10 @@ impl LeaderClient {
     }
 
     /// Posts a request to the leader.
-    async fn forward(self: &Arc<Self>, request: Request<Bytes>) -> Option<Response<Bytes>> {
+    pub(super) async fn forward(
+        self: &Arc<Self>,
+        request: Request<Bytes>,
+    ) -> Option<Response<Bytes>> {
         let (this, leader) = (self.clone(), self.other_leader()?);
         // A new task waits for the permit, for the same reason as in `Turns::run`.
         let mut task = JoinSet::new();

@@ -17,8 +17,8 @@ use serde_json::Value;
 use tracing::warn;
 
 impl LeaderClient {
-    /// Promotes a learner if this member leads, unless another member would refuse that.
-    pub(super) async fn promote_here(&self, id: MemberId) -> Result<(), Error> {
+    /// Fails unless this member leads, a learner has caught up, and no other member would refuse its promotion.
+    pub(super) async fn check_promotion(&self, id: MemberId) -> Result<(), Error> {
         if self.member.status().role == Role::Leader && self.is_at_risk(id) {
             let lists = self.lists_of_others().await;
             if let Some((other, _)) = lists.iter().find(|(_, list)| lists_as_voter(list, id)) {
@@ -30,7 +30,7 @@ impl LeaderClient {
                 return Err(Error::NotLearner);
             }
         }
-        membership::promote(&self.member, id).await
+        membership::check_promotion(&self.member, id).await
     }
 
     /// Returns whether `id` is a learner, and the cluster may have a release of etcd that forgets learners.

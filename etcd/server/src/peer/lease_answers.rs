@@ -55,8 +55,9 @@ pub(super) async fn time_to_live(member: &Member, body: &Bytes) -> HttpResponse 
             // A follower knows which leases exist, once it has all entries.
             Err(Error::NotLeader) => {
                 member.read().await?;
-                let lease = member.store().lease(request.id, false, Duration::ZERO);
-                lease.map_or(Ok(None), |_| Err(Error::NotLeader))
+                let lease = member
+                    .wait_for_store(move |store| store.lease(request.id, false, Duration::ZERO));
+                lease.await?.map_or(Ok(None), |_| Err(Error::NotLeader))
             }
             found => found,
         }

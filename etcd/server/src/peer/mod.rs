@@ -5,9 +5,11 @@
 //! client          sends requests, and keeps connections
 //! others          asks all other members at once
 //! versions        tells and asks the releases of the members
+//! patches         asks which patch release the members of etcd run
 //! hashes          asks the other members for hashes of their data
 //! leader          forwards the requests that only the leader can answer
 //! learners        refuses promotions that old releases of etcd would refuse
+//! promotion       promotes a learner, at the leader or with its consent
 //! renewal_queue   collects renewals of leases into batches
 //! renewals        forwards those batches
 //! lease_answers   answers the requests about leases
@@ -21,9 +23,13 @@ mod leader;
 mod learners;
 mod lease_answers;
 mod others;
+mod patches;
+mod promotion;
 mod protocol;
 mod renewal_queue;
 mod renewals;
+#[cfg(test)]
+mod tests;
 mod versions;
 
 pub use answers::PeerHandler;
@@ -31,5 +37,6 @@ pub(crate) use client::PeerClient;
 pub(crate) use hashes::{PeerHash, Running};
 pub(crate) use leader::LeaderClient;
 pub(crate) use others::Others;
+pub(crate) use patches::learn_patch;
 pub(crate) use renewals::Renewer;
 pub(crate) use versions::Claim;

@@ -17,7 +17,7 @@ pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Others {
     pub(super) member: Arc<Member>,
-    client: Arc<PeerClient>,
+    pub(super) client: Arc<PeerClient>,
 }
 
 impl Others {

@@ -9,6 +9,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 pub(super) const VERSION: &str = "/version";
+/// Also asks a member of raftwire which patch release of etcd it follows. etcd ignores the query.
+pub(super) const VERSION_AND_PATCH: &str = "/version?patch";
 pub(super) const MEMBERS: &str = "/members";
 pub(super) const DOWNGRADE: &str = "/downgrade/enabled";
 pub(super) const HASH: &str = "/members/hashkv";
@@ -16,6 +18,8 @@ pub(super) const HASH: &str = "/members/hashkv";
 pub(super) const RUNNING_HASH: &str = "/raftwire/running-hash/";
 /// Promotes a learner. The path ends with its id, in decimal.
 pub(super) const PROMOTE: &str = "/members/promote/";
+/// Asks the leader whether a learner may be promoted. The path ends with its id, in decimal.
+pub(super) const PROMOTABLE: &str = "/raftwire/promotable/";
 /// Asks the leader about a lease.
 pub(super) const TIME_TO_LIVE: &str = "/leases/internal";
 /// Renews one lease.

@@ -48,7 +48,7 @@ impl Claim {
 }
 
 /// Returns the answer for another member, unless this one must not tell its release yet.
-pub(super) fn answer(member: &Member) -> Option<String> {
+pub(super) fn answer(member: &Member, with_patch: bool) -> Option<String> {
     if member.release.is_unconfirmed() {
         return None;
     }
@@ -56,6 +56,9 @@ pub(super) fn answer(member: &Member) -> Option<String> {
     let older = release.filter(|it| *it < ClusterVersion::NEWEST).map(|it| it.to_string());
     let mut versions = member.versions(older.as_deref().unwrap_or(ETCD_VERSION));
     versions["raftwire"] = if release.is_some() { HOLDS } else { FOLLOWS }.into();
+    if let Some(patch) = member.state().patch().filter(|_| with_patch) {
+        versions["patch"] = patch.to_string().into();
+    }
     Some(versions.to_string())
 }
 

@@ -80,7 +80,7 @@ impl Cluster {
         caller: &Caller,
         request: MemberIdRequest,
     ) -> Result<MembersResponse, Error> {
-        self.leader.promote(MemberId(request.id), caller.token()).await?;
+        self.leader.promote(MemberId(request.id), caller).await?;
         // The leader may have applied the change before this member.
         self.member.read().await?;
         Ok(self.members())

@@ -77,10 +77,8 @@ impl Lease {
         let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
         let response = self.leader.time_to_live(request).await?.unwrap_or(unknown);
         if !response.keys.is_empty() {
-            // The leader may know keys and rights that this member has not applied yet.
-            if self.member.state().auth_revision().is_some() {
-                self.member.read().await?;
-            }
+            // This member may not have applied the newest rights yet, or that the authentication is on.
+            self.member.read().await?;
             let check = |access: Access<'_>| {
                 let check_keys = |_| {
                     response.keys.iter().try_for_each(|key| access.check(Right::Read, key, &[]))

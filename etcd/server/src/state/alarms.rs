@@ -82,7 +82,7 @@ impl Alarms {
     ) -> Result<(), Error> {
         let needs_room = match operation {
             Operation::Put(_) | Operation::LeaseGrant(_) => true,
-            Operation::Txn(txn) if version.checks_only_outer_keys() => {
+            Operation::Txn(txn) if !version.counts_nested_puts() => {
                 let mut ops = txn.success.iter().chain(&txn.failure);
                 ops.any(|op| matches!(op.request, Some(Request::Put(_))))
             }

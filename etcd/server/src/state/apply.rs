@@ -3,10 +3,10 @@
 use super::auth::{AuthChange, Tokens};
 use super::checks::check_rights;
 use super::cluster::Cluster;
-use super::cluster_version::ClusterVersion;
+use super::cluster_version::{ClusterVersion, Patch};
 use super::entry::{self, Control, LEVELS_MAX, Meaning};
 use super::file::{io_error, open};
-use super::request::Operation;
+use super::request::{Operation, is_slow_with};
 use super::txn::{LEVELS_USUAL, without_outer_ranges, without_reads};
 use super::unsupported::Unsupported;
 use super::v2_members;
@@ -47,7 +47,12 @@ pub(crate) struct State {
     bcrypt_cost: AtomicU32,
     /// Whether the database gets the checkpoints of leases in any version.
     stores_checkpoints: AtomicBool,
+    /// The patch release that the members of etcd run, if it is known.
+    patch: RwLock<Option<Patch>>,
 }
+
+/// Returns the time for leases and tokens. It is called when an entry needs it, after all waits.
+type Clock<'a> = &'a (dyn Fn() -> Duration + Sync);
 
 /// The id of a request, and its reply.
 pub(super) type Answer = (u64, Result<Reply, Error>);
@@ -89,6 +94,7 @@ impl State {
             tokens: Mutex::default(),
             bcrypt_cost: AtomicU32::new(BCRYPT_COST),
             stores_checkpoints: AtomicBool::default(),
+            patch: RwLock::default(),
         };
         state.change_cluster(|_| ());
         Ok(state)
@@ -125,6 +131,31 @@ impl State {
 
     pub(crate) fn set_stores_checkpoints(&self, is_on: bool) {
         self.stores_checkpoints.store(is_on, Ordering::Relaxed);
+    }
+
+    pub(crate) fn patch(&self) -> Option<Patch> {
+        *self.patch.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_patch(&self, patch: Option<Patch>) {
+        *self.patch.write().unwrap_or_else(PoisonError::into_inner) = patch;
+    }
+
+    /// Returns the [`rules`](Self::rules) for users and alarms, which differ between patch releases.
+    fn exact_rules(&self) -> ClusterVersion {
+        self.rules().with_patch(self.patch())
+    }
+
+    /// Returns whether applying a request may take longer than a millisecond.
+    pub(crate) fn is_slow(&self, request: &[u8]) -> bool {
+        let is_root = || {
+            let ((name, revision), cluster) = (entry::user(request), self.cluster());
+            cluster.auth.access(name, revision).is_none_or(|access| access.check_root().is_ok())
+        };
+        // Each key of a lease takes time when the lease is revoked, and when a user needs the rights for it.
+        let revokes_many = || self.store.has_large_lease();
+        let checks_many = || self.auth_revision().is_some() && revokes_many() && !is_root();
+        is_slow_with(request, revokes_many, checks_many)
     }
 
     /// Returns the release by whose rules the member applies entries. It is the newest until the cluster has a version.
@@ -187,7 +218,7 @@ impl State {
     pub(crate) fn apply(
         &self,
         committed: Committed<'_>,
-        now: Duration,
+        now: Clock<'_>,
         is_awaited: &dyn Fn(u64) -> bool,
     ) -> io::Result<Option<Answer>> {
         self.apply_entry(committed, now, LEVELS_USUAL, is_awaited)
@@ -197,7 +228,7 @@ impl State {
     fn apply_entry(
         &self,
         committed: Committed<'_>,
-        now: Duration,
+        now: Clock<'_>,
         levels_max: usize,
         is_awaited: &dyn Fn(u64) -> bool,
     ) -> io::Result<Option<Answer>> {
@@ -244,7 +275,7 @@ impl State {
         }
         // This comes before the other reads are taken out, because they need rights too.
         if self.may_refuse()
-            && let Err(refusal) = self.check(&operation, entry::user(data), self.rules())
+            && let Err(refusal) = self.check(&operation, entry::user(data), self.exact_rules())
         {
             return Ok(is_awaited.then(|| (id, Err(refusal.into_reply()))));
         }
@@ -267,7 +298,12 @@ impl State {
     /// Applies a transaction with many levels, on a thread whose stack is large enough.
     ///
     /// Only etcd with a raised `--max-txn-ops` proposes one, so no client of this member waits for it.
-    fn apply_deep(&self, committed: Committed<'_>, now: Duration, levels: usize) -> io::Result<()> {
+    fn apply_deep(
+        &self,
+        committed: Committed<'_>,
+        now: Clock<'_>,
+        levels: usize,
+    ) -> io::Result<()> {
         thread::scope(|scope| {
             let apply = || self.apply_entry(committed, now, levels, &|_| false).map(drop);
             let builder = thread::Builder::new().stack_size(levels * LEVEL_STACK_BYTES);
@@ -276,7 +312,7 @@ impl State {
         })
     }
 
-    fn control(&self, control: Control, entry: &[u8], now: Duration) -> Result<(), Refusal> {
+    fn control(&self, control: Control, entry: &[u8], now: Clock<'_>) -> Result<(), Refusal> {
         match control {
             Control::Alarm(request) => {
                 let version = self.rules();
@@ -287,7 +323,7 @@ impl State {
                     Refusal::NoPasswordUser => Refusal::AuthFailed,
                     other => other,
                 })?;
-                self.tokens().insert(&random, &user, now);
+                self.tokens().insert(&random, &user, now());
                 Ok(())
             }
             Control::Auth(change) => self.change_auth(change, entry),
@@ -299,7 +335,7 @@ impl State {
     }
 
     fn change_auth(&self, mut change: AuthChange, entry: &[u8]) -> Result<(), Refusal> {
-        let version = self.rules();
+        let version = self.exact_rules();
         check_rights(&self.cluster(), entry::user(entry), version, |access| access.check_root())?;
         change.hash_password(self.bcrypt_cost.load(Ordering::Relaxed), version)?;
         self.change_cluster(|cluster| {
@@ -316,7 +352,7 @@ impl State {
         })
     }
 
-    fn execute(&self, operation: Operation, now: Duration) -> Result<Reply, Error> {
+    fn execute(&self, operation: Operation, now: Clock<'_>) -> Result<Reply, Error> {
         let store = &self.store;
         self.v2.follow(&operation);
         match operation {
@@ -327,7 +363,7 @@ impl State {
             Operation::Txn(txn) => return self.txn(txn).map(Reply::Txn),
             Operation::Compaction(compaction) => store.compact(compaction.revision)?,
             Operation::LeaseGrant(LeaseGrantRequest { id, ttl }) => {
-                let ttl = store.grant_lease(id, ttl, now)?;
+                let ttl = store.grant_lease_with(id, ttl, now)?;
                 return Ok(Reply::LeaseGranted { ttl });
             }
             Operation::LeaseRevoke(lease) => {

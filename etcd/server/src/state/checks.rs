@@ -55,11 +55,11 @@ pub(super) fn check_rights(
     if !is_suspended {
         check(access.in_version(version))?;
     }
-    if (is_suspended || version.checks_only_outer_keys()) && check(access).is_err() {
+    if (is_suspended || !version.checks_whole_puts()) && check(access).is_err() {
         let user = String::from_utf8_lossy(name);
         warn!(
             "user-name" = &*user,
-            "applied a request without the rights for it, as etcd 3.4.23 does. Upgrade etcd"
+            "applied a request without the rights for it, as this release of etcd does. Upgrade etcd"
         );
     }
     Ok(())

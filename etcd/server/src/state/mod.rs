@@ -43,11 +43,11 @@ pub(crate) use alarms::alarm_name;
 pub use apply::Reply;
 pub(crate) use apply::State;
 pub(crate) use cluster::{Cluster, json as go_json};
-pub(crate) use cluster_version::ClusterVersion;
 pub use cluster_version::ETCD_VERSION;
+pub(crate) use cluster_version::{ClusterVersion, Patch};
 pub(crate) use file::{check_database, database_options, io_error};
 pub use ids::{cluster_id, member_id};
-pub(crate) use request::{ALARM, Proposal, User, is_slow};
+pub(crate) use request::{ALARM, Proposal, User};
 pub use request::{
     ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,
     Operation, RequestHeader,

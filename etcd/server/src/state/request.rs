@@ -184,8 +184,16 @@ impl From<Operation> for Proposal {
     }
 }
 
-/// Returns whether a request reads or deletes a range of keys, which may be large, or has a password to hash.
-pub(crate) fn is_slow(request: &[u8]) -> bool {
+/// Returns whether a request has a range of keys, which may be large, or many parts, or a password to hash.
+///
+/// The functions say whether a revocation may be slow, and the check of the rights for a put.
+pub(super) fn is_slow_with(
+    request: &[u8],
+    revokes_many: impl FnOnce() -> bool,
+    checks_many: impl FnOnce() -> bool,
+) -> bool {
+    /// Each part may read a value from the file.
+    const FAST_PARTS_MAX: usize = 256;
     // This does not look at a put, because the operation is the first field. Only a tag above that of the header
     // may come after it.
     let mut fields = fields(request).flatten().filter(|field| field.tag != u64::from(HEADER));
@@ -193,8 +201,11 @@ pub(crate) fn is_slow(request: &[u8]) -> bool {
         return v2_request::is_slow(request);
     };
     match u32::try_from(tag) {
+        Ok(4) => checks_many(),
         Ok(5) => has_bytes(operation, RANGE_END),
-        Ok(6) => TxnSize::of(operation).is_ok_and(|size| size.has_range),
+        Ok(6) => TxnSize::of(operation)
+            .is_ok_and(|size| size.has_range || size.parts > FAST_PARTS_MAX || checks_many()),
+        Ok(9) => revokes_many(),
         Ok(tags::ADD_USER | tags::CHANGE_PASSWORD) => has_bytes(operation, 2),
         _ => false,
     }
@@ -243,6 +254,9 @@ mod tests {
             let header = Some(RequestHeader { id: 1 });
             Bytes::from(InternalRaftRequest { operation, header }.encode_to_vec())
         };
-        assert_eq!(["", "b"].map(|end| is_slow(&delete(end))), [false, true]);
+        assert_eq!(
+            ["", "b"].map(|end| is_slow_with(&delete(end), || false, || false)),
+            [false, true]
+        );
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn apply(
 ) -> io::Result<Option<Answer>> {
     let request = Bytes::copy_from_slice(request);
     let committed = Committed { index, term: 1, request: Some(&request), members: None };
-    state.apply(committed, Duration::ZERO, &|_| is_awaited)
+    state.apply(committed, &|| Duration::ZERO, &|_| is_awaited)
 }
 
 fn set_members(state: &State, index: u64, ids: &[u64], removed: &[u64]) {
@@ -40,7 +40,7 @@ fn set_members(state: &State, index: u64, ids: &[u64], removed: &[u64]) {
     };
     let members = Members::new(ids.iter().map(info), removed.iter().copied().map(MemberId));
     let committed = Committed { index, term: 1, request: None, members: Some(&members) };
-    state.apply(committed, Duration::ZERO, &|_| false).unwrap();
+    state.apply(committed, &|| Duration::ZERO, &|_| false).unwrap();
 }
 
 pub(super) fn version(text: &str) -> Vec<u8> {

@@ -24,21 +24,23 @@ async fn write(member: &Member, ids: &[i64]) {
     if leadership::confirm_term(member, term).await.is_err() {
         return;
     }
-    let checkpoints = checkpoints(member, ids);
+    // From here on, a renewal waits for the checkpoints, and removes that of its lease before it is answered.
+    member.is_checkpointing.send_replace(true);
+    let checkpoints = checkpoints(member, term, ids);
     // If this fails, the leases only live longer.
-    let _ = leases::checkpoint(member, checkpoints.clone()).await;
-    // A renewal resets only a checkpoint that is applied already. So a lease that was renewed while this checkpoint was
-    // in the log still has it.
+    let _ = leases::checkpoint(member, term, checkpoints.clone()).await;
+    member.is_checkpointing.send_replace(false);
+    // After a timeout the checkpoints are still in the log, where the renewals have not seen them.
     let is_renewed = |it: &&LeaseCheckpoint| {
-        remaining(member, it.id).is_none_or(|(_, seconds)| seconds > it.remaining_ttl)
+        remaining(member, term, it.id).is_none_or(|(_, seconds)| seconds > it.remaining_ttl)
     };
     let renewed: Vec<_> = checkpoints.iter().filter(is_renewed).map(|it| it.id).collect();
-    let _ = leases::remove_checkpoints(member, &renewed).await;
+    let _ = leases::remove_checkpoints(member, term, &renewed).await;
 }
 
-fn checkpoints(member: &Member, ids: &[i64]) -> Vec<LeaseCheckpoint> {
+fn checkpoints(member: &Member, term: u64, ids: &[i64]) -> Vec<LeaseCheckpoint> {
     let checkpoint = |&id: &i64| {
-        let (granted, remaining_ttl) = remaining(member, id)?;
+        let (granted, remaining_ttl) = remaining(member, term, id)?;
         let is_needed =
             granted.unsigned_abs() > PERIOD.as_secs() && (1..granted).contains(&remaining_ttl);
         is_needed.then_some(LeaseCheckpoint { id, remaining_ttl })
@@ -47,10 +49,9 @@ fn checkpoints(member: &Member, ids: &[i64]) -> Vec<LeaseCheckpoint> {
 }
 
 /// Returns the seconds that a lease was granted, and those that are left, rounded up.
-fn remaining(member: &Member, id: i64) -> Option<(i64, i64)> {
-    let lease = member.store().lease(id, false, member.server.node.machine().now())?;
-    let seconds = lease.remaining?.as_nanos().div_ceil(1_000_000_000);
-    Some((lease.granted_ttl, seconds.try_into().ok()?))
+fn remaining(member: &Member, term: u64, id: i64) -> Option<(i64, i64)> {
+    let (granted, left) = leases::time(member, term, id).ok()??;
+    Some((granted, left.as_nanos().div_ceil(1_000_000_000).try_into().ok()?))
 }
 
 #[cfg(test)]
@@ -93,7 +94,7 @@ mod tests {
         assert_eq!(store.checkpointed_leases(&ids), [1, 2]);
         assert_eq!(leases::renew(&member, &[2]).await, Ok(vec![9000]));
         begin_term();
-        let has_more = |id| remaining(&member, id).unwrap().1 > 200;
+        let has_more = |id| remaining(&member, member.status().term, id).unwrap().1 > 200;
         assert_eq!(ids.map(has_more), [false, true, true]);
         member.server.node.stop().await;
     }

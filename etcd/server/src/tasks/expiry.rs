@@ -26,7 +26,7 @@ pub(super) async fn run(member: &Member) {
         let Some(term) = term else { continue };
         // A new leader must have all leases of the one before.
         if timed_term.is_none() && confirm_term(member, term).await.is_ok() {
-            store.start_leases_in(term, machine.now(), node.config().election_timeout());
+            store.start_leases_with(term, || machine.now(), node.config().election_timeout());
             timed_term = Some(term);
         }
         let expired = store.expired_leases(machine.now(), REVOKED_MAX);
@@ -34,11 +34,13 @@ pub(super) async fn run(member: &Member) {
         if expired.is_empty() || confirm_term(member, term).await.is_err() {
             continue;
         }
-        for id in expired {
+        // During that wait, a lease may have been revoked, and its id granted again.
+        for id in expired.into_iter().filter(|id| store.is_lease_reported(*id)) {
             let (server, root) = (member.server.clone(), member.root());
             tokio::spawn(async move {
                 let revoke = Operation::LeaseRevoke(LeaseRevokeRequest { id });
-                let _ = server.propose_for(root.as_ref(), revoke.into()).await;
+                // A later leader gives the lease new time, and renews it.
+                let _ = server.propose_as_leader(term, root, revoke).await;
             });
         }
     }

@@ -2,11 +2,13 @@
 //!
 //! Source: etcd `server/etcdserver/version/monitor.go`.
 
+mod patches;
+
 use super::publish::{self, Form};
 use crate::error::Error;
 use crate::member::{Member, propose, run_blocking};
 use crate::peer::{Claim, Others};
-use crate::state::{ClusterVersion, ClusterVersionSetRequest, Operation, Proposal};
+use crate::state::{Cluster, ClusterVersion, ClusterVersionSetRequest, Operation, Proposal};
 use raftwire_consensus::Role;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -23,7 +25,8 @@ pub(super) async fn run(member: &Member, others: &Others) {
         end_downgrades(member, others),
         confirm(member),
         hold(member, others),
-        migrate(member)
+        migrate(member),
+        patches::follow(member, others)
     );
 }
 
@@ -40,7 +43,11 @@ async fn decide(member: &Member, others: &Others) {
             let (cluster, claims) = (member.cluster(), others.claims().await);
             let next = next(cluster.version, cluster.downgrade_target(), &claims);
             let loses_v2 = |it: &_| *it > ClusterVersion::LAST_WITH_V2 && member.keeps_v2();
-            if let Some(version) = next.filter(|it| !loses_v2(it)) {
+            // While the members were asked, one may have been added, or a downgrade begun or canceled.
+            let ids = |it: &Cluster| Vec::from_iter(it.members().iter().map(|it| it.id));
+            let basis = |it: &Cluster| (it.version, it.downgrade.clone(), ids(it));
+            let is_current = basis(&cluster) == basis(&member.cluster());
+            if let Some(version) = next.filter(|it| is_current && !loses_v2(it)) {
                 let form = if version.is_decided() {
                     Form::of(version)
                 } else {

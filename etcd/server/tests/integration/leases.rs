@@ -1,5 +1,7 @@
 //! Requests about leases that only the leader can answer.
 
+mod busy_store;
+
 use crate::support::local::LocalCluster;
 use crate::support::until;
 use bytes::Bytes;

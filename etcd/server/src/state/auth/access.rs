@@ -79,10 +79,11 @@ impl Access<'_> {
     /// Checks the conditions and both branches.
     pub(crate) fn check_txn(&self, store: &Store, txn: &TxnRequest) -> Result<(), Error> {
         txn.compare.iter().try_for_each(|it| self.check(Right::Read, &it.key, &it.range_end))?;
-        let is_shallow = self.version.checks_only_outer_keys();
         txn.success.iter().chain(&txn.failure).try_for_each(|op| match &op.request {
-            Some(Request::Put(put)) if is_shallow => self.check(Right::Write, &put.key, &[]),
-            Some(Request::Txn(_)) if is_shallow => Ok(()),
+            Some(Request::Put(put)) if !self.version.checks_whole_puts() => {
+                self.check(Right::Write, &put.key, &[])
+            }
+            Some(Request::Txn(_)) if !self.version.checks_nested_rights() => Ok(()),
             Some(Request::Range(range)) => self.check(Right::Read, &range.key, &range.range_end),
             Some(Request::Put(put)) => self.check_put(store, put),
             Some(Request::DeleteRange(range)) => self.check_delete(range),

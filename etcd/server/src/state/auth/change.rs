@@ -183,7 +183,7 @@ impl AuthChange {
             }
             Self::GrantPermission { role, permission } => {
                 let permission = permission.clone().ok_or(Error::PermissionNotGiven)?;
-                if !version.stores_useless_records() {
+                if !version.stores_empty_permissions() {
                     check_permission(&permission)?;
                 }
                 auth.put_role(store, with_permission(find_role(auth, role)?, permission, version));

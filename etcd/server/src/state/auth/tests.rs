@@ -227,6 +227,55 @@ fn etcd_3_4_checks_only_the_outer_keys_of_an_entry_and_the_member_proposes_no_su
 }
 
 #[test]
+fn an_entry_is_refused_by_the_rules_of_the_patch_release() {
+    let put = |key: &[u8], more: &[u8]| field(2, &field(2, &[&field(1, key), more].concat()));
+    let nested = |key| field(6, &field(2, &field(4, &put(key, b""))));
+    let no_keys = field(GRANT_PERMISSION, &message(&[b"ann", &permission(2, "z", "y")]));
+    // The user, the request, whether NOSPACE is raised, and releases that apply and that refuse the request.
+    for (user, request, is_full, applying, refusing) in [
+        ("ann", nested(b"y"), false, "3.4.41 3.5.27 3.6.8", "3.4.42 3.5.28 3.6.9 3.7.0"),
+        (
+            "ann",
+            field(6, &put(b"a", b"\x20\x01")),
+            false,
+            "3.4.43 3.5.29 3.6.10",
+            "3.4.44 3.5.30 3.6.11",
+        ),
+        ("ann", nested(b"a"), true, "3.4.45 3.5.32 3.6.13 3.7.0", "3.5.33 3.6.14 3.7.1"),
+        ("ann", field(5, &field(1, b"z")), true, "3.4.45 3.5.35", "3.5.36 3.6.0"),
+        ("root", no_keys, false, "3.4.24 3.5.7", "3.4.25 3.5.8 3.6.0"),
+    ] {
+        for release in applying.split(' ').chain(refusing.split(' ')) {
+            let patch = crate::state::Patch::parse(release).unwrap();
+            let log = Log::of_version(&patch.version.to_string());
+            log.state.set_patch(Some(patch));
+            if is_full {
+                log.at("root", 9, &field(10, b"\x08\x01\x18\x01"), true).unwrap();
+            }
+            let applies = applying.split(' ').any(|it| it == release);
+            assert_eq!(log.at(user, 9, &request, true).is_ok(), applies, "{release}: {request:?}");
+        }
+    }
+}
+
+#[test]
+fn a_request_that_looks_at_each_key_of_a_large_lease_is_slow() {
+    let log = Log::new();
+    let by =
+        |user: &str, request: Vec<u8>| [request, field(100, &field(2, user.as_bytes()))].concat();
+    let (put, revoke) = (field(4, b"\x0a\x01a\x18\x07"), field(9, b"\x08\x07"));
+    let requests = [by("root", put.clone()), by("ann", put), by("root", revoke)];
+    assert_eq!(requests.each_ref().map(|it| log.state.is_slow(it)), [false; 3]);
+    log.at("root", 9, &field(8, b"\x08\x64\x10\x07"), true).unwrap();
+    for key in 0..5000 {
+        let (key, lease) = (key.to_string().into(), 7);
+        let put = raftwire_mvcc::messages::PutRequest { key, lease, ..Default::default() };
+        log.state.store.put(&put).unwrap();
+    }
+    assert_eq!(requests.map(|it| log.state.is_slow(&it)), [false, true, true]);
+}
+
+#[test]
 fn etcd_3_4_checks_no_rights_under_an_alarm() {
     for (text, expected) in [("3.4.0", Ok(())), ("3.5.0", Err(Error::PermissionDenied))] {
         let log = Log::of_version(text);

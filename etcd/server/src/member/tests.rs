@@ -1,0 +1,140 @@
+use super::{Member, Server, leadership, leases, propose};
+use crate::config::values::upkeep::gates::Gates;
+use crate::config::{Host, ServiceConfig, Values};
+use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
+use crate::state::{ClusterVersionSetRequest, Operation};
+use clap::{Args, Command, FromArgMatches};
+use futures_util::FutureExt;
+use raftwire::{ClusterId, MemberId};
+use raftwire_consensus::{Founder, NodeConfig, StartOptions};
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_storage::disk::OsDisk;
+use std::fs;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::time::{self, timeout};
+
+fn start(dir: &Path, service: &ServiceConfig) -> Server {
+    let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
+    config.members = vec![Founder { id: config.id, urls: Vec::new(), is_learner: false }];
+    config.request_timeout = Duration::from_secs(3600);
+    let disk = Arc::new(OsDisk::new());
+    Server::start_with(config, &StartOptions::default(), service, disk, |_, _| {}, |_| {}).unwrap()
+}
+
+/// Returns a leader and its term. It counts the time of the lease 7, which has 60 s.
+async fn lead(dir: &Path) -> (Member, u64) {
+    let service = Values::default().service;
+    let member = Member::new(start(dir, &service), service, &Host::detect());
+    propose(&member, None, Operation::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }))
+        .await
+        .unwrap();
+    member.server.node.wait_for(|status| status.leader.is_some()).await;
+    let term = member.status().term;
+    member.store().start_leases_in(term, member.server.node.machine().now(), Duration::ZERO);
+    (member, term)
+}
+
+fn checkpoint() -> Vec<LeaseCheckpoint> {
+    vec![LeaseCheckpoint { id: 7, remaining_ttl: 30 }]
+}
+
+#[tokio::test]
+async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
+    let dir = tempfile::tempdir().unwrap();
+    let (member, _) = lead(dir.path()).await;
+    let version = ClusterVersionSetRequest { version: "3.5.0".into() };
+    propose(&member, None, Operation::ClusterVersion(version)).await.unwrap();
+    let before = member.store().freeze().snapshot().unwrap();
+    let mut file = Vec::new();
+    std::io::copy(&mut before.reader(), &mut file).unwrap();
+    let request = LeaseCheckpointRequest { checkpoints: checkpoint() };
+    propose(&member, None, Operation::LeaseCheckpoint(request)).await.unwrap();
+    let record =
+        |server: &Server| server.state().store.values("lease").unwrap().into_values().next();
+    let (plain, path) = (record(&member.server).unwrap(), member.state().file.clone());
+    member.server.node.stop().await;
+    drop((member, before));
+    // As after a crash, only the log has the checkpoint.
+    fs::write(path, file).unwrap();
+
+    let mut service = Values::default().service;
+    let flags = ["", "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true"];
+    let matches = Gates::augment_args(Command::new("")).get_matches_from(flags);
+    service.upkeep.gates = Gates::from_arg_matches(&matches).unwrap();
+    let server = start(dir.path(), &service);
+    server.read().await.unwrap();
+    assert_eq!(record(&server).unwrap(), [&plain[..], b"\x18\x1e"].concat());
+    server.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
+    let dir = tempfile::tempdir().unwrap();
+    let (member, _) = lead(dir.path()).await;
+    let ((stalled, has_stalled), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
+    member.server.node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
+    has_stalled.recv().unwrap();
+    time::pause();
+    let mut renewal = pin!(leases::renew(&member, &[7]));
+    timeout(Duration::from_secs(90), &mut renewal).await.unwrap_err();
+    let expired = member.store().expired_leases(member.server.node.machine().now(), 1);
+    time::resume();
+    drop(go_on);
+    assert_eq!((expired, renewal.await), (Vec::new(), Ok(vec![60])));
+    member.server.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_renewal_removes_a_checkpoint_that_was_on_its_way() {
+    let dir = tempfile::tempdir().unwrap();
+    let (member, term) = lead(dir.path()).await;
+    member.store().confirm_leases(term, Duration::ZERO, Duration::from_secs(9999));
+    member.is_checkpointing.send_replace(true);
+    let mut renewal = pin!(leases::renew(&member, &[7]));
+    assert_eq!((&mut renewal).now_or_never(), None);
+    leases::checkpoint(&member, term, checkpoint()).await.unwrap();
+    member.is_checkpointing.send_replace(false);
+    assert_eq!(renewal.await, Ok(vec![60]));
+    assert_eq!(member.store().checkpointed_leases(&[7]), [0; 0]);
+    member.server.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_member_that_cannot_save_its_database_sends_watches_elsewhere() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member { timeout: Duration::ZERO, ..lead(dir.path()).await.0 };
+    let server = &member.server;
+    let until = async |holds: &dyn Fn() -> bool| {
+        let poll = async {
+            while !holds() {
+                time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), poll).await.unwrap();
+    };
+    // No commit can begin during an entry.
+    let (status, store) = (member.status(), member.store());
+    let entry = store.begin_entry(status.applied, status.term);
+    let value = vec![0; 65 << 20].into();
+    store.put(&PutRequest { key: "large".into(), value, ..Default::default() }).unwrap();
+    let mut put = pin!(server.put("a".into(), "b".into()));
+    assert!((&mut put).now_or_never().is_none());
+    until(&|| !server.node.machine().stalled_for().is_zero()).await;
+    assert!(!leadership::has_leader(&member));
+    drop(entry);
+    put.await.unwrap();
+    until(&|| leadership::has_leader(&member)).await;
+    server.node.stop().await;
+}
+
+#[tokio::test]
+async fn the_thread_of_raft_has_its_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let (member, _) = lead(dir.path()).await;
+    let node = &member.server.node;
+    assert!(node.handle().spawn(async { raftwire_mvcc::is_raft_thread() }).await.unwrap());
+    node.stop().await;
+}

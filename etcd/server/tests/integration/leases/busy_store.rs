@@ -1,0 +1,51 @@
+//! A leader whose store is locked for long, as during the deletion of many keys.
+
+use super::{Cluster, LONG};
+use crate::support::until;
+use raftwire_etcd::kv::Operation;
+use raftwire_mvcc::Store;
+use raftwire_mvcc::messages::PutRequest;
+use std::sync::mpsc::channel;
+use std::thread::{self, Scope};
+
+/// Keeps all readers out of the store until the result is dropped. The lease 1 must have a key.
+fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl Sized + use<> {
+    let ((locked, is_locked), (unlock, is_unlocked)) = (channel(), channel::<()>());
+    scope.spawn(move || {
+        store.check_lease_keys(1, |_| {
+            locked.send(()).unwrap();
+            is_unlocked.recv()
+        })
+    });
+    is_locked.recv().unwrap();
+    // New readers wait behind a writer.
+    scope.spawn(|| store.wake_watches());
+    unlock
+}
+
+#[test]
+fn forwarded_requests_stop_neither_raft_nor_renewals() {
+    let cluster = Cluster::start();
+    let _client = cluster.serve(1, LONG);
+    let put = PutRequest { key: "key".into(), lease: 1, ..Default::default() };
+    cluster.propose(1, &Operation::Put(put));
+    until("a renewal", || (cluster.ask_renewal(1).0 == 200).then_some(()));
+    let node = cluster.local.server(1).node;
+    let tick = || {
+        let before = node.ticks();
+        until("raft ticks", || (node.ticks() > before + 2).then_some(()));
+    };
+    thread::scope(|scope| {
+        let _locked = lock(scope, node.machine().store());
+        tick();
+        scope.spawn(|| cluster.ask_time_to_live(1));
+        scope.spawn(|| cluster.ask("GET /raftwire/running-hash/1", b""));
+        scope.spawn(|| cluster.ask("GET /members/hashkv", b"{}"));
+        for _ in 0..3 {
+            let renewal = scope.spawn(|| cluster.ask_renewal(1).0);
+            tick();
+            until("the renewal has an answer", || renewal.is_finished().then_some(()));
+            assert_eq!(renewal.join().unwrap(), 200);
+        }
+    });
+}
