@@ -167,6 +167,7 @@ impl<S: StateMachine> NodeLoop<S> {
         for input in queues.inputs.drain(..) {
             self.take_input(input)?;
         }
+        queues.drop_outdated(self.member.led_term());
         if !queues.proposals.is_empty() {
             self.propose(&mut queues.proposals);
         }
