@@ -1,7 +1,7 @@
 //! Checks that a client's certificate belongs to the address from which the client has connected.
 
-use super::certificate::Names;
 use super::handshake::invalid;
+use super::x509::AltNames;
 use std::io;
 use std::net::IpAddr;
 use tokio::net::lookup_host;
@@ -10,15 +10,18 @@ use tokio::task::spawn_blocking;
 /// Checks that the certificate contains the address or one of its host names.
 ///
 /// Source: etcd `client/pkg/transport/listener_tls.go` (`checkCertSAN`).
-pub(super) async fn check_address(names: &Names, address: IpAddr) -> io::Result<()> {
-    let Names { hosts, addresses, .. } = names;
-    if (hosts.is_empty() && addresses.is_empty()) || addresses.contains(&address) {
+pub(super) async fn check_address(names: &AltNames, address: IpAddr) -> io::Result<()> {
+    let AltNames { hosts, addresses, .. } = names;
+    if (hosts.is_empty() && addresses.is_empty())
+        || addresses.iter().any(|it| it.to_canonical() == address)
+    {
         return Ok(());
     }
     if !hosts.is_empty() {
         let found = spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
-        // Without a name, the lookup returns the address as text, which matches no host name.
+        // Without a name, the lookup returns the address as text.
         if let Ok(Ok(found)) = found
+            && found.parse::<IpAddr>().is_err()
             && hosts.iter().any(|host| is_host(host, found.trim_end_matches('.')))
         {
             return Ok(());

@@ -19,6 +19,8 @@ pub struct TlsConfig {
     /// With a CA, each client must have a certificate. Without one, anybody may connect, and this process opens
     /// no connections unless it has a [`server_ca`](Self::server_ca), or [`check_servers`](Self::check_servers) is off.
     ///
+    /// Only a CA that is valid now may issue certificates. Any other entry admits just the identical certificate.
+    ///
     /// To replace a CA without an interruption, add the new one to the file of each process. Then
     /// replace the certificates, and then remove the old CA.
     pub ca: Option<PathBuf>,
@@ -26,6 +28,9 @@ pub struct TlsConfig {
     /// None by default.
     pub server_ca: Option<PathBuf>,
     /// The certificates that the CAs have revoked, in PEM or DER. None by default.
+    ///
+    /// As in etcd, only the serial numbers count, whoever has signed the list. A chain is refused if one of its
+    /// certificates has a listed number. All are refused while the file cannot be read.
     pub crl: Option<PathBuf>,
     /// The names of which each certificate must have one. Any by default.
     pub allowed: AllowedNames,
@@ -51,7 +56,7 @@ pub struct TlsConfig {
     ///
     /// A client that offers none is accepted.
     pub protocols: Vec<String>,
-    /// How long a handshake may take. 5 s by default. etcd allows 10 s.
+    /// How long a handshake may take. 10 s by default, as in etcd.
     pub handshake_timeout: Duration,
 }
 
@@ -106,7 +111,7 @@ impl TlsConfig {
             version_max: TlsVersion::V1_3,
             cipher_suites: Vec::new(),
             protocols: vec!["http/1.1".to_owned()],
-            handshake_timeout: Duration::from_secs(5),
+            handshake_timeout: Duration::from_secs(10),
         }
     }
 }

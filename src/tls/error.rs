@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tokio_rustls::rustls;
 
 /// Why the settings of TLS, or their files, are invalid.
@@ -27,11 +27,24 @@ pub enum TlsError {
     NoCipherSuite,
 }
 
+impl TlsError {
+    pub(super) fn rejected(path: &Path, reason: String) -> Self {
+        Self::Rejected(path.to_owned(), rustls::Error::General(reason))
+    }
+}
+
 impl fmt::Display for TlsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::File(path, error) if is_contents(path) => write!(
+                f,
+                "cannot use a file whose name looks like a key or certificate: {error}. Give its path, not its contents"
+            ),
             Self::File(path, error) => write!(f, "cannot use {}: {error}", path.display()),
             Self::Content(path, what) => write!(f, "{} contains no {what} in PEM", path.display()),
+            Self::Rejected(path, rustls::Error::General(text)) => {
+                write!(f, "cannot use {}: {text}", path.display())
+            }
             Self::Rejected(path, error) => write!(f, "cannot use {}: {error}", path.display()),
             Self::CipherSuite(name) => write!(f, "unknown or insecure cipher suite: {name}"),
             Self::NoCipherSuite => {
@@ -41,6 +54,16 @@ impl fmt::Display for TlsError {
             Self::Generate(error) => write!(f, "cannot generate a certificate: {error}"),
         }
     }
+}
+
+/// Returns whether a path looks like PEM or base64. Then it may be a secret, which no error must repeat.
+fn is_contents(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    let is_base64 = |it: char| it.is_ascii_alphanumeric() || "+/= ".contains(it);
+    // A key in DER begins with `M` in base64, and one in PEM with `LS0t`.
+    let is_encoded =
+        text.starts_with(['M', 'L']) && text.len() >= 64 && text.chars().all(is_base64);
+    is_encoded || text.contains("-----") || text.contains('\n')
 }
 
 impl std::error::Error for TlsError {}

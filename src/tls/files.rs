@@ -1,30 +1,32 @@
 //! Reads the files of a [`TlsConfig`], and makes rustls's configurations of them.
 
-use super::verify::Trust;
-use super::version_1::readable;
+use super::chain::Roots;
+use super::revoked::Revoked;
+use super::verify::Verifier;
+use super::x509::Outline;
 use super::{KeyPairFiles, TlsConfig, TlsError, TlsVersion};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio_rustls::rustls;
+use std::time::Duration;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
-};
-use tokio_rustls::rustls::server::{NoServerSessionStorage, VerifierBuilderError};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    CipherSuite, ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, version,
+    CipherSuite, ClientConfig, InconsistentKeys, ServerConfig, SupportedCipherSuite, version,
 };
 
+/// The shortest time between two reads of the files.
+pub(super) const RELOAD_PERIOD: Duration = Duration::from_secs(1);
 /// The longest file that is read. Lists of revoked certificates may have megabytes.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// The files that a [`TlsConfig`] names, and their contents.
+/// The files that a [`TlsConfig`] names, and their contents. The list of revoked certificates is not among them.
 #[derive(PartialEq, Eq)]
 pub(super) struct Files(BTreeMap<PathBuf, Vec<u8>>);
 
@@ -34,13 +36,15 @@ pub(super) struct Sides {
     pub(super) server: Arc<ServerConfig>,
     /// `None` if there is no CA to check servers with.
     pub(super) client: Option<Arc<ClientConfig>>,
+    /// The entries of [`TlsConfig::ca`].
+    pub(super) roots: Option<Arc<Roots>>,
 }
 
 impl Files {
     pub(super) fn read(config: &TlsConfig) -> Result<Self, TlsError> {
         let pairs = [Some(&config.certificate), config.client_certificate.as_ref()];
         let pairs = pairs.into_iter().flatten().flat_map(|pair| [&pair.certificate, &pair.key]);
-        Self::of(pairs.chain(config.ca.as_ref().or(config.server_ca.as_ref())).chain(&config.crl))
+        Self::of(pairs.chain(config.ca.as_ref().or(config.server_ca.as_ref())))
     }
 
     pub(super) fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Result<Self, TlsError> {
@@ -51,18 +55,15 @@ impl Files {
         Ok(Self(files.collect::<Result<_, _>>()?))
     }
 
-    fn contents(&self, path: &Path) -> &[u8] {
-        self.0.get(path).map_or(&[], Vec::as_slice)
-    }
-
-    /// Returns a file in PEM. The parser would skip a block that follows a byte order mark, or the
-    /// end of another block on the same line. Both happen when files are joined.
     fn pem(&self, path: &Path) -> Vec<u8> {
-        let text = String::from_utf8_lossy(self.contents(path)).replace('\u{feff}', "");
-        text.replace("----------BEGIN", "-----\n-----BEGIN").into_bytes()
+        pem(self.0.get(path).map_or(&[], Vec::as_slice))
     }
 
-    pub(super) fn parse(&self, config: &TlsConfig) -> Result<Sides, TlsError> {
+    pub(super) fn parse(
+        &self,
+        config: &TlsConfig,
+        revoked: &Arc<Revoked>,
+    ) -> Result<Sides, TlsError> {
         let provider = Arc::new(provider(config)?);
         let versions: Vec<_> =
             [(TlsVersion::V1_2, &version::TLS12), (TlsVersion::V1_3, &version::TLS13)]
@@ -72,22 +73,17 @@ impl Files {
                 .collect();
         let protocols: Vec<_> =
             config.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-        let roots = config.ca.as_ref().map(|path| self.roots(path)).transpose()?;
-        let crls = self.crls(config)?;
-        let trust = Trust { provider: &provider, crls: &crls, allowed: &config.allowed };
-        // This only fails for the lists of revoked certificates, because the CA's file is not empty.
-        let rejected_crl = |error: VerifierBuilderError| {
-            let path = config.crl.clone().unwrap_or_default();
-            TlsError::Rejected(path, rustls::Error::General(error.to_string()))
+        let roots = config.ca.as_ref().map(|path| self.whole_roots(path)).transpose()?;
+        let verifier = |roots| {
+            let algorithms = provider.signature_verification_algorithms;
+            Arc::new(Verifier::new(roots, revoked.clone(), config.allowed.clone(), algorithms))
         };
 
         let server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
             .map_err(|_| TlsError::Versions)?;
         let server = match &roots {
-            Some(roots) => {
-                server.with_client_cert_verifier(trust.clients(roots).map_err(rejected_crl)?)
-            }
+            Some(roots) => server.with_client_cert_verifier(verifier(Some(roots.clone()))),
             None => server.with_no_client_auth(),
         };
         let mut server = server.with_cert_resolver(self.key_pair(&config.certificate, &provider)?);
@@ -95,13 +91,13 @@ impl Files {
         server.send_tls13_tickets = 0;
         server.alpn_protocols.clone_from(&protocols);
 
-        let verifier = match (roots, &config.server_ca) {
-            _ if !config.check_servers => Some(trust.servers(None)),
-            (Some(roots), _) => Some(trust.servers(Some(roots))),
-            (None, Some(path)) => Some(trust.servers(Some(self.usable_roots(path)?))),
+        let verifier = match (&roots, &config.server_ca) {
+            _ if !config.check_servers => Some(verifier(None)),
+            (Some(_), _) => Some(verifier(roots.clone())),
+            (None, Some(path)) => Some(verifier(Some(self.roots(path)?))),
             (None, None) => None,
         };
-        let client = verifier.transpose().map_err(rejected_crl)?.map(|verifier| {
+        let client = verifier.map(|verifier| {
             let pair = config.client_certificate.as_ref().unwrap_or(&config.certificate);
             let mut client = ClientConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&versions)
@@ -113,7 +109,7 @@ impl Files {
             client.alpn_protocols = protocols;
             Ok(Arc::new(client))
         });
-        Ok(Sides { server: Arc::new(server), client: client.transpose()? })
+        Ok(Sides { server: Arc::new(server), client: client.transpose()?, roots })
     }
 
     pub(super) fn certificates(
@@ -137,51 +133,47 @@ impl Files {
             TlsError::Content(pair.key.clone(), what)
         })?;
         let chain = self.certificates(&pair.certificate)?;
-        // rustls reads the certificate to compare it with the key. The other side gets the original.
-        let read = chain.iter().map(|it| readable(it).into_owned()).collect();
-        let mut certified = CertifiedKey::from_der(read, key, provider)
-            .map_err(|error| TlsError::Rejected(pair.key.clone(), error))?;
-        certified.cert = chain;
-        Ok(Arc::new(certified.into()))
-    }
-
-    fn roots(&self, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
-        let mut roots = RootCertStore::empty();
-        for certificate in self.certificates(path)? {
-            roots.add(certificate).map_err(|error| TlsError::Rejected(path.to_owned(), error))?;
+        let rejected = |error| TlsError::Rejected(pair.key.clone(), error);
+        let key = provider.key_provider.load_private_key(key).map_err(rejected)?;
+        // rustls would read the certificate with webpki, which refuses version 1.
+        let outline = chain.first().and_then(|it| Outline::new(it));
+        let outline = outline
+            .ok_or_else(|| TlsError::Content(pair.certificate.clone(), "valid certificate"))?;
+        if key.public_key().is_some_and(|public| *public != *outline.key) {
+            return Err(rejected(InconsistentKeys::KeyMismatch.into()));
         }
-        Ok(Arc::new(roots))
+        Ok(Arc::new(CertifiedKey::new(chain, key).into()))
     }
 
-    /// Returns the CAs of a file that may also have some which rustls cannot read, as that of a system.
-    fn usable_roots(&self, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
-        let mut roots = RootCertStore::empty();
-        match roots.add_parsable_certificates(self.certificates(path)?) {
-            (0, _) => Err(TlsError::Content(path.to_owned(), "certificate")),
+    /// Like [`roots`](Self::roots), but fails if an entry is no certificate at all, because the file is then damaged.
+    fn whole_roots(&self, path: &Path) -> Result<Arc<Roots>, TlsError> {
+        match self.certificates(path)?.iter().position(|it| Outline::new(it).is_none()) {
+            None => self.roots(path),
+            Some(at) => Err(TlsError::rejected(
+                path,
+                format!("entry {} is damaged. Remove or replace it", at + 1),
+            )),
+        }
+    }
+
+    /// Returns the entries of a CA file. Some may be unreadable, as in the file of a system.
+    fn roots(&self, path: &Path) -> Result<Arc<Roots>, TlsError> {
+        let roots = Roots::new(&self.certificates(path)?);
+        match roots.iter().count() {
+            0 => Err(TlsError::Content(path.to_owned(), "valid certificate")),
             _ => Ok(Arc::new(roots)),
-        }
-    }
-
-    fn crls(
-        &self,
-        config: &TlsConfig,
-    ) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-        let Some(path) = &config.crl else {
-            return Ok(Vec::new());
-        };
-        let contents = self.contents(path);
-        let found: Result<Vec<_>, _> =
-            CertificateRevocationListDer::pem_slice_iter(&self.pem(path)).collect();
-        match found {
-            // etcd expects DER.
-            Ok(found) if found.is_empty() => Ok(vec![contents.to_vec().into()]),
-            Ok(found) => Ok(found),
-            Err(_) => Err(TlsError::Content(path.clone(), "list of revoked certificates")),
         }
     }
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+/// Prepares a file in PEM. The parser would skip a block that follows a byte order mark, or the
+/// end of another block on the same line. Both happen when files are joined.
+pub(super) fn pem(contents: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(contents).replace('\u{feff}', "");
+    text.replace("----------BEGIN", "-----\n-----BEGIN").into_bytes()
+}
+
+pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     let length = File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents)?;
     match length as u64 > FILE_BYTES_MAX {

@@ -1,23 +1,20 @@
 //! Accepts and opens connections.
 
 use super::address::check_address;
-use super::certificate::Names;
-use super::files::{Files, Sides};
+use super::files::{Files, RELOAD_PERIOD, Sides};
+use super::revoked::Revoked;
+use super::x509::Parsed;
 use super::{TlsConfig, TlsError};
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, InvalidMessage};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
-
-/// The shortest time between two reads of the files.
-const RELOAD_PERIOD: Duration = Duration::from_secs(1);
 
 /// Accepts and opens TLS connections. All clones share the same files.
 #[derive(Clone)]
@@ -26,6 +23,7 @@ pub struct Tls(Arc<Shared>);
 struct Shared {
     config: TlsConfig,
     sides: Mutex<Sides>,
+    revoked: Arc<Revoked>,
     /// Locked while a thread reads the files.
     last_read: Mutex<LastRead>,
 }
@@ -42,7 +40,7 @@ impl LastRead {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -56,6 +54,7 @@ impl Tls {
     /// Reads the files. When they change later, new connections use them within a second.
     ///
     /// If they become invalid, the next handshake fails with a [`TlsError`]. Later ones use the last valid files.
+    /// The [list of revoked certificates](TlsConfig::crl) is the exception: all handshakes fail while it is invalid.
     ///
     /// # Errors
     ///
@@ -63,9 +62,10 @@ impl Tls {
     pub fn new(config: TlsConfig) -> Result<Self, TlsError> {
         let at = Instant::now();
         let files = Files::read(&config)?;
-        let sides = Mutex::new(files.parse(&config)?);
+        let revoked = Arc::new(Revoked::new(config.crl.clone())?);
+        let sides = Mutex::new(files.parse(&config, &revoked)?);
         let last_read = Mutex::new(LastRead { at, files: Some(files) });
-        Ok(Self(Arc::new(Shared { config, sides, last_read })))
+        Ok(Self(Arc::new(Shared { config, sides, revoked, last_read })))
     }
 
     /// Returns the settings.
@@ -74,17 +74,34 @@ impl Tls {
         &self.0.config
     }
 
+    /// Returns a line for each entry of the [CA file](TlsConfig::ca) that cannot issue certificates now.
+    ///
+    /// Such an entry is no error. A client's own certificate in that file, for example, admits that one client.
+    #[must_use]
+    pub fn ca_warnings(&self) -> Vec<String> {
+        let roots = lock(&self.0.sides).roots.clone();
+        let (Some(roots), Some(path)) = (roots, &self.0.config.ca) else { return Vec::new() };
+        let faults = roots.faults(UnixTime::now(), &self.0.revoked.serials().unwrap_or_default());
+        let line = |(place, fault)| {
+            format!("entry {place} of {} cannot issue certificates: {fault}", path.display())
+        };
+        faults.into_iter().map(line).collect()
+    }
+
     /// Returns the present configurations. Reads the files first if the last time is more than a second ago.
     ///
     /// If the files have become invalid, this returns an error once. Then it returns the last valid configurations.
     async fn sides(&self) -> io::Result<Sides> {
         let now = Instant::now();
-        // If the files are being read, wait too. The old ones may accept a revoked certificate.
-        if self.0.last_read.try_lock().map_or(true, |last| last.is_old(now)) {
+        // If the files are being read, wait too. The old ones may accept a CA that was removed.
+        let is_old = self.0.last_read.try_lock().map_or(true, |last| last.is_old(now));
+        // As in etcd, each handshake looks at the list of revoked certificates.
+        if is_old || self.0.config.crl.is_some() {
             let tls = self.clone();
-            // The task only fails if the runtime stops.
-            let read = spawn_blocking(move || tls.read(now)).await;
-            read.unwrap_or(Ok(())).map_err(io::Error::other)?;
+            let read =
+                spawn_blocking(move || tls.0.revoked.update(now).and_then(|()| tls.read(now)))
+                    .await;
+            read?.map_err(io::Error::other)?;
         }
         Ok(lock(&self.0.sides).clone())
     }
@@ -109,7 +126,7 @@ impl Tls {
         if last.files.as_ref() == Some(&files) {
             return Ok(());
         }
-        let parsed = files.parse(config);
+        let parsed = files.parse(config, &self.0.revoked);
         last.files = Some(files);
         *lock(&self.0.sides) = parsed?;
         Ok(())
@@ -131,7 +148,8 @@ impl Tls {
             if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
                 && let Some(from) = from.filter(|_| self.0.config.check_addresses)
             {
-                check_address(&Names::of(certificate)?, from.to_canonical()).await?;
+                let parsed = Parsed::new(certificate).map_err(|flaw| invalid(flaw.0))?;
+                check_address(&parsed.extensions.names, from.to_canonical()).await?;
             }
             Ok(stream.into())
         };
@@ -170,13 +188,10 @@ impl Tls {
             Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
                 invalid("the other side does not use TLS")
             }
-            // The text of rustls has the bytes of all algorithms that it knows.
-            Some(rustls::Error::InvalidCertificate(
-                CertificateError::UnsupportedSignatureAlgorithmContext { .. },
-            )) => invalid(
-                "invalid peer certificate: its signature is weak or unknown, such as one with SHA-1. \
-                Issue it again with SHA-256",
-            ),
+            // rustls would print the text in the form for debugging.
+            Some(rustls::Error::InvalidCertificate(CertificateError::Other(reason))) => {
+                invalid(format!("invalid peer certificate: {reason}"))
+            }
             // The next two texts begin as in etcd, because operators search their logs for them.
             Some(rustls::Error::InvalidCertificate(CertificateError::NotValidForName)) => invalid(
                 "client certificate authentication failed: the certificate has none of the allowed names",

@@ -21,7 +21,8 @@
 //! | a client, if there is a CA | be signed by the CA, be valid now, and be [used from an address](TlsConfig::check_addresses) that it contains |
 //! | both | not be [revoked](TlsConfig::crl), and have one of the [allowed names](TlsConfig::allowed) |
 //!
-//! As in Go, the certificate of a client may be in version 1 of X.509.
+//! The rules are Go's. Each issuer must be a CA that is valid now, also the one in the CA file. Its path length, key usages
+//! and name constraints count. A certificate that is itself in the CA file needs no issuer.
 //!
 //! Each connection is checked in full. Sessions are never resumed, so a revoked certificate opens no new
 //! connection. Connections that are open stay open.
@@ -31,13 +32,15 @@
 
 mod address;
 mod certificate;
+mod chain;
 mod config;
 mod error;
 mod files;
 mod handshake;
+mod revoked;
 mod self_signed;
 mod verify;
-mod version_1;
+mod x509;
 
 pub use certificate::{Certificate, common_name};
 pub use config::{AllowedNames, KeyPairFiles, TlsConfig, TlsVersion};

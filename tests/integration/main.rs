@@ -15,4 +15,5 @@ mod support;
 mod tls;
 mod tls_version_1;
 mod transport;
+mod trust;
 mod zero_copy;

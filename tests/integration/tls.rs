@@ -107,12 +107,6 @@ async fn refuses_clients_without_a_valid_certificate() {
             LOCAL,
             "Revoked",
         ),
-        (
-            "of a CA",
-            issue(&[], |it| it.is_ca = IsCa::Ca(Unconstrained)),
-            LOCAL,
-            "CaUsedAsEndEntity",
-        ),
         ("foreign", tls(&foreign), LOCAL, "BadSignature"),
         ("another name", another, LOCAL, "none of the allowed names"),
     ];
@@ -145,15 +139,12 @@ async fn a_trusted_ca_may_use_its_own_certificate() {
     let (expired, elsewhere) =
         (own_ca("expired", LOCAL, 2020), own_ca("elsewhere", "10.0.0.1", 4000));
     let unchecked = with(&expired, |it| it.check_servers = false);
-    let authority = Authority::new();
-    let revoking = with(&valid, |it| it.crl = Some(authority.revoke(&[66])));
     for (server, client, side, expected) in [
-        (&valid, &foreign, 0, "CaUsedAsEndEntity"),
-        (&foreign, &valid, 1, "CaUsedAsEndEntity"),
+        (&valid, &foreign, 0, "BadSignature"),
+        (&foreign, &valid, 1, "BadSignature"),
         (&expired, &unchecked, 0, "expired"),
         (&expired, &expired, 1, "expired"),
         (&elsewhere, &elsewhere, 1, "not valid for name"),
-        (&revoking, &valid, 0, "CaUsedAsEndEntity"),
     ] {
         let reason = reason(&connect(&tls(server), &tls(client), LOCAL).await[side]);
         assert!(reason.contains(expected), "{expected}: {reason}");
@@ -349,6 +340,21 @@ fn names_the_invalid_file() {
     }
 }
 
+#[test]
+fn repeats_no_key_that_stands_in_the_place_of_its_file() {
+    let member = Authority::new().issue("member", &[LOCAL]);
+    let pem = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let lines: Vec<_> = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    for secret in [pem.clone(), pem.replace('\n', " "), lines.concat()] {
+        let config = with(&member, |it| {
+            (it.certificate.certificate, it.certificate.key) =
+                (secret.clone().into(), secret.into())
+        });
+        let error = Tls::new(config).unwrap_err().to_string();
+        assert!(error.contains("Give its path") && !error.contains(lines[1]), "{error}");
+    }
+}
+
 #[tokio::test]
 async fn generates_a_certificate_once() {
     let folder = tempfile::tempdir().unwrap();
@@ -376,7 +382,7 @@ async fn a_handshake_has_a_deadline() {
     assert_eq!(member.accept(far, None).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     let (near, _far) = duplex(1);
     assert_eq!(member.connect(near, LOCAL).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
-    assert!(start.elapsed() < Duration::from_millis(10_100), "{:?}", start.elapsed());
+    assert_eq!(start.elapsed().as_secs(), 2 * 10);
 }
 
 #[tokio::test]

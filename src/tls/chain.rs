@@ -1,0 +1,251 @@
+//! Finds a valid chain from a certificate to an entry of the CA file, by Go's rules.
+//!
+//! Source: Go `crypto/x509/verify.go`. An entry of the CA file is checked like each other certificate of the chain.
+
+use super::x509::{Extensions, Flaw, Parsed, Purpose, Serials};
+use jiff::Timestamp;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_rustls::rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use tokio_rustls::rustls::{CertificateError, OtherError};
+
+/// How many issuers are tried for one handshake, as in Go.
+const ISSUERS_MAX: usize = 100;
+/// How many characters of a common name an error repeats.
+const NAME_CHARS_MAX: usize = 64;
+
+/// The entries of a CA file.
+#[derive(Debug, Default)]
+pub(super) struct Roots {
+    /// Each entry that can be read, with its place in the file. The first place is 1.
+    entries: Vec<(usize, Parsed)>,
+    /// The other entries. They count for nothing.
+    flawed: Vec<(usize, Flaw)>,
+}
+
+impl Roots {
+    pub(super) fn new(certificates: &[CertificateDer<'_>]) -> Self {
+        let (mut roots, mut seen) = (Self::default(), HashSet::new());
+        for (place, der) in (1..).zip(certificates).filter(|(_, der)| seen.insert(&der[..])) {
+            match Parsed::new(der) {
+                Ok(parsed) => roots.entries.push((place, parsed)),
+                Err(flaw) => roots.flawed.push((place, flaw)),
+            }
+        }
+        roots
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Parsed> {
+        self.entries.iter().map(|(_, parsed)| parsed)
+    }
+
+    /// Returns the place of each entry that cannot issue certificates, and a text with the reason.
+    pub(super) fn faults(&self, now: UnixTime, revoked: &Serials) -> Vec<(usize, String)> {
+        let flawed = self.flawed.iter().map(|(place, Flaw(text))| (*place, format!("it {text}")));
+        let faults = self.entries.iter().filter_map(|(place, it)| {
+            let fault = own_fault(it, now, revoked).or_else(|| issuer_fault(it))?;
+            Some((*place, format!("{} {fault}", name(it))))
+        });
+        let mut all: Vec<_> = flawed.chain(faults).collect();
+        all.sort();
+        all
+    }
+}
+
+/// What the certificates of one handshake are checked against.
+pub(super) struct Check<'a> {
+    pub(super) roots: &'a Roots,
+    pub(super) revoked: &'a Serials,
+    pub(super) algorithms: &'a [&'static dyn SignatureVerificationAlgorithm],
+    pub(super) purpose: Purpose,
+    pub(super) now: UnixTime,
+}
+
+/// The state of the search for a chain.
+struct Search<'a> {
+    /// The certificates that the other side has sent after its own.
+    sent: Vec<&'a Parsed>,
+    /// The other side's certificate, and the issuers that were found so far.
+    chain: Vec<&'a Parsed>,
+    tried: usize,
+    /// Why the first real issuer was no help.
+    reason: Option<CertificateError>,
+    has_seen_name: bool,
+}
+
+impl<'a> Check<'a> {
+    /// Checks the certificate of the other side, and the `others` that it has sent.
+    pub(super) fn verify(
+        &self,
+        own: &'a Parsed,
+        others: &'a [Parsed],
+    ) -> Result<(), CertificateError> {
+        // etcd refuses a listed serial number even in a certificate that the chain does not need.
+        if others.iter().chain([own]).any(|it| self.revoked.contains(&it.serial)) {
+            return Err(CertificateError::Revoked);
+        }
+        let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let (time, not_before, not_after) =
+            (self.now, at(own.validity.start), at(own.validity.end));
+        if time < not_before {
+            return Err(CertificateError::NotValidYetContext { time, not_before });
+        } else if time >= not_after {
+            return Err(CertificateError::ExpiredContext { time, not_after });
+        } else if let Some(fault) = own_fault(own, self.now, self.revoked) {
+            return Err(refusal(format!("{} {fault}", name(own))));
+        }
+        // Any entry of the file stands for itself, also one that is no CA.
+        if self.roots.iter().any(|root| root.der == own.der) {
+            return self.check_whole(&[own]);
+        }
+        let mut seen = HashSet::new();
+        let sent = others.iter().filter(|it| seen.insert(&it.der)).collect();
+        let mut search =
+            Search { sent, chain: vec![own], tried: 0, reason: None, has_seen_name: false };
+        match (self.extend(own, &mut search), search.reason) {
+            (true, _) => Ok(()),
+            (false, Some(reason)) => Err(reason),
+            (false, None) if search.has_seen_name => Err(CertificateError::BadSignature),
+            (false, None) => Err(CertificateError::UnknownIssuer),
+        }
+    }
+
+    /// Returns whether the chain, which ends with `child`, can be continued to a root.
+    fn extend(&self, child: &'a Parsed, search: &mut Search<'a>) -> bool {
+        let roots = candidates(child, self.roots.iter()).map(|it| (it, true));
+        let sent = candidates(child, search.sent.iter().copied()).map(|it| (it, false));
+        for (issuer, is_root) in roots.chain(sent).collect::<Vec<_>>() {
+            search.tried += 1;
+            if search.tried > ISSUERS_MAX {
+                search.reason = Some(refusal("there are too many CAs with the same name".into()));
+                return false;
+            }
+            if search.chain.iter().any(|it| is_same_entity(it, issuer)) {
+                continue;
+            }
+            let checked = self.check_link(child, issuer, is_root, search.chain.len() - 1);
+            search.chain.push(issuer);
+            match checked
+                .and_then(|()| if is_root { self.check_whole(&search.chain) } else { Ok(()) })
+            {
+                Ok(()) if is_root || self.extend(issuer, search) => return true,
+                Ok(()) => {}
+                Err(CertificateError::BadSignature) => search.has_seen_name = true,
+                Err(reason) => _ = search.reason.get_or_insert(reason),
+            }
+            search.chain.pop();
+        }
+        false
+    }
+
+    /// Checks that `issuer` has signed `child` and was allowed to. `below` is the number of CAs under `issuer`.
+    fn check_link(
+        &self,
+        child: &Parsed,
+        issuer: &Parsed,
+        is_root: bool,
+        below: usize,
+    ) -> Result<(), CertificateError> {
+        let algorithms =
+            self.algorithms.iter().filter(|it| *it.signature_alg_id() == *child.algorithm);
+        if algorithms.clone().next().is_none() {
+            let text = "its signature is weak or unknown, such as one with SHA-1. Issue it again with SHA-256";
+            return Err(refusal(text.into()));
+        }
+        // A short key fails below, with a better reason.
+        if !issuer.key.is_short && !issuer.key.has_signed(algorithms, &child.body, &child.signature)
+        {
+            return Err(CertificateError::BadSignature);
+        }
+        let limit = issuer.extensions.path_length.filter(|limit| below > *limit as usize);
+        let fault = own_fault(issuer, self.now, self.revoked)
+            .or_else(|| issuer_fault(issuer))
+            .or_else(|| (!is_root && !issuer.is_version_3).then(|| "is no CA".to_owned()))
+            .or_else(|| limit.map(|limit| format!("allows only {limit} CAs below it")));
+        fault.map_or(Ok(()), |fault| Err(refusal(format!("the issuer {} {fault}", name(issuer)))))
+    }
+
+    /// Checks what depends on the whole chain. Its last certificate is an entry of the CA file.
+    fn check_whole(&self, chain: &[&Parsed]) -> Result<(), CertificateError> {
+        let mut below: Vec<&Extensions> = Vec::new();
+        for it in chain {
+            if !it.extensions.allow_purpose(self.purpose) {
+                let usage = match self.purpose {
+                    Purpose::Client => "clientAuth",
+                    Purpose::Server => "serverAuth",
+                };
+                return Err(refusal(format!("{} lacks the extended key usage {usage}", name(it))));
+            }
+            if !below.iter().all(|child| it.extensions.allow_names(&child.names)) {
+                let name = name(it);
+                return Err(refusal(format!(
+                    "the name constraints of {name} forbid one of its names"
+                )));
+            }
+            below.push(&it.extensions);
+        }
+        below.pop();
+        match Extensions::have_valid_policies(&below) {
+            true => Ok(()),
+            false => Err(refusal("the certificates of its chain have no common policy".into())),
+        }
+    }
+}
+
+/// Returns those of the `pool` that have the name of the issuer. One with the right key id comes first.
+fn candidates<'a>(
+    child: &Parsed,
+    pool: impl Iterator<Item = &'a Parsed>,
+) -> std::vec::IntoIter<&'a Parsed> {
+    let mut found: Vec<_> = pool.filter(|it| it.subject == child.issuer).collect();
+    found.sort_by_key(|it| {
+        let (id, wanted) = (&it.extensions.key_id, &child.extensions.issuer_key_id);
+        (id != wanted, id.is_empty() == wanted.is_empty())
+    });
+    found.into_iter()
+}
+
+/// Returns whether a chain with both certificates would have a loop.
+fn is_same_entity(a: &Parsed, b: &Parsed) -> bool {
+    a.subject == b.subject && a.key.der == b.key.der && a.extensions.names == b.extensions.names
+}
+
+/// Returns why a certificate can stand nowhere in a chain.
+fn own_fault(it: &Parsed, now: UnixTime, revoked: &Serials) -> Option<String> {
+    let date =
+        |seconds: u64| Timestamp::from_second(seconds.cast_signed()).unwrap_or(Timestamp::MAX);
+    Some(if now.as_secs() < it.validity.start {
+        format!("is not valid before {}", date(it.validity.start))
+    } else if now.as_secs() >= it.validity.end {
+        format!("has expired at {}", date(it.validity.end))
+    } else if revoked.contains(&it.serial) {
+        "has a serial number that is in the list of revoked certificates".to_owned()
+    } else if it.extensions.has_unknown_critical {
+        "has a critical extension that etcd does not understand".to_owned()
+    } else if it.key.is_short {
+        "has an RSA key of less than 2048 bits".to_owned()
+    } else {
+        return None;
+    })
+}
+
+/// Returns why a certificate may not sign others. Before version 3, a root cannot say that it is a CA.
+fn issuer_fault(it: &Parsed) -> Option<String> {
+    if it.is_version_3 && it.extensions.is_ca != Some(true) {
+        Some("is no CA: it lacks CA:TRUE".to_owned())
+    } else {
+        it.extensions.must_not_sign.then(|| "lacks the key usage keyCertSign".to_owned())
+    }
+}
+
+/// Returns the common name in quotes. Anybody can choose it, so it is shortened and escaped.
+fn name(it: &Parsed) -> String {
+    format!("{:?}", it.common_name.chars().take(NAME_CHARS_MAX).collect::<String>())
+}
+
+/// Returns an error with a text of our own.
+pub(super) fn refusal(text: String) -> CertificateError {
+    let error: Box<dyn std::error::Error + Send + Sync> = text.into();
+    CertificateError::Other(OtherError(Arc::from(error)))
+}

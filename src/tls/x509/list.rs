@@ -1,0 +1,62 @@
+//! Reads the serial numbers in a list of revoked certificates.
+
+use super::names::common_name;
+use super::schema::{Algorithm, AuthorityKeyId, ListBody, Signed};
+use asn1::{BigInt, Enumerated, oid, parse_single};
+use std::collections::HashSet;
+
+/// Serial numbers, as [`magnitude`] returns them.
+pub(in crate::tls) type Serials = HashSet<Vec<u8>>;
+
+/// Adds the serial numbers of a list in version 1 or 2. Returns `None` if it is malformed.
+///
+/// As in etcd, the issuer, the signature and the dates of the list do not matter.
+pub(in crate::tls) fn read_list(der: &[u8], serials: &mut Serials) -> Option<()> {
+    let signed: Signed<'_> = parse_single(der).ok()?;
+    let body: ListBody<'_> = signed.body.parse().ok()?;
+    body.algorithm.parse::<Algorithm<'_>>().ok()?;
+    common_name(&body.issuer).ok()?;
+    for it in body.extensions.into_iter().flatten() {
+        if it.id.0 == oid!(2, 5, 29, 20) {
+            parse_single::<BigInt<'_>>(it.value).ok()?;
+        } else if it.id.0 == oid!(2, 5, 29, 35) {
+            parse_single::<AuthorityKeyId<'_>>(it.value).ok()?;
+            (it.is_critical != Some(true)).then_some(())?;
+        }
+    }
+    for entry in body.entries.into_iter().flatten() {
+        for it in entry.extensions.into_iter().flatten() {
+            if it.id.0 == oid!(2, 5, 29, 21) {
+                parse_single::<Enumerated>(it.value).ok()?;
+            }
+        }
+        serials.insert(magnitude(&entry.serial));
+    }
+    (matches!(body.version, None | Some(1)) && body.algorithm == signed.algorithm).then_some(())
+}
+
+/// Returns a number without its sign, and without zeros at its start. etcd compares serial numbers in this form.
+pub(super) fn magnitude(number: &BigInt<'_>) -> Vec<u8> {
+    let mut bytes = number.as_bytes().to_vec();
+    if number.is_negative() {
+        let mut carry = true;
+        for byte in bytes.iter_mut().rev() {
+            (*byte, carry) = (!*byte).overflowing_add(carry.into());
+        }
+    }
+    bytes.into_iter().skip_while(|byte| *byte == 0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_magnitude_has_no_sign() {
+        for number in -70_000i32..70_000 {
+            let der = asn1::write_single(&number).unwrap();
+            let expected = number.abs().to_be_bytes().into_iter().skip_while(|byte| *byte == 0);
+            assert_eq!(magnitude(&parse_single(&der).unwrap()), expected.collect::<Vec<_>>());
+        }
+    }
+}
