@@ -21,7 +21,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Checks the dates of all certificates.
+    /// Checks the dates of all certificates, and whether each entry of a CA file can issue.
     pub(super) fn of_dates(protection: &Protection) -> Result<Self, TlsError> {
         // Each file, and whether it has CAs. One of several CAs may expire without harm.
         let mut files = std::collections::BTreeMap::new();
@@ -51,6 +51,14 @@ impl Findings {
                 findings.faults.push(line("has expired at", end));
             } else if end < now + SOON {
                 findings.warnings.push(line("expires at", end));
+            }
+        }
+        // The file of the system often has expired CAs, and the operator has not chosen them.
+        let system = openssl_probe::probe().cert_file;
+        let all = protection.clients.iter().chain(&protection.members);
+        for warning in all.filter(|it| it.config().ca != system).flat_map(Tls::ca_warnings) {
+            if !findings.warnings.contains(&warning) {
+                findings.warnings.push(warning);
             }
         }
         Ok(findings)

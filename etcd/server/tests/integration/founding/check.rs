@@ -1,6 +1,7 @@
 //! `raftwire-etcd check` tells what a start would do, and changes nothing.
 
 use super::Host;
+use raftwire_testkit::authority::Authority;
 use std::fs::{self, File};
 
 /// Returns whether the check has passed, and its lines.
@@ -25,6 +26,21 @@ fn checks_the_settings_of_a_new_member() {
     assert_says(&host, &["--cert-file=lost.crt", "--key-file=lost.key"], false, "lost.crt");
     assert_says(&host, &["--initial-cluster=other=http://127.0.0.1:9"], false, "has no member");
     assert_says(&host, &["--discovery-token=t"], false, "must be set");
+}
+
+#[test]
+fn warns_of_an_entry_of_the_ca_file_that_cannot_issue() {
+    let (host, authority) = (Host::new(), Authority::new());
+    authority.issue("app", &["127.0.0.1"]);
+    let entries = ["ca.crt", "app.crt"].map(|file| fs::read(authority.path(file)).unwrap());
+    fs::write(authority.path("both"), entries.concat()).unwrap();
+    for prefix in ["", "peer-"] {
+        let flags = [("cert", "app.crt"), ("key", "app.key"), ("trusted-ca", "both")].map(
+            |(flag, file)| format!("--{prefix}{flag}-file={}", authority.path(file).display()),
+        );
+        let warning = "both cannot issue certificates: \"app\" is no CA";
+        assert_says(&host, &flags.each_ref().map(String::as_str), true, warning);
+    }
 }
 
 #[test]
