@@ -105,6 +105,11 @@ impl Caller {
         Self { token: None, name, share: Arc::new(member.budgets.share()) }
     }
 
+    /// Returns the same caller, known only by its token.
+    pub(crate) fn without_certificate(self) -> Self {
+        Self { name: None, ..self }
+    }
+
     /// Returns the token, to pass it on to the leader.
     pub(crate) fn token(&self) -> Option<&[u8]> {
         self.token.as_ref().map(|token| &*token.text)

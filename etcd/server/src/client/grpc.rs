@@ -30,6 +30,7 @@ pub(super) fn read_fields<'a>(
             b"hasleader" => metadata.requires_leader |= value == b"true",
             b"grpc-encoding" => encoding = Encoding::new(value),
             b"client-api-version" => metadata.has_invalid_version |= str::from_utf8(value).is_err(),
+            b"grpcgateway-accept" => metadata.is_from_gateway = true,
             b"token" => token = token.or(Some(value)),
             b"authorization" => authorization = authorization.or(Some(value)),
             _ => {}

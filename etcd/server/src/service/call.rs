@@ -26,6 +26,8 @@ pub(crate) struct Metadata {
     /// The client prefers an error to waiting for a leader, so that it can try another member.
     pub(crate) requires_leader: bool,
     pub(crate) has_invalid_version: bool,
+    /// A gateway has forwarded the request. Its certificate says nothing about the caller.
+    pub(crate) is_from_gateway: bool,
     /// The bytes that have arrived.
     pub(crate) received_bytes: usize,
     /// The further bytes that a compressed request takes after it is unpacked.
@@ -74,6 +76,7 @@ impl Dispatcher {
         let (mut answering, method) = (self.metrics.begin(method.position()), method.row());
         answering.received(metadata.received_bytes);
         answering.call.address = metadata.address;
+        let caller = if metadata.is_from_gateway { caller.without_certificate() } else { caller };
         let running = self.admit(method, metadata).and_then(|permit| {
             let input = read()?;
             if let Input::One(request) = &input {

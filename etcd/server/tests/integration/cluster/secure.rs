@@ -4,9 +4,11 @@ use crate::support::cluster::{Cluster, Options};
 use crate::support::process::{Process, wait};
 use crate::support::until;
 use raftwire::tls::Tls;
+use raftwire_etcd::messages::{AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions};
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 /// Issues the members' certificates. Returns settings with which the members check them.
 fn options(authority: &Authority) -> Options {
@@ -50,9 +52,8 @@ fn a_member_with_a_foreign_certificate_cannot_join_in() {
     cluster.assert_equal();
 }
 
-#[test]
-fn the_certificate_of_a_client_need_not_name_its_address() {
-    let authority = Authority::new();
+/// Starts a member whose clients need certificates. Also returns its address for them.
+fn start_alone(authority: &Authority) -> (Process, String) {
     authority.issue("server", &["127.0.0.1"]);
     let path = |file| authority.path(file).display().to_string();
     let flags = [
@@ -60,11 +61,48 @@ fn the_certificate_of_a_client_need_not_name_its_address() {
         format!("--cert-file={}", path("server.crt")),
         format!("--key-file={}", path("server.key")),
         format!("--trusted-ca-file={}", path("ca.crt")),
+        "--client-cert-auth".to_owned(),
         "--listen-peer-urls=http://127.0.0.1:0".to_owned(),
         "--listen-client-urls=https://127.0.0.1:0".to_owned(),
     ];
     let member = Process::start(&flags, &authority.path("log")).unwrap();
     let address = until("the member serves clients", || member.client_address());
+    (member, address)
+}
+
+#[test]
+fn a_call_from_a_gateway_lacks_the_user_of_the_certificate() {
+    let authority = Authority::new();
+    let (_member, address) = start_alone(&authority);
+    let mut config = authority.issue("root", &[]);
+    config.protocols = vec!["h2".to_owned()];
+    let tls = Tls::new(config).unwrap();
+    wait(async {
+        // The client of the tests has no TLS, so this proxy adds it.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = Client::new(&listener.local_addr().unwrap().to_string());
+        tokio::spawn(async move {
+            let (mut near, _) = listener.accept().await?;
+            let mut far = tls.connect(TcpStream::connect(address).await?, "127.0.0.1").await?;
+            tokio::io::copy_bidirectional(&mut near, &mut far).await
+        });
+        let (root, options) = ("root".to_owned(), Some(UserAddOptions { no_password: true }));
+        let add = AuthUserAddRequest { name: root.clone(), options, ..Default::default() };
+        let grant = AuthUserGrantRoleRequest { user: root.clone(), role: root };
+        client.call::<_, ()>("/etcdserverpb.Auth/UserAdd", add).await.unwrap();
+        client.call::<_, ()>("/etcdserverpb.Auth/UserGrantRole", grant).await.unwrap();
+        client.call::<_, ()>("/etcdserverpb.Auth/AuthEnable", ()).await.unwrap();
+        client.range("key", false).await.unwrap();
+        client.metadata.insert("grpcgateway-accept", "*/*".parse().unwrap());
+        let refusal = client.range("key", false).await.unwrap_err();
+        assert_eq!(refusal.message(), "etcdserver: user name is empty");
+    });
+}
+
+#[test]
+fn the_certificate_of_a_client_need_not_name_its_address() {
+    let authority = Authority::new();
+    let (_member, address) = start_alone(&authority);
     let tls = Tls::new(authority.issue("client", &["192.0.2.1"])).unwrap();
     wait(async {
         let socket = TcpStream::connect(address).await.unwrap();
