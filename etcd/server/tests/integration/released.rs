@@ -1,16 +1,18 @@
 //! Opens the data directories that earlier commits wrote.
 
+use crate::gateway::web::Web;
 use crate::support::process::{Process, wait};
 use crate::support::until;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, MemberChange, NodeConfig};
 use raftwire_etcd::api::{Api, PeerHandler, serve};
+use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raftwire_etcd::{Server, lead};
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal;
 use raftwire_testkit::client::Client;
-use raftwire_testkit::released::{contents, recorded_contents, unpack};
+use raftwire_testkit::released::{contents, path, recorded_contents, unpack};
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
@@ -69,12 +71,13 @@ fn check_three_members(sample: &str) {
     apis.iter().for_each(|api| wait(api.server.node.stop()));
 }
 
-fn start_program(dir: &Path, member: &str) -> Result<Process, String> {
-    let flags = [
+fn start_program(dir: &Path, member: &str, more: &[&str]) -> Result<Process, String> {
+    let mut flags = vec![
         "--name=a".to_owned(),
         format!("--data-dir={}", dir.join(member).display()),
         "--listen-peer-urls=http://127.0.0.1:0".to_owned(),
     ];
+    flags.extend(more.iter().map(ToString::to_string));
     Process::start(&flags, &dir.join("log"))
 }
 
@@ -92,8 +95,41 @@ fn opens_three_members_that_were_killed() {
 fn the_program_opens_a_member_that_was_killed() {
     let dir = tempfile::tempdir().unwrap();
     unpack("d55bb19/alone", dir.path());
-    let member = start_program(dir.path(), "a").unwrap();
+    let member = start_program(dir.path(), "a", &[]).unwrap();
     check("d55bb19/alone", &[until("the member serves", || member.client())]);
+}
+
+#[test]
+fn opens_three_members_in_format_2() {
+    check_three_members("5643b2e8/killed");
+}
+
+#[test]
+fn the_program_opens_the_users_and_v2_keys_of_format_2() {
+    for sample in ["5643b2e8/stopped", "5643b2e8/alone"] {
+        let dir = tempfile::tempdir().unwrap();
+        unpack(sample, dir.path());
+        let member = start_program(dir.path(), "a", &["--enable-v2"]).unwrap();
+        let client = until("the member serves", || member.client());
+        let log_in = |name: &str, password: &str| {
+            let request = AuthenticateRequest { name: name.into(), password: password.into() };
+            let response: AuthenticateResponse =
+                wait(client.call("/etcdserverpb.Auth/Authenticate", request)).ok()?;
+            let mut client = client.clone();
+            client.metadata.insert("token", response.token.parse().unwrap());
+            Some(client)
+        };
+        check(sample, &[until("root logs in", || log_in("root", "root-password"))]);
+        let ann = until("ann logs in", || log_in("ann", "new-password"));
+        assert!(log_in("ann", "ann-password").is_none());
+        let may_read = |client: &Client, key| wait(client.range(key, true)).is_ok();
+        let found = [may_read(&ann, "k00"), may_read(&ann, "last"), may_read(&client, "k00")];
+        assert_eq!(found, [true, false, false]);
+
+        let keys = std::fs::read_to_string(path(sample).join("v2.json")).unwrap();
+        let web = Web { address: member.client_address().unwrap(), is_http2: false };
+        assert_eq!(*web.ask("GET /v2/keys/?recursive=true&sorted=true", &[], "").body(), keys);
+    }
 }
 
 #[test]
@@ -101,7 +137,7 @@ fn the_program_says_how_to_migrate_format_0() {
     for sample in ["477c7e9/stopped", "477c7e9/killed"] {
         let dir = tempfile::tempdir().unwrap();
         unpack(sample, dir.path());
-        let error = start_program(dir.path(), "member-2").err().unwrap();
+        let error = start_program(dir.path(), "member-2", &[]).err().unwrap();
         assert!(error.contains("format 0") && error.contains("raftwire cluster --dir"), "{error}");
         assert!(!dir.path().join("member-2/member/snap/db").exists());
     }
