@@ -1,4 +1,4 @@
-//! The headline of a report, and its sentences on the promises and the machine.
+//! The headline of a report, and its sentences on the goals and the machine.
 
 use super::Report;
 use super::row::{Better, COMMIT, ENCODE, EVERY, Measure, OURS, PUT, RATE, Row, TIME};
@@ -66,14 +66,14 @@ pub(super) fn title(report: &Report) -> String {
     format!("{doubt}raftwire {verb} {} {unit}{relation}", figure(ours))
 }
 
-/// Returns a sentence that says how many of the measured promises are met.
-pub(super) fn promises(report: &Report) -> Option<String> {
+/// Returns a sentence that says how many of the measured goals are met.
+pub(super) fn goals(report: &Report) -> Option<String> {
     let count = |outcome| report.verdicts.iter().filter(|it| it.outcome == outcome).count();
     match (count(Outcome::Met), count(Outcome::NotMet)) {
         (0, 0) => None,
-        (1, 0) => Some("The measured promise is met.".to_owned()),
-        (met, 0) => Some(format!("All {met} measured promises are met.")),
-        (met, missed) => Some(format!("{met} of {} measured promises are met.", met + missed)),
+        (1, 0) => Some("The measured goal is met.".to_owned()),
+        (met, 0) => Some(format!("All {met} measured goals are met.")),
+        (met, missed) => Some(format!("{met} of {} measured goals are met.", met + missed)),
     }
 }
 
@@ -117,12 +117,12 @@ mod tests {
     }
 
     #[test]
-    fn counts_only_the_promises_that_were_measured() {
+    fn counts_only_the_goals_that_were_measured() {
         let mut report = report();
-        assert_eq!(promises(&report).unwrap(), "All 3 measured promises are met.");
+        assert_eq!(goals(&report).unwrap(), "All 3 measured goals are met.");
         report.verdicts[0].outcome = Outcome::NotMet;
-        assert_eq!(promises(&report).unwrap(), "2 of 3 measured promises are met.");
+        assert_eq!(goals(&report).unwrap(), "2 of 3 measured goals are met.");
         report.verdicts.clear();
-        assert_eq!(promises(&report), None);
+        assert_eq!(goals(&report), None);
     }
 }

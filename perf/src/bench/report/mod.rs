@@ -6,11 +6,11 @@
 mod answer;
 mod baseline;
 mod compare;
+mod goal;
 mod headline;
 mod html;
 mod loss;
 mod old;
-mod promise;
 pub(crate) mod row;
 mod screen;
 mod table;

@@ -1,7 +1,7 @@
 //! The report as text: one screen, the tables of one part, or everything.
 
 use super::answer::{Answer, CONTENDERS, LIMIT_NOTE, answers};
-use super::headline::{doubt, promises, title};
+use super::headline::{doubt, goals, title};
 use super::row::{ETCD, Row};
 use super::table::{Detail, figure, tables, wrapped};
 use super::{Comparison, Report, baseline, loss};
@@ -82,10 +82,10 @@ impl Report {
         let hint = match view {
             View::Answers if has_etcd => "--verbose shows all figures.",
             View::Answers => "--verbose shows all figures, and --against etcd adds etcd.",
-            View::Tables => "--verbose shows the settings, and each promise.",
+            View::Tables => "--verbose shows the settings, and each goal.",
             View::Everything => "",
         };
-        lines.push(format!("{} {hint}", promises(self).unwrap_or_default()));
+        lines.push(format!("{} {hint}", goals(self).unwrap_or_default()));
         lines.extend(doubt(self));
         lines.iter().map(|line| wrapped(line)).collect()
     }
@@ -170,7 +170,7 @@ mod tests {
                 .map(|view| report.text(view, None).contains(words))
         };
         assert_eq!(has("RATIOS"), [false, true, true]);
-        assert_eq!(has("promised at least"), [false, false, true]);
+        assert_eq!(has("goal at least"), [false, false, true]);
         assert_eq!(has("Note: a < b"), [true; 3]);
     }
 

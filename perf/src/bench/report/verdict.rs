@@ -1,17 +1,18 @@
-//! Whether a run keeps what raftwire promises.
+//! Whether a run meets the goals.
 
 use serde::{Deserialize, Serialize};
 
-use super::promise::{PROMISES, Promise, SMALL_DATA};
+use super::goal::{GOALS, Goal, SMALL_DATA};
 use super::row::{OURS, Row, SYSCALLS, THREADS, TLS, ratio};
 use super::table::figure;
 use Bound::{AtLeast, AtMost};
 
-/// A promise and its outcome.
+/// A goal and its outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
-    pub(crate) promise: String,
-    /// The worst figure of the rows that the promise is about.
+    #[serde(rename = "promise")]
+    pub(crate) goal: String,
+    /// The worst figure of the rows that the goal is about.
     pub(crate) value: Option<f64>,
     pub(crate) bound: Bound,
     pub(crate) outcome: Outcome,
@@ -37,22 +38,22 @@ pub(crate) enum Outcome {
 
 /// Returns the verdicts on the parts that were measured.
 pub(super) fn verdicts(rows: &[Row]) -> Vec<Verdict> {
-    let is_measured = |promise: &&Promise| rows.iter().any(|row| promise.is_about(row));
-    PROMISES.iter().filter(is_measured).map(|promise| promise.verdict(rows)).collect()
+    let is_measured = |goal: &&Goal| rows.iter().any(|row| goal.is_about(row));
+    GOALS.iter().filter(is_measured).map(|goal| goal.verdict(rows)).collect()
 }
 
-impl Promise {
-    /// Whether the promise is about the part and the contender of a row.
+impl Goal {
+    /// Whether the goal is about the part and the contender of a row.
     fn is_about(&self, row: &Row) -> bool {
         row.part == self.part
             && row.contender == self.contender
-            // A row for a thread has only that thread's CPU time, so no promise applies to it.
+            // A row for a thread has only that thread's CPU time, so no goal applies to it.
             && row.operation != THREADS
             && (row.medium == TLS) == (self.medium == TLS)
     }
 
     fn verdict(&self, rows: &[Row]) -> Verdict {
-        let matches = |promised: &str, row: &str| promised.is_empty() || promised == row;
+        let matches = |wanted: &str, row: &str| wanted.is_empty() || wanted == row;
         let concerned = rows.iter().filter(|row| {
             self.is_about(row)
                 && matches(self.operation, &row.operation)
@@ -66,7 +67,7 @@ impl Promise {
                 against => (ratio(rows, row, self.measure, against), row),
             })
             .collect();
-        // A row without a figure decides: the promise cannot be said to hold there.
+        // A row without a figure decides: the goal cannot be said to hold there.
         let badness = |figure: Option<f64>| match (figure, self.bound) {
             (None, _) => f64::INFINITY,
             (Some(figure), AtMost(_)) => figure,
@@ -91,7 +92,7 @@ impl Promise {
             against => format!(" relative to {against}"),
         };
         Verdict {
-            promise: format!("{contender}{place}: {}{relation}", self.measure.name),
+            goal: format!("{contender}{place}: {}{relation}", self.measure.name),
             value,
             bound: self.bound,
             outcome: value.map_or(Outcome::NoFigure, |value| self.bound.outcome(value)),
@@ -103,9 +104,9 @@ impl Promise {
 }
 
 /// Divides a figure of `row` by the same contender's figure with [`SMALL_DATA`].
-fn growth(rows: &[Row], row: &Row, promise: &Promise) -> Option<f64> {
+fn growth(rows: &[Row], row: &Row, goal: &Goal) -> Option<f64> {
     let small = Row { input: SMALL_DATA.to_owned(), ..row.clone() };
-    ratio(rows, &small, promise.measure, &row.contender)
+    ratio(rows, &small, goal.measure, &row.contender)
 }
 
 impl Bound {
@@ -136,7 +137,7 @@ impl Verdict {
             AtLeast(bound) => format!("at least {}", figure(bound)),
             AtMost(bound) => format!("at most {}", figure(bound)),
         };
-        format!("{} is {value}, promised {bound}: {outcome}{doubt}", self.promise)
+        format!("{} is {value}, goal {bound}: {outcome}{doubt}", self.goal)
     }
 }
 
@@ -146,19 +147,19 @@ mod tests {
     use super::super::row::{ALLOCATIONS, EVERY, FIRST_READ, Part, RATE, RESTART};
     use super::*;
 
-    fn outcome(rows: &[Row], promise: &str) -> Outcome {
+    fn outcome(rows: &[Row], goal: &str) -> Outcome {
         let verdicts = verdicts(rows);
-        let found = verdicts.iter().find(|verdict| verdict.promise.contains(promise));
-        found.unwrap_or_else(|| panic!("{promise}: {verdicts:?}")).outcome
+        let found = verdicts.iter().find(|verdict| verdict.goal.contains(goal));
+        found.unwrap_or_else(|| panic!("{goal}: {verdicts:?}")).outcome
     }
 
     #[test]
-    fn holds_raftwire_to_its_promises() {
+    fn holds_raftwire_to_its_goals() {
         let rows = |rate| [row(EVERY, OURS, &RATE, rate), row(EVERY, "etcd 3.6", &RATE, 3e5)];
-        let promise = "1x64: rate relative to etcd";
-        assert_eq!(outcome(&rows(9.1e5), promise), Outcome::Met);
-        assert_eq!(outcome(&rows(5e5), promise), Outcome::NotMet);
-        assert_eq!(outcome(&rows(5e5)[..1], promise), Outcome::NoFigure);
+        let goal = "1x64: rate relative to etcd";
+        assert_eq!(outcome(&rows(9.1e5), goal), Outcome::Met);
+        assert_eq!(outcome(&rows(5e5), goal), Outcome::NotMet);
+        assert_eq!(outcome(&rows(5e5)[..1], goal), Outcome::NoFigure);
         assert_eq!(outcome(&rows(5e5), "round trip, 1x64: p50"), Outcome::NoFigure);
     }
 
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rows_of_threads_hide_no_missed_promise() {
+    fn the_rows_of_threads_hide_no_missed_goal() {
         use super::super::row::{PUT, SAME_WORK_MEMORY};
         let client = |row| Row { part: Part::Client, ..row };
         let rows = [
@@ -201,9 +202,9 @@ mod tests {
             let row = row(RESTART, OURS, &FIRST_READ, ms);
             Row { part: Part::Database, input: input.to_owned(), ..row }
         };
-        let promise = "10GB: first_read relative to 1GB";
-        let of = |ms| outcome(&[restart("1GB", 100.0), restart("10GB", ms)], promise);
+        let goal = "10GB: first_read relative to 1GB";
+        let of = |ms| outcome(&[restart("1GB", 100.0), restart("10GB", ms)], goal);
         assert_eq!([990.0, 1010.0].map(of), [Outcome::Met, Outcome::NotMet]);
-        assert_eq!(outcome(&[restart("10GB", 1.0)], promise), Outcome::NoFigure);
+        assert_eq!(outcome(&[restart("10GB", 1.0)], goal), Outcome::NoFigure);
     }
 }
