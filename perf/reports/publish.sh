@@ -4,8 +4,10 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 figures=$(mktemp)
 trap 'rm "$figures"' EXIT
-for file in README.md BENCHMARKING.md; do
+mark=figures files=(README.md BENCHMARKING.md)
+[[ $1 != *-embed* ]] || mark=embed files=(BENCHMARKING.md)
+for file in "${files[@]}"; do
     jq -r --arg file "$file" --arg report "$1" -f perf/reports/tables.jq "$@" >"$figures"
     # Replaces what is between the marks.
-    sed -i -e "/<!-- figures -->/r $figures" -e '/<!-- figures -->/,/<!-- \/figures -->/{//!d}' "$file"
+    sed -i -e "/<!-- $mark -->/r $figures" -e "/<!-- $mark -->/,/<!-- \/$mark -->/{//!d}" "$file"
 done

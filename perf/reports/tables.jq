@@ -1,5 +1,5 @@
 # The figures of a report as Markdown, for the file $file. publish.sh calls this.
-# The rows and promises of further reports are added to those of the first.
+# The rows and goals of further reports are added to those of the first.
 
 def figure($digits):
     if . == null then ""
@@ -17,9 +17,12 @@ def best($rows; $metric; $against):
         | select(.contender | startswith($against)) | .metrics[$metric] // empty]
     | if .[0].better == "higher" then max_by(.value) else min_by(.value) end | .value;
 
+# The report has bytes. The tables have MB of memory, and KB of what is written.
+def scaled($metric): if . == null then . elif $metric | test("memory") then . / 1e6 elif $metric == "written" then . / 1e3 else . end;
+
 def cells($rows; $metric; $against):
     .metrics[$metric].value as $ours
-    | ($ours | figure(3)), ($against[] as $other | best($rows; $metric; $other)
+    | ($ours | scaled($metric) | figure(3)), ($against[] as $other | best($rows; $metric; $other)
         | if . == null or . == 0 or $ours == null then "" else $ours / . | figure(2) end);
 
 def line: "| " + join(" | ") + " |";
@@ -56,7 +59,7 @@ def etcd_is_better:
 def losses:
     if .losses == [] then "No other contender is clearly better in a figure of this run."
     else (["operation", "input", "metric", "better", "its figure", "raftwire's"] | header),
-        (.losses[] | [.operation, .place, (.metric | words), .against, (.theirs, .ours | figure(3))] | line)
+        (.losses[] | [.operation, .place, (.metric | words | sub("bytes"; "KB") | sub("memory"; "memory MB")), .against, (.metric as $metric | .theirs, .ours | scaled($metric) | figure(3))] | line)
     end;
 
 def threads:
@@ -80,14 +83,29 @@ def with_further_reports:
 def outcomes($outcome): [.verdicts[] | select(.outcome == $outcome)] | length;
 
 def missed:
-    (["promise", "bound", "measured"] | header),
+    (["goal", "bound", "measured"] | header),
     (.verdicts[] | select(.outcome == "not_met")
         | [(.promise | sub("serial_cpu"; "µs of the leader's busiest thread") | gsub("_"; " ")), (.bound | to_entries[0] | "\(.key | sub("_"; " ")) \(.value | figure(3))"),
             (.value | figure(4))] | line);
 
 def measured: outcomes("met") + outcomes("not_met");
 
-if .losses == null then error("the report has no list of losses: measure again") else . end
+# The tables of `bench embed`. Each of its reports has the rows of the groups, and those of the first one count.
+def embed:
+    [., inputs] as $reports | [$reports[].rows[]] as $rows
+    | def of($contender; $metric): . as $row | first($rows[] | select(test_of == ($row | test_of) and .contender == $contender))
+        | .metrics[$metric].value | figure(3);
+    "Source: [\($report)](\($report)) and the reports beside it. Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
+    ($reports[] | "- `raftwire \(.run.command_line[1:] | join(" "))`"), "",
+    (["library", "load", "commits per second", "with tonic", "CPU µs", "with tonic", "without a network"] | header),
+    ($rows | map(select(.contender == "raftwire" and (.operation | startswith("commit")))) | sort_by(.operation)[]
+        | [(.operation | ltrimstr("commit with ")), .input, of("raftwire", "tonic"; "rate"), of("raftwire", "tonic", "bare raft"; "cpu")] | line),
+    "", (["a message to", "CPU µs"] | header),
+    (.rows[] | select(.operation == "send in groups")
+        | [if .contender == "raftwire" then .input else .contender | ltrimstr("raftwire, ") end, (.metrics.cpu.value | figure(3))] | line);
+
+if all(.rows[]; .part == "embed") then embed
+else if .losses == null then error("the report has no list of losses: measure again") else . end
 | with_further_reports
 | if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")
@@ -102,8 +120,7 @@ elif $file == "README.md" then
     summary("CPU time to send and answer one entry of 256 B"; "send"; "1x256"; "cpu"; " µs"),
     summary("Time to copy and decode a message of 64 entries of 1 KiB"; "decode with copy"; "64x1KiB"; "time"; " ns"),
     "", etcd_is_better,
-    "", "Machine: \(.machine.cpu), \(.machine.cores) shared cores, so read the ratios rather than the times. The run [misses \(outcomes("not_met")) of its"
-        + " \(measured) goals for speed and memory](BENCHMARKING.md#missed-promises)."
+    "", "Machine: \(.machine.cpu), \(.machine.cores) shared cores, so read the ratios rather than the times."
 else
     "Source: [\($report)](\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
     "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
@@ -111,15 +128,13 @@ else
     (.more[] | "Further rows: `\(.)`."),
     (.run.used_by_others * 100 | round | select(. > 10)
         | "**Not reliable:** other programs took \(.) % of the processors' time."),
-    ([.notes[] | select(test("earlier"))] | length | select(. > 0)
-        | "In \(.) figures etcd was more than 25 % off earlier runs, so only the ratios mean something."),
     "", "### Clients", "",
     table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["rate", "per second", ["etcd"]],
         ["p50", "p50 µs", ["etcd"]], ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]]]),
     "",
-    table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["written", "written B", ["etcd"]],
-        ["context_switches", "context switches", ["etcd"]], ["same_work_memory", "memory B, same work", ["etcd"]],
-        ["memory", "memory B, same time", ["etcd"]]]),
+    table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["written", "written KB", ["etcd"]],
+        ["context_switches", "context switches", ["etcd"]], ["same_work_memory", "memory MB, same work", ["etcd"]],
+        ["memory", "memory MB, same time", ["etcd"]]]),
     "", threads,
     "", "### Codec", "",
     table("codec"; ["encode", "decode", "decode with copy"]; [["time", "ns", ["etcd", "plain"]]]),
@@ -134,15 +149,15 @@ else
         ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]], ["allocations", "allocations", ["etcd"]]]),
     "", "### Database", "",
     table("database"; ["bolt put", "bolt open", "bolt compaction", "mvcc put", "mvcc range", "mvcc scan", "mvcc watch"];
-        [["cpu", "CPU µs", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+        [["cpu", "CPU µs", ["etcd"]], ["memory", "memory MB", ["etcd"]]]),
     "", "### One member with much data", "", "A row without a ratio was measured without etcd.", "",
-    table("database"; ["restart", "cold restart"]; [["first_read", "first read ms", ["etcd"]], ["memory", "memory B", ["etcd"]]]),
+    table("database"; ["restart", "cold restart"]; [["first_read", "first read ms", ["etcd"]], ["memory", "memory MB", ["etcd"]]]),
     (select(any(.rows[]; .operation == "put when quiet")) | "",
         table("database"; ["put when quiet", "put during the first compaction", "put during a compaction", "put during a snapshot"];
             [["p99", "p99 µs", ["etcd"]], ["max", "max µs", ["etcd"]], ["upkeep", "upkeep ms", ["etcd"]]])),
     "", "### Where raftwire loses", "", losses,
-    "", "### Missed promises", "",
-    "A promise is a goal that `raftwire bench` checks, and `--verbose` lists them all.",
-    "The run has a figure for \(measured) promises. It meets \(outcomes("met")), and misses \(outcomes("not_met")).",
+    "", "### Missed goals", "",
+    "`raftwire bench` checks goals for speed and memory, and `--verbose` lists them all.",
+    "The run has a figure for \(measured) goals. It meets \(outcomes("met")), and misses \(outcomes("not_met")).",
     "", missed
-end
+end end
