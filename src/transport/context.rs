@@ -108,9 +108,30 @@ impl<M: 'static> TaskContext<M> {
 
     /// Logs an event and reports it to the handler. A panic there does not end the calling task.
     pub(crate) fn emit(&self, event: &Event<'_>) {
-        #[cfg(feature = "tracing")]
-        self.log.log(event);
+        self.log(event);
         let _ = catch_unwind(AssertUnwindSafe(|| self.handler.event(event)));
+    }
+
+    /// Logs an event, without a report to the handler.
+    #[inline]
+    #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
+    pub(crate) fn log(&self, event: &Event<'_>) {
+        #[cfg(feature = "tracing")]
+        if !event.is_traffic() {
+            self.log.log(event, self.is_usual(event));
+        }
+    }
+
+    /// Whether the event is a failure that needs no warning yet, because the peer may be starting.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn is_usual(&self, event: &Event<'_>) -> bool {
+        let peer = super::log::starting_peer(event).and_then(|id| self.peers.receiver(id));
+        peer.is_some_and(|peer| peer.may_be_starting())
+    }
+
+    #[cfg(not(feature = "tracing"))]
+    pub(crate) const fn is_usual(&self, _: &Event<'_>) -> bool {
+        false
     }
 
     /// Reports the messages that were queued and not sent. Returns how many there are.

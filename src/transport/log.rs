@@ -1,8 +1,10 @@
 //! Logs the events of a transport with `tracing`. Needs the feature `tracing`.
 //!
-//! Healthy members log only when streams open and end.
+//! Healthy members log only when streams open and end. A peer that is still starting gets no warning.
 
 use super::{ConnectionError, Direction, Event};
+use crate::MemberId;
+use std::io::ErrorKind;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -33,10 +35,8 @@ impl EventLog {
         }
     }
 
-    pub(crate) fn log(&self, event: &Event<'_>) {
-        if event.is_traffic() {
-            return;
-        }
+    /// Logs an event. A failure that `is_usual` at a start gets the level `info`.
+    pub(crate) fn log(&self, event: &Event<'_>, is_usual: bool) {
         let _span = self.span.enter();
         let is_allowed = match event {
             Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
@@ -45,10 +45,37 @@ impl EventLog {
             Event::Lost { .. } | Event::Dropped { .. } => true,
             _ => self.others.allow(),
         };
-        if is_allowed {
-            write(event);
+        match failure(event) {
+            _ if !is_allowed => {}
+            Some((peer, error)) if is_usual => info!(%peer, %error, "waiting for a peer to start"),
+            _ => write(event),
         }
     }
+}
+
+const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError)> {
+    match *event {
+        Event::Failed { peer, error, .. }
+        | Event::NotPosted { peer, error }
+        | Event::Unhealthy { peer, error } => Some((peer, error)),
+        _ => None,
+    }
+}
+
+/// Returns the peer of a failure that a peer causes while it starts.
+pub(crate) fn starting_peer(event: &Event<'_>) -> Option<MemberId> {
+    use ConnectionError::{Dial, DialTimeout, HeadTruncated, Io, Status, UnknownMember};
+    let (peer, error) = failure(event)?;
+    match error {
+        // A fault of TLS does not go away by itself.
+        Dial(cause) | Io(cause) => {
+            !matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::Unsupported)
+        }
+        // etcd listens before it answers, and answers before it has applied the addition of this member.
+        DialTimeout(_) | HeadTruncated | Status(503, _) | UnknownMember => true,
+        _ => false,
+    }
+    .then_some(peer)
 }
 
 fn write(event: &Event<'_>) {
@@ -133,7 +160,6 @@ impl LogLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemberId;
     use crate::transport::StreamKind;
     use std::io::{self, Write};
     use std::sync::Arc;
@@ -165,15 +191,16 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             let log = EventLog::new();
             let (peer, kind) = (MemberId(0xab), StreamKind::Message);
-            log.log(&Event::Read { peer, kind });
-            log.log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
-            log.log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });
+            let log = |event: &Event<'_>| log.log(event, false);
+            log(&Event::Read { peer, kind });
+            log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
+            log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });
             for _ in 0..1000 {
-                log.log(&Event::Refused { from: None, status: Some(404), reason: "x\n" });
+                log(&Event::Refused { from: None, status: Some(404), reason: "x\n" });
             }
             let from = "10.0.0.9:5".parse().ok();
-            log.log(&Event::Refused { from, status: Some(409), reason: "y\n" });
-            log.log(&Event::Healthy { peer });
+            log(&Event::Refused { from, status: Some(409), reason: "y\n" });
+            log(&Event::Healthy { peer });
         });
         let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
         let (refusals, others): (Vec<_>, Vec<_>) =

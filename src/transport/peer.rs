@@ -24,10 +24,16 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+/// For how long a new peer may be starting. Members seldom start at the same moment.
+#[cfg(feature = "tracing")]
+const START_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// Another member of the cluster: its addresses and the streams to and from it.
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: MemberId,
+    #[cfg(feature = "tracing")]
+    added: Instant,
     urls: Mutex<UrlPicker>,
     urls_updated: Notify,
     /// See [`TransportConfig::large_bytes`].
@@ -99,6 +105,8 @@ impl Peer {
         };
         Self {
             id,
+            #[cfg(feature = "tracing")]
+            added: Instant::now(),
             urls: Mutex::new(UrlPicker::new(urls)),
             urls_updated: Notify::new(),
             // Only the streams give each group its share.
@@ -122,6 +130,12 @@ impl Peer {
             has_writers: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
         }
+    }
+
+    /// Whether the peer was added so recently that it may not run yet.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn may_be_starting(&self) -> bool {
+        self.added.elapsed() < START_TIME_MAX
     }
 
     /// Queues a message on its stream, or on the pipeline while the stream is closed.

@@ -135,7 +135,8 @@ pub(crate) fn check_stream_response(
         #[cfg(feature = "etcd-2")]
         StreamCodec::MsgApp { .. } => true,
     };
-    if !is_served {
+    // A proxy, or a member that is starting, answers with 5xx and may name no version.
+    if !is_served && response.status < 500 {
         return Err(ConnectionError::Unsupported(codec.kind()));
     }
     match response.status {
@@ -294,11 +295,13 @@ mod tests {
             (Some("3.6.0"), 206, "", "Status"),
             (Some("3.6.0"), 101, "", "Status"),
             (Some("3.6.0"), 500, "incompatible version\n", "Status"),
-            // Without a version header the peer counts as 2.0, and its status is ignored.
+            // Without a version header the peer counts as 2.0, and a status below 500 is ignored.
             (None, 200, "", "Err(Unsupported(MsgApp))"),
             (None, 404, "", "Err(Unsupported(MsgApp))"),
             (None, 410, "removed member\n", "Err(Unsupported(MsgApp))"),
             (None, 412, "cluster ID mismatch\n", "Err(Unsupported(MsgApp))"),
+            (None, 503, "the member is starting\n", "Status"),
+            (None, 502, "", "Status"),
             (Some(""), 200, "", "Err(Unsupported(MsgApp))"),
             (Some("2.0.13"), 410, "", "Err(Unsupported(MsgApp))"),
             (Some("1.9.0"), 200, "", "Err(Unsupported(MsgApp))"),

@@ -29,6 +29,8 @@ impl<M: TransportMessage> StreamReader<M> {
         let redial = self.context.config.redial;
         let mut wait = Duration::ZERO;
         let mut failures = Failures::default();
+        // Whether the last failure was reported without a warning.
+        let mut owes_warning = false;
         let codec = self.context.identity.codec(self.kind);
         let seed = (self.context.config.id, self.peer.id, self.kind);
         let mut jitter = fastrand::Rng::with_seed(FxBuildHasher.hash_one(seed));
@@ -52,10 +54,15 @@ impl<M: TransportMessage> StreamReader<M> {
                     if let Some(url) = &url {
                         self.peer.urls().failed(url);
                     }
+                    let event =
+                        Event::Failed { peer: self.peer.id, kind: self.kind, error: &error };
+                    let is_usual = self.context.is_usual(&event);
                     if failures.is_new(url, &error) {
-                        let (peer, kind) = (self.peer.id, self.kind);
-                        self.context.emit(&Event::Failed { peer, kind, error: &error });
+                        self.context.emit(&event);
+                    } else if owes_warning && !is_usual {
+                        self.context.log(&event);
                     }
+                    owes_warning = is_usual;
                 }
             }
             if !wait.is_zero() {

@@ -28,6 +28,7 @@ mod stopping;
 mod strangers;
 mod support;
 mod tcp;
+mod warnings;
 mod writer_batches;
 mod writer_end;
 mod writer_lanes;
