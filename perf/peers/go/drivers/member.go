@@ -10,6 +10,7 @@ const memberUsage = `usage: member COMMAND
   version         prints the versions of etcd, raft and Go
   etcd ARGS...    runs etcd with these arguments
   load FLAGS...   puts keys; see load --help
+  settings FILE.. prints what etcd reads from each configuration file
 `
 
 // MemberMain runs the member program.

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -11,7 +12,13 @@ import (
 	"raftwire/perf/peers/drivers"
 )
 
-func main() { drivers.MemberMain(etcdmain.Main, connect) }
+func main() {
+	if len(os.Args) > 1 && os.Args[1] == "settings" {
+		printSettings(os.Args[2:])
+		return
+	}
+	drivers.MemberMain(etcdmain.Main, connect)
+}
 
 func connect(endpoints []string) (drivers.Put, error) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second})
