@@ -114,8 +114,9 @@ fn config(input: &[u8], env: &Env) {
     let read = |args: Vec<OsString>| {
         Settings::read(iter::once("raftwire-etcd".into()).chain(args), iter::empty())
     };
-    // A line of 3 bytes has a copy of 8 keys with 100 bytes each, and two more copies in an index and in a warning.
-    let bytes_max = 1200 * input.len() + (1 << 20);
+    // A key of 2 bytes has a copy of 10 keys with 100 bytes each, and two more copies in an index and in a warning.
+    // The same holds for the 4 MiB that aliases may stand for.
+    let bytes_max = 2400 * input.len() + (20 << 20);
     let from_file = || read(vec!["--config-file".into(), file.path().into()]);
     let Ok(settings) = within(bytes_max, env, from_file) else { return };
 

@@ -1,8 +1,10 @@
 //! Reads the command line.
 
+use super::command;
+use super::secrets::{is_key_material, is_secret, shown};
 use super::source::{Given, Origin, invalid};
 use super::spelling::CARRIAGE_RETURN;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command, value_parser};
 use std::ffi::{OsStr, OsString};
@@ -29,11 +31,7 @@ pub(super) fn read(
                 command.clone().try_get_matches_from(["raftwire-etcd", help]).err().unwrap_or(error)
             }
             (_, Some(position)) => invalid(format!("argument {position} {CARRIAGE_RETURN}")),
-            // clap would repeat the argument, which may be a part of a password.
-            (ErrorKind::UnknownArgument, None) if args.iter().any(|arg| has_password(arg)) => {
-                let advice = "an argument is no flag. Write each one as --NAME=VALUE, and quote a value with spaces";
-                invalid(advice.to_owned())
-            }
+            (ErrorKind::UnknownArgument, None) => unknown(command, &args, error),
             (_, None) => error,
         }
     })?;
@@ -46,10 +44,45 @@ pub(super) fn read(
     Ok(command.get_arguments().filter_map(given).collect())
 }
 
-fn has_password(arg: &OsStr) -> bool {
-    ["--discovery-password", "--discovery-user"]
-        .iter()
-        .any(|flag| arg.as_encoded_bytes().starts_with(flag.as_bytes()))
+/// Returns the error for an argument that is no flag. clap's own repeats the argument, which may be a secret.
+fn unknown(command: &Command, args: &[OsString], error: clap::Error) -> clap::Error {
+    const ADVICE: &str = "Write each flag as --NAME=VALUE, and quote a value with spaces";
+    // clap does not tell the position. It is the end of the shortest command line with this error.
+    let mut parser = command.clone().mut_args(unparsed);
+    let mut fails = |end: usize| {
+        let result = parser.try_get_matches_from_mut(&args[..=end]);
+        result.is_err_and(|error| error.kind() == ErrorKind::UnknownArgument)
+    };
+    let position = (1..args.len()).find(|end| fails(*end)).unwrap_or_default();
+    let texts: Vec<_> = args.iter().take(position + 1).map(|it| it.to_string_lossy()).collect();
+    let Some((text, before)) = texts.split_last() else { return error };
+    let name = |text: &str| {
+        let name = text.strip_prefix("--")?.split(['=', ' ']).next()?;
+        command::find(command, name).map(|_| name.to_owned())
+    };
+    let last_flag = before.iter().rev().find_map(|text| name(text));
+    let after = last_flag.as_ref().map(|flag| format!(", after --{flag},")).unwrap_or_default();
+    let may_be_secret = last_flag.as_deref().is_some_and(is_secret);
+    let lacks_value = before.last().zip(last_flag).is_some_and(|(it, flag)| it.ends_with(&flag));
+    let repeated = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let is_name = repeated.strip_prefix("--").is_some_and(|name| {
+        name.bytes()
+            .all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_.".contains(&it))
+    });
+    match name(text) {
+        Some(flag) => invalid(format!("argument {position} has a space after --{flag}. {ADVICE}")),
+        None if is_name && !(may_be_secret && lacks_value) => error,
+        None if may_be_secret || is_key_material(text) => {
+            invalid(format!("argument {position}{after} is no flag. {ADVICE}"))
+        }
+        None => {
+            // The value of a misspelt flag may be a secret too.
+            let text = shown(text);
+            let text =
+                text.split_once('=').map_or_else(|| text.clone(), |it| format!("{}=\"", it.0));
+            invalid(format!("the argument {text}{after} is no flag. {ADVICE}"))
+        }
+    }
 }
 
 /// Lets a flag take any text. The values are parsed when all sources are merged.

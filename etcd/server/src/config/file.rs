@@ -1,20 +1,34 @@
 //! Reads etcd's configuration file, in YAML or JSON.
 
 pub(super) mod keys;
+mod syntax;
+mod tree;
 mod yaml;
 
 use super::command::{self, CONFIG_FILE};
+use super::secrets::is_key_material;
 use super::source::{Given, Origin, invalid};
-use super::spelling::{Kind, plain};
+use super::spelling::{Kind, is_false, plain};
 use clap::{Arg, Command};
 use keys::{RENAMED, SECTIONS, in_section};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use yaml::Entry;
+use yaml::{Entry, Lost};
 
 /// The maximum size of the file.
 const BYTES_MAX: u64 = 1 << 20;
+
+/// The flags in whose values etcd keeps the line break at the end of a block, and starts.
+const KEEP_LINE_BREAK: [&str; 7] = [
+    "name",
+    "data-dir",
+    "wal-dir",
+    "initial-cluster-token",
+    "discovery-token",
+    "discovery-user",
+    "discovery-password",
+];
 
 /// What a key stands for.
 enum Meaning<'a> {
@@ -39,24 +53,41 @@ pub(super) fn read(
         warnings.push(format!("{} has no keys, so each setting has its default", path.display()));
     }
     let (mut all, mut misplaced) = (Vec::<Given>::new(), Vec::new());
-    for Entry { keys, line, values } in entries {
-        let origin = Origin::File { path: path.to_owned(), line, key: keys.join(".") };
+    for Entry { keys, line, values, is_aliased, lost } in entries {
+        let key = keys.join(".");
+        let key = if is_key_material(&key) { "a key".to_owned() } else { key };
+        let origin = Origin::File { path: path.to_owned(), line, key };
         let refuse = |why: &str| invalid(format!("cannot honour {origin}: {why}"));
+        if is_aliased && is_only_for_anchors(command, &keys) {
+            continue;
+        }
+        let is_empty = values.iter().all(String::is_empty);
+        let is_off = is_empty || matches!(&values[..], [only] if is_false(only));
+        if let Some(lost) = lost {
+            let why = match lost {
+                Lost::Replaced(line) => format!("line {line} replaces it"),
+                Lost::LaterDocument => "etcd reads only the first document".to_owned(),
+            };
+            if !is_off && (keys[0] == "discovery-config" || keys.iter().any(|it| is_about_tls(it)))
+            {
+                return Err(refuse(&format!("{why}. Write each key and each section once")));
+            }
+            warnings.push(format!("ignored {origin}: {why}"));
+            continue;
+        }
         let are_names = keys.last().is_some_and(|key| key.starts_with("allowed-"));
         if are_names && values.iter().any(|name| name.trim().is_empty() || name.contains(',')) {
             return Err(refuse("a name has a comma, or is empty. Write several names as a list"));
         }
-        let is_empty = values.iter().all(String::is_empty);
-        if is_empty && keys.len() > 1 && keys[0].ends_with("-transport-security") {
-            warnings.push(format!("ignored {origin}: its value is empty"));
-            continue;
-        }
+        let is_in_section_for_tls = keys.len() > 1 && keys[0].ends_with("-transport-security");
         let (arg, right_key) = match meaning(command, &keys) {
             // As in etcd, null stands for the default.
             _ if values.is_empty() => continue,
+            _ if is_empty && is_in_section_for_tls => continue,
             Ok(Meaning::Flag(arg)) => (arg, None),
             Ok(Meaning::Misplaced(arg, key)) => (arg, Some(key)),
             _ if is_empty => continue,
+            Ok(Meaning::Nothing) if is_off && is_in_section_for_tls => continue,
             Ok(Meaning::Nothing) => {
                 let why = "etcd has no such key, or it has no effect here";
                 warnings.push(format!("ignored {origin}: {why}"));
@@ -68,11 +99,21 @@ pub(super) fn read(
             return Err(invalid(format!("{origin} needs one value, and has a list")));
         }
         let flag = arg.get_long().unwrap_or_default().to_owned();
-        let given = Given { flag, text: values.join(",").into(), origin };
-        let Some(given) = plain(arg, given)? else { continue };
+        let text = with_line_break(&flag, values.join(","));
+        if text.ends_with('\n') {
+            warnings.push(format!(
+                "{origin} ends with a line break, which is part of the value, as in etcd"
+            ));
+        }
+        let given = Given { flag, text: text.into(), origin };
+        let Some(given) = plain(arg, given, warnings)? else { continue };
         if let Some(key) = right_key {
             misplaced.push((given, arg, key));
         } else if let Some(other) = all.iter().find(|other| other.flag == given.flag) {
+            // A file for several releases has the old and the new name.
+            if other.text == given.text {
+                continue;
+            }
             let (first, second) = (&other.origin, given.origin);
             return Err(invalid(format!("{second} repeats {first}. Remove one of them")));
         } else {
@@ -87,9 +128,28 @@ pub(super) fn read(
             let why = format!("etcd would ignore it. Its key is {key}");
             return Err(invalid(format!("cannot honour {origin}: {why}")));
         }
-        warnings.push(format!("ignored {origin}: its key is {key}"));
     }
     Ok(all)
+}
+
+/// Returns whether the first key means nothing to etcd. People keep their anchors below such a key.
+fn is_only_for_anchors(command: &Command, keys: &[String]) -> bool {
+    // This word is in a misspelt section for TLS.
+    keys.first().is_some_and(|first| {
+        !first.contains("transport")
+            && SECTIONS.iter().all(|section| section.name != first)
+            && RENAMED.iter().all(|(key, _)| key != first)
+            && command::find(command, first).is_none()
+    })
+}
+
+/// Keeps or removes the line breaks with which a block after `|` or `>` ends.
+fn with_line_break(flag: &str, text: String) -> String {
+    let short = text.trim_end_matches('\n');
+    // A member keeps the directory that it has.
+    let exists = |path: &str| Path::new(path).exists();
+    let has_short_dir = || flag.ends_with("-dir") && !exists(&text) && exists(short);
+    if KEEP_LINE_BREAK.contains(&flag) && !has_short_dir() { text } else { short.to_owned() }
 }
 
 /// Reads UTF-8, or UTF-16 with a byte order mark, as PowerShell writes it.
@@ -147,5 +207,8 @@ fn meaning<'a>(command: &'a Command, keys: &[String]) -> Result<Meaning<'a>, Str
 fn is_about_tls(key: &str) -> bool {
     // etcd also fills its internal types from the file. `ClientTLSInfo.CRLFile` works there.
     let words = ["ca", "cert", "crl", "tls", "security", "allowed", "clienttlsinfo", "peertlsinfo"];
-    key.split(['-', '_', '.']).any(|word| words.contains(&word))
+    key.split(|it: char| !it.is_ascii_alphanumeric()).any(|word| words.contains(&word))
 }
+
+#[cfg(test)]
+mod tests;

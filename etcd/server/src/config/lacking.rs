@@ -9,7 +9,7 @@ pub(super) struct Lacking {
     pub(super) name: &'static str,
     /// Whether the flag may stand without a value.
     pub(super) is_switch: bool,
-    /// Values that ask for what the member does anyway.
+    /// Values that ask for what the member does anyway, or that are etcd's default.
     pub(super) honoured: &'static [&'static str],
     /// Whether another value stops the start.
     pub(super) is_refused: bool,
@@ -19,6 +19,10 @@ pub(super) struct Lacking {
 
 /// A switch that is turned off, in the plain form.
 const OFF: &[&str] = &["false"];
+const ON: &[&str] = &["true"];
+
+/// Any value, because the setting matters only beside one that stops the start or gets a warning.
+const ANY: &[&str] = &["any value"];
 
 /// Settings that get the same treatment. A name that ends with `?` is that of a switch.
 struct Group {
@@ -41,23 +45,26 @@ const REFUSED: &[Group] = &[
     group("experimental-enable-v2v3", &[], "does not keep v2 keys in the v3 store. See --enable-v2"),
 ];
 
+const OWN_DATABASE: &str = "has a database of its own, which needs no tuning";
+
 #[rustfmt::skip]
 const IGNORED: &[Group] = &[
-    group("backend-batch-interval backend-batch-limit backend-bbolt-freelist-type \
-        experimental-backend-bbolt-freelist-type experimental-txn-mode-write-with-shared-buffer?",
-        &[], "has a database of its own, which needs no tuning"),
+    group("backend-batch-interval backend-batch-limit", &["0", "0s"], OWN_DATABASE),
+    group("backend-bbolt-freelist-type experimental-backend-bbolt-freelist-type", &["map"], OWN_DATABASE),
+    group("experimental-txn-mode-write-with-shared-buffer?", ON, OWN_DATABASE),
     group("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),
     group("memory-mlock? experimental-memory-mlock?", OFF, "does not lock its database in memory"),
     group("unsafe-no-fsync?", OFF, "always waits for the disk"),
-    group("discovery-fallback", &["exit"], "has no v2 discovery"),
+    group("discovery-fallback", ANY, "has no v2 discovery"),
     group("discovery-proxy", &[], "has no v2 discovery"),
     group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
-        &[], "is no proxy"),
+        ANY, "is no proxy"),
     group("v2-deprecation", &[], "keeps all v2 keys, and serves them only with --enable-v2"),
     group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
     group("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
-    group("grpc-keepalive-min-time", &[], "answers every ping of a client"),
-    group("initial-election-tick-advance? experimental-wait-cluster-ready-timeout", &[], "has fixed times for this"),
+    group("grpc-keepalive-min-time", &["5s", "5000000000"], "answers every ping of a client"),
+    group("initial-election-tick-advance?", ON, "has fixed times for this"),
+    group("experimental-wait-cluster-ready-timeout", &["5s", "5000000000"], "has fixed times for this"),
     group("logger", &["zap"], "logs in the forms of etcd's logger zap. See --log-format"),
     group("log-package-levels", &[], "has one level for all lines. See --log-level"),
     group("enable-pprof?", OFF, "has no profiler"),
@@ -65,7 +72,7 @@ const IGNORED: &[Group] = &[
     group("distributed-tracing-address distributed-tracing-service-name distributed-tracing-instance-id \
         distributed-tracing-sampling-rate experimental-distributed-tracing-address \
         experimental-distributed-tracing-service-name experimental-distributed-tracing-instance-id \
-        experimental-distributed-tracing-sampling-rate", &[], "has no tracing"),
+        experimental-distributed-tracing-sampling-rate", ANY, "has no tracing"),
     group("cluster-active-size? cluster-remove-delay? cluster-sync-interval? config? force? max-result-buffer? \
         max-retry-attempts? peer-heartbeat-interval? peer-election-timeout? retry-interval? snapshot? v? vv? \
         test.coverprofile? test.outputdir?", &[], "has no use for it, and neither has etcd"),
@@ -84,8 +91,12 @@ impl Lacking {
         })
     }
 
+    pub(super) fn takes_any_value(&self) -> bool {
+        self.honoured == ANY
+    }
+
     /// Returns whether a value asks for what the member does anyway.
     pub(super) fn is_honoured(&self, value: &str) -> bool {
-        self.honoured.contains(&value)
+        self.takes_any_value() || self.honoured.contains(&value)
     }
 }

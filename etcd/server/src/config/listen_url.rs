@@ -43,11 +43,16 @@ impl FromStr for ListenUrl {
         // Go also reads `unix:/PATH`.
         let authority =
             rest.strip_prefix("//").or_else(|| (is_unix && rest.starts_with('/')).then_some(rest));
-        let authority = authority.ok_or("not of the form http://HOST:PORT or unix://FILE")?;
+        let mut authority = authority.ok_or("not of the form http://HOST:PORT or unix://FILE")?;
         match scheme {
             "http" | "https" => {
+                // As in etcd, a user and a password have no effect.
+                authority = authority.rsplit('@').next().unwrap_or_default();
                 let (_, port) = authority.rsplit_once(':').ok_or("it needs a port")?;
                 port.parse::<u16>().map_err(|_| "it needs a port from 0 to 65535, and no path")?;
+                if authority.contains(char::is_whitespace) {
+                    return Err("it has a space or a line break, where a comma may be missing");
+                }
             }
             "unix" | "unixs"
                 if authority.is_empty() || authority.contains(['?', '#', '%', '\0']) =>

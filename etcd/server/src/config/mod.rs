@@ -1,12 +1,16 @@
 //! Flags, variables or a file become one validated [`Config`].
 //!
 //! ```text
+//! secrets        keeps passwords and keys out of errors and log lines
+//! numbers        numbers and durations as Go and YAML write them
 //! listen_url     addresses to listen on
+//! urls           URLs as etcd publishes them
 //! tls, values    the settings that the member honours, with their types and defaults
 //! lacking        etcd's other settings, which stop the start or get a warning
 //! source         a setting as it was given, and where it came from
 //! command        tells clap the names of all settings
 //! spelling       a value as people type it becomes the text that its flag parses
+//! hints          says what to write instead of an invalid value
 //! command_line, variables, file     the three sources
 //! settings       Settings: merges the sources, and parses the values
 //! host           the processors and the memory that the process may use
@@ -21,16 +25,20 @@
 mod command;
 mod command_line;
 mod file;
+mod hints;
 mod host;
 mod lacking;
 mod listen_url;
+mod numbers;
 pub(crate) mod protection;
 #[cfg(test)]
 mod reference;
+mod secrets;
 mod settings;
 mod source;
 mod spelling;
 mod tls;
+mod urls;
 mod validated;
 pub(crate) mod values;
 mod variables;
@@ -38,6 +46,7 @@ mod variables;
 pub(crate) use command::like_go;
 pub(crate) use host::{Host, files_max};
 pub use listen_url::ListenUrl;
+pub(crate) use secrets::{shown, without_passwords};
 pub use settings::Settings;
 pub use tls::TlsFlags;
 pub(crate) use validated::{Config, ConfigError};

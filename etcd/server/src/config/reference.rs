@@ -55,7 +55,8 @@ fn honoured_row(arg: &Arg) -> String {
 fn lacking_row(setting: Lacking) -> String {
     let [flag, variable, key] = spellings(setting.name);
     let honoured: Vec<_> = setting.honoured.iter().map(|it| code(it)).collect();
-    row(&[&flag, &honoured.join(", "), &variable, &key, setting.instead])
+    let honoured = if setting.takes_any_value() { "any value".into() } else { honoured.join(", ") };
+    row(&[&flag, &honoured, &variable, &key, setting.instead])
 }
 
 fn tables() -> String {

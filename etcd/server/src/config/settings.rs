@@ -1,20 +1,28 @@
 //! Merges the command line, the environment and the file. No setting is dropped without a word.
 
 use super::command::{self, CONFIG_FILE};
+use super::hints::{advice, invalid_value};
 use super::lacking::Lacking;
+use super::secrets::without_passwords;
 use super::source::{Given, Origin, invalid, origin};
 use super::spelling::plain;
 use super::values::Values;
 use super::{command_line, file, variables};
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, FromArgMatches};
 use raftwire::tls::TlsVersion;
 use std::ffi::OsString;
 
-/// What etcd says about the flags that it will remove. Tools wait for these texts.
-const DEPRECATED: [(&str, &str); 2] = [
-    ("max-snapshots", "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."),
+/// The flags that etcd will remove, their defaults, and what etcd says about them. Tools wait for these texts.
+const DEPRECATED: [(&str, &str, &str); 2] = [
+    (
+        "max-snapshots",
+        "5",
+        "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
+    ),
     (
         "v2-deprecation",
+        "write-only",
         "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is \
         enforced, ignoring user input.",
     ),
@@ -53,13 +61,16 @@ impl Settings {
         let all = match all.iter().position(is_file) {
             Some(position) => {
                 let named = all.remove(position);
-                let replaced = |it: &Given| {
-                    format!("ignored {}: the file of {} replaces it", it.origin, named.origin)
-                };
-                warnings.extend(all.iter().map(replaced));
                 // This refuses a carriage return in the path.
                 in_plain_form(&command, vec![named.clone()], &mut warnings)?;
-                file::read(&command, &named, &mut warnings)?
+                let mut of_file = Vec::new();
+                let read = file::read(&command, &named, &mut of_file)?;
+                let replaced = all.iter().filter(|it| !read.iter().any(|other| is_same(it, other)));
+                warnings.extend(replaced.map(|it| {
+                    format!("ignored {}: the file of {} replaces it", it.origin, named.origin)
+                }));
+                warnings.append(&mut of_file);
+                read
             }
             None => in_plain_form(&command, first_of_each(all, &mut warnings), &mut warnings)?,
         };
@@ -84,7 +95,7 @@ impl Settings {
 
     /// Returns a line for each setting without effect.
     pub(crate) fn all_warnings(&self) -> Vec<String> {
-        let (mut warnings, tls) = (self.warnings.clone(), &self.values.tls);
+        let mut warnings = self.warnings.clone();
         warnings.extend(self.values.service.upkeep.warnings());
         warnings.extend(self.values.log.warnings());
         warnings.extend(self.values.service.auth.warnings());
@@ -92,6 +103,12 @@ impl Settings {
             let origin = origin(&self.given, "discovery");
             warnings.push(format!("ignored {origin}: this member has no v2 discovery"));
         }
+        warnings.iter().map(|warning| without_passwords(warning).into_owned()).collect()
+    }
+
+    /// Returns a line for each setting that has no effect in etcd either.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let (mut notes, tls) = (Vec::new(), &self.values.tls);
         if tls.cert_file.is_none()
             && tls.peer_cert_file.is_none()
             && !tls.auto_tls
@@ -103,12 +120,16 @@ impl Settings {
                 ("tls-max-version", tls.tls_max_version != TlsVersion::V1_3),
             ];
             let unused = unused.into_iter().filter(|(_, is_set)| *is_set);
-            warnings.extend(
+            notes.extend(
                 unused.map(|(flag, _)| format!("ignored --{flag}: there is no certificate")),
             );
         }
-        warnings
+        notes
     }
+}
+
+fn is_same(a: &Given, b: &Given) -> bool {
+    a.flag == b.flag && a.text == b.text
 }
 
 /// Lets a flag replace its variable. An empty flag does not, because it stands for the default.
@@ -116,6 +137,7 @@ fn first_of_each(all: Vec<Given>, warnings: &mut Vec<String>) -> Vec<Given> {
     let mut kept: Vec<Given> = Vec::new();
     for setting in all {
         match kept.iter_mut().find(|earlier| earlier.flag == setting.flag) {
+            Some(flag) if is_same(flag, &setting) => {}
             Some(flag) if flag.text.is_empty() => {
                 warnings.push(format!("ignored {}: its value is empty", flag.origin));
                 *flag = setting;
@@ -139,7 +161,7 @@ fn in_plain_form(
     for setting in all {
         let Some(arg) = command::find(command, &setting.flag) else { continue };
         let empty = setting.text.is_empty().then(|| setting.origin.clone());
-        match (plain(arg, setting)?, empty) {
+        match (plain(arg, setting, warnings)?, empty) {
             (Some(setting), _) => kept.push(setting),
             (None, Some(origin @ Origin::Flag(_))) if !arg.is_hide_set() => {
                 warnings.push(format!("ignored {origin}: its value is empty"));
@@ -168,8 +190,11 @@ fn warn_of_deprecated(all: &[Given], warnings: &mut Vec<String>) -> Result<(), c
         }
         _ => {}
     }
-    let used = DEPRECATED.iter().filter(|(flag, _)| all.iter().any(|it| it.flag == *flag));
-    warnings.extend(used.map(|(_, text)| (*text).to_owned()));
+    for (flag, default, text) in DEPRECATED {
+        if all.iter().any(|it| it.flag == flag && it.text != default) {
+            warnings.push(text.to_owned());
+        }
+    }
     Ok(())
 }
 
@@ -186,7 +211,7 @@ fn without_lacking(
         let instead = setting.instead;
         match (setting.is_honoured(&text.to_string_lossy()), setting.is_refused) {
             (true, _) => {}
-            _ if DEPRECATED.iter().any(|(other, _)| other == flag) && !setting.is_refused => {}
+            _ if DEPRECATED.iter().any(|(other, ..)| other == flag) && !setting.is_refused => {}
             (false, true) => {
                 refusals.push(format!("cannot honour {origin}: this member {instead}."))
             }
@@ -209,14 +234,27 @@ fn parse_values(given: &[Given]) -> Result<Values, clap::Error> {
         Ok(matches) => return Values::from_arg_matches(&matches),
         Err(error) => error,
     };
-    let mut alone = command::all().no_binary_name(true);
-    let with_origin = given.iter().find_map(|setting| {
-        let error = alone.try_get_matches_from_mut([setting.to_arg()]).err()?;
-        let text = error.to_string();
-        let text = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
-        Some(clap::Error::raw(error.kind(), format!("{text} (see {})\n", setting.origin)))
-    });
-    Err(with_origin.unwrap_or(error))
+    let command = command::all().no_binary_name(true);
+    let mut alone = command.clone();
+    for setting in given {
+        if let Err(error) = alone.try_get_matches_from_mut([setting.to_arg()])
+            && let Some(arg) = command::find(&command, &setting.flag)
+        {
+            let advice = advice(arg, &setting.text.to_string_lossy(), &error);
+            return Err(invalid_value(setting, &advice));
+        }
+    }
+    let missing = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    match missing.strip_prefix("--").and_then(|it| it.split(' ').next()) {
+        // Only a certificate and its key require each other.
+        Some(flag) if error.kind() == ErrorKind::MissingRequiredArgument => {
+            let other = if flag.ends_with("key-file") { "cert-file" } else { "key-file" };
+            let stem = flag.trim_end_matches("key-file").trim_end_matches("cert-file");
+            let other = origin(given, &format!("{stem}{other}"));
+            Err(invalid(format!("{other} needs --{flag} too. Set both, or neither")))
+        }
+        _ => Err(error),
+    }
 }
 
 #[cfg(test)]

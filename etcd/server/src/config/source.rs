@@ -1,11 +1,12 @@
 //! A setting as it was given, and where it came from.
 
+use super::secrets::without_passwords;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
 
 /// A setting whose value is not parsed yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Given {
     /// The newest name of its flag, without dashes.
     pub(super) flag: String,
@@ -30,6 +31,13 @@ impl Given {
     }
 }
 
+/// Leaves out the value, which may be a password.
+impl fmt::Debug for Given {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.origin)
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -50,5 +58,6 @@ pub(super) fn origin(all: &[Given], flag: &str) -> String {
 
 /// Returns the error for a setting with which the member does not start.
 pub(super) fn invalid(text: impl fmt::Display) -> clap::Error {
-    clap::Error::raw(clap::error::ErrorKind::InvalidValue, format!("{text}\n"))
+    let text = format!("{text}\n");
+    clap::Error::raw(clap::error::ErrorKind::InvalidValue, without_passwords(&text))
 }

@@ -1,10 +1,14 @@
 //! Turns a value as people type it into the text that its flag parses. The rules hold for all sources.
 
+use super::hints::invalid_value;
+use super::secrets::is_key_material;
 use super::source::{Given, Origin, invalid};
+use super::{numbers, urls};
 use clap::Arg;
 use std::any::TypeId;
+use std::collections::HashSet;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The flags for which etcd takes an empty text as it is. The id of the cluster depends on both.
 const MAY_BE_EMPTY: [&str; 2] = ["name", "initial-cluster-token"];
@@ -31,9 +35,7 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) fn of(arg: &Arg) -> Self {
-        let is_named = |names: &[&str]| {
-            arg.get_value_names().unwrap_or_default().iter().any(|it| names.contains(&it.as_str()))
-        };
+        let is_named = |names: &[&str]| is_named(arg, names);
         let parsed = arg.get_value_parser().type_id();
         let is_one_of = |types: &[TypeId]| types.iter().any(|it| parsed == *it);
         let numbers = [
@@ -60,17 +62,20 @@ impl Kind {
     }
 }
 
+fn is_named(arg: &Arg, names: &[&str]) -> bool {
+    arg.get_value_names().unwrap_or_default().iter().any(|it| names.contains(&it.as_str()))
+}
+
 /// Returns the setting with its value in the plain form, or `None` if the value stands for the default.
-///
-/// No error has the value, because that may be a password.
-pub(super) fn plain(arg: &Arg, given: Given) -> Result<Option<Given>, clap::Error> {
+pub(super) fn plain(
+    arg: &Arg,
+    given: Given,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Given>, clap::Error> {
     let refuse = |why: &str| invalid(format!("{} {why}", given.origin));
     let (kind, flag) = (Kind::of(arg), &*given.flag);
     let Some(text) = given.text.to_str().filter(|_| kind != Kind::Text).map(unquoted) else {
-        // With the carriage return, a path would name another directory.
-        if given.text.as_encoded_bytes().ends_with(b"\r") {
-            return Err(refuse(CARRIAGE_RETURN));
-        }
+        check_text(arg, &given).map_err(refuse)?;
         return Ok((!given.text.is_empty() || MAY_BE_EMPTY.contains(&flag)).then_some(given));
     };
     let is_in_file = matches!(given.origin, Origin::File { .. });
@@ -79,10 +84,14 @@ pub(super) fn plain(arg: &Arg, given: Given) -> Result<Option<Given>, clap::Erro
         Kind::Switch if text.is_empty() => return Err(refuse("is empty. Write true or false")),
         _ if text.is_empty() => return Ok(None),
         Kind::Switch => switch(text).to_owned(),
-        Kind::List => list(flag, text).map_err(refuse)?,
-        Kind::Number => number(text).map_err(refuse)?.unwrap_or_else(|| text.to_owned()),
+        Kind::List => list(flag, text).map_err(|why| invalid_value(&given, &why))?,
+        // etcd reads this one as a text, in which a 0 at the start means nothing.
+        Kind::Number if is_named(arg, &["AMOUNT"]) && text.parse::<u64>().is_ok() => {
+            text.to_owned()
+        }
+        Kind::Number => number(text, &given, warnings)?.unwrap_or_else(|| text.to_owned()),
         Kind::Duration if is_in_file => {
-            number(text).map_err(refuse)?.map_or_else(|| text.to_owned(), |it| it + "ns")
+            number(text, &given, warnings)?.map_or_else(|| text.to_owned(), |it| it + "ns")
         }
         Kind::Duration | Kind::Text | Kind::Word => text.to_owned(),
     };
@@ -90,11 +99,31 @@ pub(super) fn plain(arg: &Arg, given: Given) -> Result<Option<Given>, clap::Erro
     Ok((!is_default).then(|| Given { text: text.into(), ..given }))
 }
 
+/// Checks a name or a path. No error has the value, because that may be a secret.
+fn check_text(arg: &Arg, given: &Given) -> Result<(), &'static str> {
+    let text = given.text.to_string_lossy();
+    let is_content = || is_key_material(&text) || text.trim().contains('\n');
+    // With the carriage return, a path would name another directory.
+    if text.ends_with('\r') {
+        Err(CARRIAGE_RETURN)
+    } else if is_named(arg, &["FILE"]) && is_content() && !Path::new(&given.text).exists() {
+        Err("seems to have the content of a file. Save it in a file, and write the path")
+    } else if is_named(arg, &["DOMAIN"]) && text.contains(['@', '/']) {
+        Err("is no domain. Write only a name, such as example.com")
+    } else {
+        Ok(())
+    }
+}
+
 /// Takes off spaces and quotes. Docker leaves the quotes of a file of variables in the values.
 fn unquoted(text: &str) -> &str {
     let text = text.trim();
     let inside = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
+}
+
+pub(super) fn is_false(text: &str) -> bool {
+    switch(text) == "false"
 }
 
 /// Knows the words of Go's flags and those of YAML.
@@ -106,17 +135,22 @@ fn switch(text: &str) -> &str {
     }
 }
 
-fn list(flag: &str, text: &str) -> Result<String, &'static str> {
-    let mut items = Vec::new();
-    for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+fn list(flag: &str, text: &str) -> Result<String, String> {
+    let (mut items, mut seen) = (Vec::new(), HashSet::new());
+    let typed: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
+    for (position, item) in typed.iter().enumerate() {
+        let item = urls::plain(flag, item).map_err(|why| match typed.len() {
+            1 => why,
+            _ => format!("item {}: {why}", position + 1),
+        })?;
         // As in etcd, a repeated URL counts once. Port 0 is another port each time.
-        if !(flag.ends_with("-urls") && !item.ends_with(":0") && items.contains(&item)) {
+        if !flag.ends_with("-urls") || item.ends_with(":0") || seen.insert(item.clone()) {
             items.push(item);
         }
     }
     // An empty list of allowed names would allow all names.
     if items.is_empty() {
-        Err("has only commas. Remove it, or fill it in")
+        Err("it has only commas. Remove it, or fill it in".to_owned())
     } else {
         Ok(items.join(","))
     }
@@ -124,35 +158,24 @@ fn list(flag: &str, text: &str) -> Result<String, &'static str> {
 
 /// Returns the decimal digits of a whole number, or `None` if the text is no whole number.
 ///
-/// Go and YAML allow `8_000` and `0x1f40`. Templates of Helm write `8e+03`.
-fn number(text: &str) -> Result<Option<String>, &'static str> {
-    let text = text.replace('_', "").to_lowercase();
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => (-1, digits),
-        None => (1, text.strip_prefix('+').unwrap_or(&text)),
-    };
-    if !digits.starts_with(|it: char| it.is_ascii_digit()) {
-        return Ok(None);
-    }
-    let with_radix = [("0x", 16), ("0o", 8), ("0b", 2)]
-        .into_iter()
-        .find_map(|(prefix, radix)| u64::from_str_radix(digits.strip_prefix(prefix)?, radix).ok());
-    if digits.starts_with('0') && digits.parse::<u64>().is_ok_and(|it| it > 7) {
-        return Err("begins with 0, which etcd reads as octal. Write it without the zeros");
-    }
+/// A number that etcd reads otherwise than people do gets a warning.
+fn number(
+    text: &str,
+    given: &Given,
+    warnings: &mut Vec<String>,
+) -> Result<Option<String>, clap::Error> {
+    let (value, origin) = (numbers::whole(text), &given.origin);
     let is_group = |digits: &str| digits.len() == 3 && digits.parse::<u16>().is_ok();
-    if digits.split_once('.').is_some_and(|(_, rest)| is_group(rest)) {
-        return Err("has a point that may separate thousands. Write only digits");
+    let has_group = text.split_once('.').is_some_and(|(_, rest)| is_group(rest));
+    let advice = "its point may separate thousands. Write only digits";
+    match (value, text.replace('_', "").parse::<i128>()) {
+        (Some(value), _) if has_group && matches!(origin, Origin::File { .. }) => {
+            warnings.push(format!("{origin} is {value}, as in etcd, although {advice}"));
+        }
+        _ if has_group => return Err(invalid_value(given, advice)),
+        (Some(value), Ok(decimal)) if value != decimal => warnings
+            .push(format!("{origin} begins with 0, so it is octal, as in etcd: {text} is {value}")),
+        _ => {}
     }
-    let value = with_radix.or_else(|| scientific(digits));
-    Ok(value.map(|value| (sign * i128::from(value)).to_string()))
-}
-
-/// Parses `8`, `8.0` or `8.5e+09` without rounding.
-fn scientific(text: &str) -> Option<u64> {
-    let (digits, exponent) = text.split_once('e').unwrap_or((text, "0"));
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let fraction = fraction.trim_end_matches('0');
-    let zeros = exponent.parse::<u32>().ok()?.checked_sub(fraction.len().try_into().ok()?)?;
-    format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(10_u64.checked_pow(zeros)?)
+    Ok(value.map(|value| value.to_string()))
 }

@@ -73,6 +73,6 @@ fn version(text: &str) -> Result<TlsVersion, String> {
     match text {
         "TLS1.2" => Ok(TlsVersion::V1_2),
         "TLS1.3" => Ok(TlsVersion::V1_3),
-        _ => Err("one of TLS1.2 and TLS1.3".to_owned()),
+        _ => Err("write TLS1.2 or TLS1.3".to_owned()),
     }
 }

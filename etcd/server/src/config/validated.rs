@@ -1,8 +1,10 @@
 //! Checks the settings against each other.
 
 use super::host::Host;
+use super::secrets::shown;
 use super::settings::Settings;
 use super::source::{Given, origin};
+use super::urls;
 use super::values::versions::CLUSTER_VERSION;
 use super::values::{ClusterState, Values};
 use raftwire::{ClusterId, MemberId};
@@ -21,23 +23,34 @@ const CLIENT_THREADS_MAX: usize = 64;
 /// etcd's default for `--initial-cluster`.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 
+const MORE_BYTES: &str = "Write a number of bytes, such as the default of 1572864";
+
 /// Why the settings do not fit together.
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
     #[error("{0} has no address")]
     NoPeerUrl(String),
-    #[error("{election} must be at least 5 times as long as {heartbeat}")]
-    ElectionTimeout { election: String, heartbeat: String },
-    #[error("{CLIENT_THREADS} must be a number from 1 to {CLIENT_THREADS_MAX}")]
-    ClientThreads,
-    #[error("{CLUSTER_VERSION} must be 3.4, 3.5, 3.6 or 3.7")]
-    ClusterVersion,
+    #[error(
+        "{election} is {election_ms} ms, and must be at least 5 times as long as {heartbeat}, which \
+        is {heartbeat_ms} ms. Raise the first, or lower the second"
+    )]
+    ElectionTimeout { election: String, election_ms: u64, heartbeat: String, heartbeat_ms: u64 },
+    #[error("{CLIENT_THREADS} is {0}. Write a number from 1 to {CLIENT_THREADS_MAX}")]
+    ClientThreads(String),
+    #[error("{CLUSTER_VERSION} is {0}. Write 3.4, 3.5, 3.6 or 3.7")]
+    ClusterVersion(String),
     #[error(
         "cannot honour {CLUSTER_VERSION}: the cluster has the higher version {0} already. Remove the \
         variable. To lower the version, use `etcdctl downgrade`"
     )]
     VersionTooLow(String),
-    #[error("--max-request-bytes is too small for the name and the addresses of this member")]
+    #[error(
+        "{origin} is too small for the name and the addresses of this member: {bytes}. {MORE_BYTES}"
+    )]
+    RequestBytes { origin: String, bytes: usize },
+    #[error(
+        "--max-request-bytes is too small for the name and the addresses of this member. {MORE_BYTES}"
+    )]
     RequestLimit,
     #[error(
         "cannot honour {0}: this member has no v2 discovery, and the data directory has no data. Use \
@@ -67,6 +80,7 @@ impl Config {
         {
             values.initial_cluster.clear();
         }
+        values.advertise_client_urls = urls::published(&values.advertise_client_urls);
         let config = Self { values, given, host, client_threads };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
@@ -74,10 +88,16 @@ impl Config {
         if config.election_timeout / 5 < config.heartbeat_interval.max(1) {
             let [election, heartbeat] =
                 ["election-timeout", "heartbeat-interval"].map(|flag| config.origin(flag));
-            return Err(ConfigError::ElectionTimeout { election, heartbeat });
+            let (election_ms, heartbeat_ms) = (config.election_timeout, config.heartbeat_interval);
+            return Err(ConfigError::ElectionTimeout {
+                election,
+                election_ms,
+                heartbeat,
+                heartbeat_ms,
+            });
         }
         if !config.service.versions.is_valid() {
-            return Err(ConfigError::ClusterVersion);
+            return Err(ConfigError::ClusterVersion(shown(&config.service.versions.text())));
         }
         // Old unit files keep this flag, which has no effect once the cluster is founded.
         if config.discovery.is_some() && !config.data_dir().join("member/snap/db").exists() {
@@ -86,13 +106,14 @@ impl Config {
         if config.max_request_bytes
             <= config.name.len() + config.advertise_client_urls.concat().len()
         {
-            return Err(ConfigError::RequestLimit);
+            let (origin, bytes) = (config.origin("max-request-bytes"), config.max_request_bytes);
+            return Err(ConfigError::RequestBytes { origin, bytes });
         }
         Ok(config)
     }
 
     /// Returns the flag, variable or line that has set a value. Returns the flag if nothing has set it.
-    fn origin(&self, flag: &str) -> String {
+    pub(crate) fn origin(&self, flag: &str) -> String {
         origin(&self.given, flag)
     }
 
@@ -102,7 +123,12 @@ impl Config {
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {
-        let default = || PathBuf::from(format!("{}.etcd", self.name));
+        // A name from a block of YAML ends with a line break. A member keeps the directory that it has.
+        let default = || {
+            let [exact, short] = [&self.name, self.name.trim_end_matches('\n')]
+                .map(|name| PathBuf::from(format!("{name}.etcd")));
+            if exact != short && !exact.exists() && short.exists() { short } else { exact }
+        };
         self.data_dir.clone().unwrap_or_else(default)
     }
 
@@ -143,8 +169,9 @@ fn client_threads(host: &Host, variable: Option<OsString>) -> Result<usize, Conf
     let Some(text) = variable.filter(|text| !text.is_empty()) else {
         return Ok(host.processors.saturating_sub(1).clamp(1, CLIENT_THREADS_MAX));
     };
-    let threads = text.to_string_lossy().trim().parse().ok();
-    threads.filter(|it| (1..=CLIENT_THREADS_MAX).contains(it)).ok_or(ConfigError::ClientThreads)
+    let text = text.to_string_lossy();
+    let threads = text.trim().parse().ok().filter(|it| (1..=CLIENT_THREADS_MAX).contains(it));
+    threads.ok_or_else(|| ConfigError::ClientThreads(shown(&text)))
 }
 
 #[cfg(test)]

@@ -189,20 +189,27 @@ impl Default for Values {
 
 /// Reads values as etcd does.
 pub(crate) mod parsers {
+    use crate::config::numbers;
     use jiff::SignedDuration;
     use raftwire::transport::PeerUrl;
     use std::time::Duration;
     use tracing::Level;
 
     /// Parses a duration as Go writes it, such as `1h0m0s` or `1.5ms`.
-    pub(crate) fn duration(text: &str) -> Result<Duration, jiff::Error> {
-        let text = if text == "0" { "0s" } else { text };
-        text.parse::<SignedDuration>()?.try_into()
+    pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+        let in_words = || text.parse::<SignedDuration>().ok()?.try_into().ok();
+        let advice =
+            "write a duration with the units h, m, s or ms, such as 1h30m. It cannot be negative";
+        numbers::duration(text).or_else(in_words).ok_or(advice)
     }
 
     /// Parses a level of the log. etcd has three more above `error`, for the lines with which it ends.
-    pub(crate) fn level(text: &str) -> Result<Level, tracing::metadata::ParseLevelError> {
-        if matches!(text, "dpanic" | "panic" | "fatal") { Ok(Level::ERROR) } else { text.parse() }
+    pub(crate) fn level(text: &str) -> Result<Level, &'static str> {
+        match &*text.to_lowercase() {
+            "warning" => Ok(Level::WARN),
+            "dpanic" | "panic" | "fatal" => Ok(Level::ERROR),
+            other => other.parse().map_err(|_| "write one of debug, info, warn, error"),
+        }
     }
 
     pub(crate) fn founder(text: &str) -> Result<(String, PeerUrl), String> {

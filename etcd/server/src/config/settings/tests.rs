@@ -20,9 +20,11 @@ fn with_file(bytes: impl AsRef<[u8]>, args: &[&str]) -> Result<Settings, String>
 
 #[test]
 fn each_lacking_flag_is_refused_or_gets_one_warning() {
-    for setting in Lacking::all() {
+    for setting in Lacking::all().filter(|setting| !setting.takes_any_value()) {
         let flag = format!("--{}", setting.name);
-        let arg = if setting.is_switch { flag.clone() } else { format!("{flag}=secret") };
+        let is_on = !setting.is_honoured("true");
+        let arg =
+            if setting.is_switch { format!("{flag}={is_on}") } else { format!("{flag}=secret") };
         let said = match parse(&[&arg]) {
             Ok(Settings { warnings, .. }) => {
                 assert!(!setting.is_refused && warnings.len() == 1, "{warnings:?}");
@@ -89,8 +91,8 @@ fn the_last_of_repeated_flags_counts() {
 
 #[test]
 fn a_second_list_replaces_the_first_one() {
-    let flags = parse(&["--advertise-client-urls=a,b", "--advertise-client-urls", "c,d"]);
-    assert_eq!(flags.unwrap().values.advertise_client_urls, ["c", "d"]);
+    let flags = parse(&["--host-whitelist=a,b", "--host-whitelist", "c,d"]);
+    assert_eq!(flags.unwrap().values.clients.host_whitelist, ["c", "d"]);
 }
 
 #[test]
@@ -113,7 +115,9 @@ fn a_flag_replaces_its_variable_and_may_need_another_one() {
     let settings = read(&["--name=a", "--cert-file=cert"], &variables).unwrap();
     assert_eq!((&*settings.values.name, settings.values.tls.key_file), ("a", Some("key".into())));
     assert_eq!(settings.warnings, ["ignored ETCD_NAME: --name replaces it"]);
-    assert!(parse(&["--cert-file=cert"]).unwrap_err().contains("--key-file"));
+    assert_eq!(read(&["--name=b"], &variables[..1]).unwrap().warnings, [""; 0]);
+    let error = read(&[], &variables).unwrap_err();
+    assert!(error.contains("ETCD_KEY_FILE needs --cert-file too"), "{error}");
 }
 
 /// Returns what a value means as a flag, as a variable, and as a key of the file.
@@ -128,6 +132,8 @@ fn in_each_source(flag: &str, value: &str) -> [Result<Values, String>; 3] {
 fn each_source_takes_values_as_people_type_them() {
     let big = ["8e+09", "8.0E9", "8_000_000_000", "0x1dcd65000", " 8000000000\r", "\"8000000000\""];
     let urls = ["http://a:1, http://b:2,", " http://a:1,,http://b:2,http://a:1\r"];
+    let spelt = ["HTTP://a:1/,http://b:2//", "http://u:p@a:1,http://b:2,http://a:1/"];
+    let founders = ["a = HTTP://a:1/ ,\n b= http://b:2,"];
     for (flag, plain, typed) in [
         ("quota-backend-bytes", "8000000000", &big[..]),
         ("quota-backend-bytes", "8589934592", &["8.589934592e+09"]),
@@ -135,6 +141,11 @@ fn each_source_takes_values_as_people_type_them() {
         ("snapshot-count", "10000", &["0", "", " "]),
         ("snapshot-catchup-entries", "5000", &["0"]),
         ("listen-client-urls", "http://a:1,http://b:2", &urls),
+        ("listen-metrics-urls", "http://a:1,http://b:2", &spelt),
+        ("initial-cluster", "a=http://a:1,b=http://b:2", &founders),
+        ("advertise-client-urls", "http://u:%21p%40@a:1", &["http://%75:!p@@a:1/"]),
+        ("cors", "https://a", &["HTTPS://a/"]),
+        ("max-txn-ops", "8", &["010"]),
         ("pre-vote", "false", &["F", "Off ", "'no'", "0\r"]),
         ("initial-cluster-state", "existing", &["\"existing\"", "existing\r"]),
         ("grpc-keepalive-timeout", "90s", &[" 1m30s\r"]),
@@ -156,11 +167,7 @@ fn the_v2_api_needs_the_first_stage_of_its_deprecation() {
 #[test]
 fn each_source_refuses_an_ambiguous_value_by_name() {
     for (flag, value, reason) in [
-        ("max-txn-ops", "010", "as octal"),
-        ("max-txn-ops", "1.000", "separate thousands"),
-        ("max-txn-ops", "1.5", "invalid value"),
-        ("quota-backend-bytes", "8e+99", "invalid value"),
-        ("quota-backend-bytes", "8GB", "invalid value"),
+        ("max-txn-ops", "1.500", "separate thousands"),
         ("cipher-suites", " , ", "only commas"),
         ("data-dir", "a\r", "carriage return"),
         ("pre-vote", " ", "is empty"),
@@ -173,6 +180,46 @@ fn each_source_refuses_an_ambiguous_value_by_name() {
         }
     }
     assert!(parse(&["--pre-vote\r"]).unwrap_err().contains("argument 1 ends with a carriage"));
+}
+
+#[test]
+fn an_invalid_value_is_named_with_what_to_write() {
+    for (flag, value, advice) in [
+        ("quota-backend-bytes", "8GB", "a number of bytes without a unit: 8589934592"),
+        ("max-request-bytes", "1.5 Mi", "a number of bytes without a unit: 1572864"),
+        ("max-request-bytes", "99999999", "a number of bytes from 0 to 33554432"),
+        ("quota-backend-bytes", "8e+99", "too large"),
+        ("bootstrap-defrag-threshold-megabytes", "1GB", "MiB without a unit: 1024"),
+        ("heartbeat-interval", "100ms", "milliseconds without a unit: 100"),
+        ("election-timeout", "2.5s", "milliseconds without a unit: 2500"),
+        ("auth-token-ttl", "5m", "seconds without a unit: 300"),
+        ("max-txn-ops", "1.5", "a whole number"),
+        ("max-wals", "-1", "not negative"),
+        ("corrupt-check-time", "1d", "such as 1h30m"),
+        ("auto-compaction-retention", "1d", "such as 30m"),
+        ("pre-vote", "sure", "true or false"),
+        ("initial-cluster-state", "exists", "one of new, existing"),
+        ("log-level", "loud", "one of debug, info, warn, error"),
+        ("tls-min-version", "1.2", "TLS1.2 or TLS1.3"),
+        ("initial-cluster", "a=http://a:1,http://b:1", "item 2: write each member as NAME=URL"),
+        ("initial-cluster", "a=http://a", "http://HOST:PORT"),
+        ("listen-client-urls", "0.0.0.0:2379", "http://HOST:PORT"),
+        ("advertise-client-urls", "a:2379", "must begin with http://"),
+        ("advertise-client-urls", "http://a", "needs a port"),
+        ("advertise-client-urls", "http://a:1/v3", "nothing may follow the port"),
+    ] {
+        let origins = [format!("--{flag}"), variables::name(flag), format!("{flag} in line 1")];
+        for (values, origin) in in_each_source(flag, value).into_iter().zip(origins) {
+            let error = values.unwrap_err();
+            assert!(error.contains(&format!("{value:?} for {origin}")), "{error}");
+            assert!(error.contains(advice), "{error}");
+        }
+    }
+    assert!(parse(&["--corrupt-check-time=5"]).unwrap_err().contains("as in 5s or 5ms"));
+    assert!(parse(&["--pre-vote", "false"]).unwrap_err().contains(r#""false", after --pre-vote"#));
+    let error = crate::config::Config::new(&parse(&["--election-timeout=400"]).unwrap());
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("is 400 ms") && error.contains("is 100 ms"), "{error}");
 }
 
 #[test]
@@ -331,12 +378,7 @@ fn a_file_replaces_all_flags_with_a_word() {
     let text = "name: a\nwings: 2\npeer-transport-security:\n  trusted-ca-file:\nauto-tls: no\n";
     let Settings { values, warnings, .. } = with_file(text, &["--max-txn-ops=3"]).unwrap();
     assert_eq!(values, parse(&["--name=a"]).unwrap().values);
-    let begins = [
-        "--max-txn-ops: ",
-        "wings in line 2 of ",
-        "peer-transport-security.trusted-ca-file in line 4",
-        "auto-tls in line 5",
-    ];
+    let begins = ["--max-txn-ops: ", "wings in line 2 of "];
     assert_eq!(warnings.len(), begins.len());
     for (warning, begin) in warnings.iter().zip(begins) {
         assert!(warning.starts_with(&format!("ignored {begin}")), "{warning}");
@@ -347,16 +389,17 @@ fn a_file_replaces_all_flags_with_a_word() {
 fn an_error_in_a_file_names_its_line() {
     let deep = format!("a: {}", "{a: ".repeat(100));
     for (text, reason) in [
-        ("name: a\nmax-txn-ops: many", "(see max-txn-ops in line 2 of "),
+        ("name: a\nmax-txn-ops: many", "for max-txn-ops in line 2 of "),
         ("name: a\nproxy: on", "cannot honour proxy in line 2 of "),
         ("discovery-config:\n  endpoints: a", "cannot honour discovery-config.endpoints in line 2"),
         ("discovery-token: a", "Its key is discovery-config.token"),
         ("initial-cluster:\n  a: http://a:1", "initial-cluster has no keys below it"),
         (
-            "socket-options:\n  a: 1\nSocket-Options:\n  b: 1",
-            "line 3 repeats Socket-Options in line 1",
+            "peer-transport-security: {auto-tls: true}\npeer-transport-security: {}",
+            "line 2 replaces",
         ),
-        ("data-dir: a\ndata-dir:", "line 2 repeats data-dir in line 1"),
+        ("name: a\n---\npeer-transport-security: {auto-tls: true}", "only the first document"),
+        ("---\n---\nname: a", "line 3 is in a second document"),
         ("max-learners: 1\nexperimental-max-learners: 2", "repeats max-learners in line 1"),
         ("enable-log-rotation: true\nlog-rotation-config-json: '{a'", "config-json in line 2"),
         ("\nclient-cert-auth: true", "cannot honour client-cert-auth in line 2"),
@@ -368,19 +411,19 @@ fn an_error_in_a_file_names_its_line() {
         ("client-transport-security:\n  data-dir: a", "this member has only"),
         ("client-transport-security:\n  tls:\n    cert-file: a", "this member has only"),
         ("client-transport-security:\n  allowed-hostname: ['']", "or is empty"),
-        ("<<: {wal-dir: a}", "which is no name"),
-        ("name: a\n\u{a0}\u{a0}client-cert-auth: true", "line 2 has the key"),
+        ("<<: a", "line 1 merges something without keys"),
+        ("name: a\n\u{a0}\u{a0}client-cert-auth: true", "line 2 has a key that is no name"),
         ("{\n// Small.\n\"max-txn-ops\": 1}", "names: line "),
         ("client-transports-security:\n  auto-tls: true", "looks like a key for TLS"),
         ("socket-options:\n  trusted-ca-file: a", "looks like a key for TLS"),
-        ("quota-backend-bytes: 010", "as octal"),
-        ("name: a\nname: b", "repeats name in line 1"),
         ("data-dir: [a, b]", "needs one value"),
-        ("name: &n a\ndata-dir: *n", "line 2 has an alias"),
-        ("name: a\n---\nname: b", "line 3 begins a second document"),
+        ("name: &a:b c", "line 1 has an invalid anchor"),
+        ("a: &a [*a]", "line 1 has an alias inside of its anchor"),
+        ("client-transports-security: &a {auto-tls: true}\nb: *a", "looks like a key for TLS"),
+        ("name: a\u{2028}b", "line 1 has a line separator"),
         ("ETCD_NAME=a", "line 1 is not of the form"),
         ("- name: a", "line 1 is not of the form"),
-        (&deep, "line 1 is not of the form"),
+        (&deep, "line 1 is nested too deeply"),
         ("name: a\n b: c", "names: line 2: "),
         ("n\0a\0", "not UTF-8"),
         (&"#".repeat(2 << 20), "longer than 1 MiB"),
@@ -403,9 +446,49 @@ fn no_change_of_a_file_panics() {
 }
 
 #[test]
-fn a_mistake_beside_a_password_does_not_print_it() {
-    for args in [&["--discovery-password SECRET"][..], &["--discovery-password", "a", "SECRET"]] {
-        let error = Settings::parse(["etcd"].iter().chain(args).map(OsString::from)).unwrap_err();
-        assert!(!error.to_string().contains("SECRET"), "{error}");
+fn a_mistake_beside_a_secret_does_not_print_it() {
+    let pem = "-----BEGIN PRIVATE KEY-----\nSECRET\n-----END PRIVATE KEY-----";
+    for args in [
+        &["--discovery-password SECRET"][..],
+        &["--discovery-password", "a", "SECRET"],
+        &["--discovery-password", "-secret"],
+        &["--discovery-pasword=SECRET"],
+        &["discovery-password=SECRET"],
+        &["--key-file", pem],
+        &["--cert-file", pem],
+        &["--key-file=a", "SECRET"],
+        &["--auth-token jwt,priv-key=SECRET"],
+        &["--listen-client-urls http://u:SECRET@a:1"],
+        &["--name=a", "http://u:SECRET@a:1"],
+    ] {
+        let error = parse(args).unwrap_err();
+        assert!(!error.to_uppercase().contains("SECRET"), "{error}");
     }
+}
+
+#[test]
+fn no_error_and_no_warning_has_a_secret() {
+    let pem = "-----BEGIN PRIVATE KEY-----\nSECRET\n-----END PRIVATE KEY-----";
+    let base64 = "SECRETsecret".repeat(6);
+    let urls = ["http://u:SECRET@a", "a=https://u:SECRET,SECRET@a:1", "u:SECRET@a:1"];
+    let mut cases = Vec::new();
+    for arg in command::all().get_arguments().filter(|arg| arg.get_long() != Some(CONFIG_FILE)) {
+        let values = [pem, &base64].into_iter().chain(urls);
+        cases.extend(values.map(|value| (arg.get_long().unwrap().to_owned(), value.to_owned())));
+    }
+    for options in ["priv-key=SECRET", "priv-key=SE/SECRET", "SECRET0=,SECRET0=", "ttl=SECRET0"] {
+        cases.push(("auth-token".to_owned(), format!("jwt,sign-method=HS256,{options}")));
+    }
+    cases
+        .extend([pem, &base64, "a: b\npassword: SECRET"].map(|it| (CONFIG_FILE.into(), it.into())));
+    for (flag, value) in cases {
+        let said = read(&[], &[(&variables::name(&flag), &value)]);
+        let said = said.map_or_else(|error| error, |settings| settings.all_warnings().concat());
+        assert!(!said.contains("SECRET"), "{said}");
+    }
+    for said in in_each_source("peer-trusted-ca-file", pem).map(Result::unwrap_err) {
+        assert!(said.contains("write the path") && !said.contains("SECRET"), "{said}");
+    }
+    let settings = parse(&["--discovery-password=SECRET"]).unwrap();
+    assert!(!format!("{settings:?}").contains("SECRET"));
 }

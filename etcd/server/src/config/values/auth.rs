@@ -37,17 +37,20 @@ impl AuthConfig {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let TokenKind::Jwt(jwt) = &self.tokens else { return Vec::new() };
         jwt.unknown_options()
-            .map(|name| format!("ignored the unknown option {name:?} of --auth-token"))
+            .map(|name| format!("ignored the unknown option {} of --auth-token", jwt::word(name)))
             .collect()
     }
 }
 
 fn token_kind(text: &str) -> Result<TokenKind, String> {
+    if text.contains("-----BEGIN") {
+        return Err("it has a key. Save that in a file, and write priv-key=FILE".to_owned());
+    }
     let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     match parts.next() {
         None | Some("simple") => Ok(TokenKind::Simple),
         Some("jwt") => Jwt::load(parts).map(Arc::new).map(TokenKind::Jwt),
-        Some(_) => Err("it must begin with simple or jwt".to_owned()),
+        Some(_) => Err("write simple, or jwt,sign-method=METHOD,priv-key=FILE".to_owned()),
     }
 }
 

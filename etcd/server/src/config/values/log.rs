@@ -100,7 +100,7 @@ fn output(text: &str) -> Result<LogOutput, &'static str> {
         "systemd/journal" => LogOutput::Journal,
         _ => match text.split_once("://") {
             Some(("file", path)) => LogOutput::File(path.into()),
-            Some(_) => return Err("one of stderr, stdout, systemd/journal and the path of a file"),
+            Some(_) => return Err("write stderr, stdout, systemd/journal or the path of a file"),
             None => LogOutput::File(text.into()),
         },
     })

@@ -19,6 +19,6 @@ pub(crate) struct ObservingConfig {
     pub(crate) warning_unary_request_duration: Duration,
 }
 
-fn duration_or(text: &str, default_ms: u64) -> Result<Duration, jiff::Error> {
+fn duration_or(text: &str, default_ms: u64) -> Result<Duration, &'static str> {
     duration(text).map(|time| if time.is_zero() { Duration::from_millis(default_ms) } else { time })
 }

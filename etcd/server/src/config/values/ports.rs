@@ -25,6 +25,6 @@ pub(crate) struct PortsConfig {
 }
 
 /// etcd raises a shorter time to 5 s too, because an idle stream has only three heartbeats in that time.
-fn raft_timeout(text: &str) -> Result<Duration, jiff::Error> {
+fn raft_timeout(text: &str) -> Result<Duration, &'static str> {
     Ok(duration(text)?.clamp(Duration::from_secs(5), Duration::from_secs(24 * 3600)))
 }

@@ -3,6 +3,7 @@
 pub(crate) mod gates;
 
 use super::parsers::duration;
+use crate::config::shown;
 use clap::{Args, ValueEnum};
 use gates::Gates;
 use std::ffi::{OsStr, OsString};
@@ -127,12 +128,16 @@ impl UpkeepConfig {
                 etcd, its nanoseconds count: the member keeps {count} revisions"
             ));
         }
+        let value =
+            |it: &Option<OsString>| shown(&it.as_deref().unwrap_or_default().to_string_lossy());
         if self.valid_scrub_rate().is_none() {
-            warnings.push(format!("ignored {SCRUB_RATE}: it must be a number of bytes, or 0"));
+            let text = value(&self.scrub_variable);
+            warnings.push(format!("ignored {SCRUB_RATE}={text}: write a number of bytes, or 0"));
         }
         if self.valid_snapshot_rate().is_none() {
+            let text = value(&self.snapshot_variable);
             warnings.push(format!(
-                "ignored {SNAPSHOT_RATE}: it must be a number of bytes from {SNAPSHOT_RATE_MIN} up, or 0"
+                "ignored {SNAPSHOT_RATE}={text}: write a number of bytes from {SNAPSHOT_RATE_MIN} up, or 0"
             ));
         }
         warnings
@@ -152,7 +157,7 @@ fn amount(text: &str) -> Result<Amount, &'static str> {
 }
 
 /// Parses the period of a check that always has one. 0 is the default of a minute.
-fn check_period(text: &str) -> Result<Duration, jiff::Error> {
+fn check_period(text: &str) -> Result<Duration, &'static str> {
     duration(text).map(|period| if period.is_zero() { Duration::from_secs(60) } else { period })
 }
 

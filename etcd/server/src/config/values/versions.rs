@@ -34,7 +34,7 @@ impl VersionConfig {
         self.text().is_empty() || self.minor().is_some()
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.variable.as_deref().unwrap_or_default().to_string_lossy().trim().to_owned()
     }
 }

@@ -63,10 +63,10 @@ fn any_other_setting_gets_one_warning() {
 fn the_level_of_the_log_hides_no_warning_about_a_setting() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = member(dir.path());
-    command.args(["--log-level=fatal", "--cipher-suites=a", "--election-timeout=1"]);
+    command.args(["--log-level=fatal", "--enable-pprof", "--election-timeout=1"]);
     let log = refused(command.env("ETCD_CLIENT_CERT_AUHT", "true"), "at least 5 times");
     assert!(
-        log.contains("ignored ETCD_CLIENT_CERT_AUHT") && log.contains("ignored --cipher-suites"),
+        log.contains("ignored ETCD_CLIENT_CERT_AUHT") && log.contains("ignored --enable-pprof"),
         "{log}"
     );
 }

@@ -8,6 +8,7 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, crypto};
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::path::Path;
 use std::time::Duration;
 use std::{fmt, fs};
 
@@ -36,20 +37,24 @@ impl Jwt {
         for text in texts {
             let (name, value) = text.split_once('=').ok_or("each option must be NAME=VALUE")?;
             if options.insert(name.trim().to_owned(), value.trim().to_owned()).is_some() {
-                return Err(format!("the option {name} stands twice"));
+                return Err(format!("the option {} stands twice", word(name)));
             }
         }
         let option = |name: &str| options.get(name).filter(|value| !value.is_empty());
-        let algorithm: Algorithm = option("sign-method")
-            .and_then(|method| method.parse().ok())
-            .ok_or_else(|| format!("sign-method must be {METHODS}"))?;
-        let ttl = option("ttl").map_or(Ok(TTL), |text| duration(text));
-        let ttl = ttl.map_err(|_| "ttl must be a duration such as 5m")?;
+        let algorithm: Algorithm =
+            option("sign-method").and_then(|method| method.parse().ok()).ok_or_else(|| {
+                let given = option("sign-method").map_or_else(|| "missing".into(), |it| word(it));
+                format!("sign-method is {given}. It must be {METHODS}")
+            })?;
+        let ttl = option("ttl").map_or(Ok(TTL), |text| {
+            duration(text)
+                .map_err(|_| format!("ttl is {}. Write a duration such as 5m", word(text)))
+        })?;
 
-        let signing = read_key(option("priv-key"), algorithm, signing_key)?;
+        let signing = read_key("priv-key", option("priv-key"), algorithm, signing_key)?;
         // One secret signs and verifies with HMAC, so etcd ignores a public key.
         let public = option("pub-key").filter(|_| algorithm.family() != AlgorithmFamily::Hmac);
-        let verifying = match (read_key(public, algorithm, verifying_key)?, &signing) {
+        let verifying = match (read_key("pub-key", public, algorithm, verifying_key)?, &signing) {
             (Some(verifying), _) => verifying,
             (None, Some(signing)) => Jwk::from_encoding_key(signing, algorithm)
                 .and_then(|public| DecodingKey::from_jwk(&public))
@@ -73,14 +78,30 @@ impl Jwt {
     }
 }
 
+/// Returns the name or the value of an option, unless it may be a part of a key.
+pub(super) fn word(text: &str) -> String {
+    let is_name =
+        text.len() <= 16 && text.bytes().all(|it| matches!(it, b'a'..=b'z' | b'-' | b'_'));
+    if is_name || text.len() <= 6 { format!("{text:?}") } else { "(hidden)".to_owned() }
+}
+
 fn read_key<K>(
+    option: &str,
     file: Option<&String>,
     algorithm: Algorithm,
     parse: fn(&[u8], Algorithm) -> KeyResult<K>,
 ) -> Result<Option<K>, String> {
     // A fuzzer must not read the files that its input names.
     let Some(file) = file.filter(|_| !cfg!(fuzzing)) else { return Ok(None) };
-    let bytes = fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let bytes = fs::read(file).map_err(|error| {
+        // A secret for HMAC can look like any word. A file in a folder that exists is no secret.
+        let is_path =
+            Path::new(file).parent().is_some_and(|it| it.parent().is_some() && it.is_dir());
+        let name = if is_path { file } else { "the file" };
+        format!(
+            "cannot read {name}, which {option} names: {error}. It takes a path, not the key itself"
+        )
+    })?;
     let key = parse(&bytes, algorithm);
     key.map(Some).map_err(|error| format!("{file} has no key for {algorithm:?} ({error}). Check its type and curve, and remove any passphrase"))
 }

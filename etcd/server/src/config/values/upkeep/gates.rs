@@ -85,7 +85,11 @@ impl Gates {
     pub(super) fn warnings(&self) -> Vec<String> {
         let given = self.feature_gates.iter().filter(|text| !text.trim().is_empty());
         let warn = |text: &String| {
-            Some(format!("ignored {} in --feature-gates: {}", text.trim(), problem(text)?))
+            // Any other text may be a part of a secret.
+            let is_word = text.len() < 64
+                && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"=-_ ".contains(&it));
+            let item = if is_word { text.trim() } else { "an item" };
+            Some(format!("ignored {item} in --feature-gates: {}", problem(text)?))
         };
         let mut warnings: Vec<_> = given.filter_map(warn).collect();
         if self.value(PERSIST).unwrap_or(self.experimental_enable_lease_checkpoint_persist)
