@@ -12,9 +12,11 @@
 use super::data_dir::wal_dir;
 use super::founders::{self, Founders, FoundersError, hosts};
 use super::ports::Ports;
+use super::roll_call::{self, Answer, CLUSTER_ID, ListedMember, shown};
 use crate::config::{ClusterState, Config};
 use crate::peer::PeerClient;
-use crate::state::{cluster_id, member_id};
+use crate::state::{self, ETCD_VERSION, cluster_id, member_id};
+use crate::tasks::Reminder;
 use futures_util::future::join_all;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -24,15 +26,14 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, WalError};
-use serde::Deserialize;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
-use tracing::info;
+use tokio::time::sleep;
+use tracing::{info, warn};
 
 /// How long a member may take to list the others, as in etcd.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -41,21 +42,25 @@ const FOUNDER_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long to wait before founders are asked again.
 const FOUNDER_PAUSE: Duration = Duration::from_millis(50);
 
-/// The header with the id of the cluster.
-const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
+/// The header without which the answer to a request for a stream counts as one of etcd 2.0.
+const SERVER_VERSION: HeaderName = HeaderName::from_static("x-server-version");
 
 /// Why the cluster is unknown.
 #[derive(Debug, Error)]
 pub(super) enum ClusterError {
     #[error("{0}")]
     Founders(#[from] FoundersError),
-    #[error("no member of --initial-cluster answers")]
-    NoAnswer,
     #[error(
-        "the cluster has no member with the addresses of --initial-advertise-peer-urls: add it \
-        first, for example with `etcdctl member add`"
+        "no member of --initial-cluster answers: {0}. With --initial-cluster-state existing, the list \
+        needs a member that runs. To found a cluster, write --initial-cluster-state new"
     )]
-    NotAdded,
+    NoAnswer(String),
+    #[error(
+        "the cluster has no member with the addresses of --initial-advertise-peer-urls, which are \
+        {advertised}. Its members have {listed}. Add this one first: `etcdctl member add NAME \
+        --peer-urls={advertised}`"
+    )]
+    NotAdded { advertised: String, listed: String },
     #[error(
         "member {0} has already been bootstrapped, but its data directory is empty. Check --data-dir. If \
         the data is lost, remove the member from the cluster, and add a new one"
@@ -70,29 +75,6 @@ pub(super) enum ClusterError {
     Listen(#[from] io::Error),
     #[error("cannot read the log: {0}")]
     Log(#[from] WalError),
-}
-
-/// A member, as the others tell it.
-#[derive(Deserialize)]
-struct ListedMember {
-    id: u64,
-    #[serde(rename = "peerURLs")]
-    peer_urls: Option<Vec<String>>,
-    #[serde(rename = "clientURLs", default)]
-    client_urls: Vec<String>,
-    #[serde(rename = "isLearner", default)]
-    is_learner: bool,
-}
-
-impl ListedMember {
-    /// A member publishes its addresses before it serves clients.
-    fn has_started(&self) -> bool {
-        !self.client_urls.is_empty()
-    }
-
-    fn urls(&self) -> Vec<PeerUrl> {
-        self.peer_urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
-    }
 }
 
 /// The names of the founders, by their ids.
@@ -127,48 +109,76 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
     let token = founders::token(config);
     names.extend(others.iter().map(|urls| member_id(urls, token).0).zip(listed));
     let id = member_id(&own, token);
-    let founder =
-        |urls: Vec<PeerUrl>| Founder { id: member_id(&urls, token), urls, is_learner: false };
+    let founder = |mut urls: Vec<PeerUrl>| {
+        // All founders write the same first entries, and etcd sorts the addresses in them.
+        urls.sort();
+        Founder { id: member_id(&urls, token), urls, is_learner: false }
+    };
     let members: Vec<_> = others.into_iter().chain([own]).map(founder).collect();
     let cluster = cluster_id(members.iter().map(|founder| founder.id));
     info!("the data directory has no log, so this member founds a cluster");
+    for Founder { id, urls, .. } in &members {
+        state::Cluster::announce(*id, names.get(&id.0).unwrap_or(&config.name), urls);
+    }
     let _introduction = introduce(ports, cluster, &members)?;
-    let mut is_logged = false;
     // One client for all rounds logs a fault of TLS only once.
     let client = PeerClient::new(ports.peer_tls().cloned());
-    while !is_first_start(id, cluster, &members, &client).await? {
+    let others: Vec<_> = members.iter().filter(|founder| founder.id != id).collect();
+    let mut reminder = Reminder::new(Duration::from_millis(config.election_timeout));
+    let (mut strangers, mut is_logged) = (BTreeSet::new(), false);
+    loop {
+        let ask =
+            others.iter().map(|it| roll_call::ask(&it.urls, &client, FOUNDER_ANSWER_TIME_MAX));
+        let answers = join_all(ask).await;
+        let missing = count_missing(id, cluster, members.len(), &answers)?;
+        let is_due = missing > 0 && reminder.is_due();
+        for (Founder { id: member, .. }, answer) in others.iter().zip(&answers) {
+            match answer {
+                // This does not go away by itself, so the first warning does not wait.
+                Ok(answer)
+                    if answer.cluster != cluster && (strangers.insert(*member) || is_due) =>
+                {
+                    let error = answer.difference(&members, &founders::shown_token(config));
+                    warn!(%member, error, "a founder belongs to another cluster");
+                }
+                Err(error) if is_due => {
+                    warn!(%member, error, missing, "waiting for a founder that does not answer");
+                }
+                _ => {}
+            }
+        }
+        if missing == 0 {
+            return Ok((id, cluster, members));
+        }
         if !std::mem::replace(&mut is_logged, true) {
             info!("waiting until most members of --initial-cluster answer");
         }
         sleep(FOUNDER_PAUSE).await;
     }
-    Ok((id, cluster, members))
 }
 
-/// Asks the other founders whether the member `id` has ever started. Returns `false` if too few of them
-/// answer.
+/// Returns how many more founders must answer. Fails if the member `id` has ever started.
 ///
 /// Without this check, a majority without data would found the cluster again, and lose all keys.
-async fn is_first_start(
+fn count_missing(
     id: MemberId,
     cluster: ClusterId,
-    founders: &[Founder],
-    client: &PeerClient,
-) -> Result<bool, ClusterError> {
-    let others = founders.iter().filter(|founder| founder.id != id);
-    let answers = others.map(|other| list(&other.urls, client, FOUNDER_ANSWER_TIME_MAX));
-    let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
-    check_not_started(id, answers.iter().flat_map(|(_, members)| members))?;
+    founders: usize,
+    answers: &[Result<Answer, String>],
+) -> Result<usize, ClusterError> {
+    check_not_started(id, answers.iter().flatten().flat_map(|answer| &answer.members))?;
+    // A founder with other ids knows nothing about this member. If it counted, the member would write a log
+    // that no other member accepts.
+    let answers: Vec<_> = answers.iter().flatten().filter(|it| it.cluster == cluster).collect();
     // A member that lists another one as started has applied the entries of all founders.
-    let lacks_this = |(other, members): &(ClusterId, Vec<ListedMember>)| {
-        *other == cluster
-            && members.iter().any(ListedMember::has_started)
+    let lacks_this = |Answer { members, .. }: &&Answer| {
+        members.iter().any(ListedMember::has_started)
             && members.iter().all(|member| member.id != id.0)
     };
     if answers.iter().any(lacks_this) {
         return Err(ClusterError::WasRemoved(id));
     }
-    Ok(2 * (answers.len() + 1) > founders.len())
+    Ok((founders / 2).saturating_sub(answers.len()))
 }
 
 /// Fails if the member `id` is listed as started.
@@ -188,13 +198,19 @@ fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Res
     let members = founders.iter().map(|it| json!({ "id": it.id.0, "peerURLs": urls(it) }));
     let members = members.collect::<serde_json::Value>().to_string();
     ports.answer_members(move |request: Request<Incoming>| {
+        let asker = request.headers().get(CLUSTER_ID).and_then(|id| id.to_str().ok()?.parse().ok());
+        let is_stranger = asker.is_some_and(|asker: ClusterId| asker != cluster);
         let (status, text) = match request.uri().path() {
             "/members" => (StatusCode::OK, members.clone()),
+            _ if is_stranger => {
+                (StatusCode::PRECONDITION_FAILED, "cluster ID mismatch\n".to_owned())
+            }
             _ => (StatusCode::SERVICE_UNAVAILABLE, "the member is starting\n".to_owned()),
         };
         let mut response = Response::new(text);
         *response.status_mut() = status;
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        response.headers_mut().insert(SERVER_VERSION, HeaderValue::from_static(ETCD_VERSION));
         let cluster = HeaderValue::from_str(&cluster.to_string());
         response.headers_mut().extend(cluster.ok().map(|id| (CLUSTER_ID, id)));
         // Later requests must reach the member itself.
@@ -204,22 +220,30 @@ fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Res
 }
 
 async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterError> {
-    let (advertised, Founders { own, others, .. }) =
+    let (advertised, founders) =
         (&config.initial_advertise_peer_urls, Founders::find(config).await?);
-    let others = others.iter().flatten().chain(&own).filter(|url| !advertised.contains(url));
-    let listed = list(others, client, ANSWER_TIME_MAX).await;
-    let (cluster, members) = listed.ok_or(ClusterError::NoAnswer)?;
+    let answer = ask_until_answered(config, &founders, client).await?;
+    let (cluster, members, own) = (answer.cluster, &answer.members, founders.own);
     // As in etcd, this member also recognises itself by the addresses that --initial-cluster lists under its name.
     let all: Vec<_> = members.iter().map(ListedMember::urls).collect();
     let this = hosts::position(&all, &[advertised, &own], hosts::PATIENCE).await;
-    let this = this.map_err(FoundersError::from)?.ok_or(ClusterError::NotAdded)?;
+    let this = this.map_err(FoundersError::from)?.ok_or_else(|| ClusterError::NotAdded {
+        advertised: shown(advertised),
+        listed: answer.shown_urls(),
+    })?;
+    for (member, urls) in members.iter().zip(&all) {
+        state::Cluster::announce(MemberId(member.id), &member.name, urls);
+    }
     let id = MemberId(members[this].id);
     // The member that has answered may be behind, so all others are asked too.
     let others = members.iter().filter(|member| member.id != id.0);
-    let answers =
-        others.map(async |other| list(&other.urls(), client, FOUNDER_ANSWER_TIME_MAX).await);
+    let answers = others
+        .map(async |other| roll_call::ask(&other.urls(), client, FOUNDER_ANSWER_TIME_MAX).await);
     let answers = join_all(answers).await;
-    check_not_started(id, members.iter().chain(answers.iter().flatten().flat_map(|(_, all)| all)))?;
+    check_not_started(
+        id,
+        members.iter().chain(answers.iter().flatten().flat_map(|it| &it.members)),
+    )?;
     let founder = |member: &ListedMember| {
         let (urls, is_learner) = (member.urls(), member.is_learner);
         Founder { id: MemberId(member.id), urls, is_learner }
@@ -227,22 +251,30 @@ async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterEr
     Ok((id, cluster, members.iter().map(founder).collect()))
 }
 
-/// Asks for the cluster and its members. Returns the first answer from one of the `urls`.
-async fn list(
-    urls: impl IntoIterator<Item = &PeerUrl>,
+/// Asks one listed member after the other. Warns about each one that does not answer.
+async fn ask_until_answered(
+    config: &Config,
+    Founders { own, others, names }: &Founders,
     client: &PeerClient,
-    time_max: Duration,
-) -> Option<(ClusterId, Vec<ListedMember>)> {
-    for url in urls {
-        let asked = async {
-            let request = Request::get("/members").body(Default::default()).ok()?;
-            let response = client.ask_any(std::slice::from_ref(url), &request).await?;
-            let cluster = response.headers().get(CLUSTER_ID)?.to_str().ok()?.parse().ok()?;
-            Some((cluster, serde_json::from_slice(response.body()).ok()?))
-        };
-        if let Ok(Some(answer)) = timeout(time_max, asked).await {
-            return Some(answer);
+) -> Result<Answer, ClusterError> {
+    let mut errors = Vec::new();
+    for (name, urls) in names.iter().zip(others).chain([(&config.name, own)]) {
+        for url in urls.iter().filter(|url| !config.initial_advertise_peer_urls.contains(url)) {
+            match roll_call::ask(std::slice::from_ref(url), client, ANSWER_TIME_MAX).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => {
+                    let urls = url.to_string();
+                    warn!(
+                        "member-name" = name,
+                        "member-urls" = urls,
+                        error,
+                        "a member does not answer"
+                    );
+                    errors.push(format!("{name:?} at {error}"));
+                }
+            }
         }
     }
-    None
+    let errors = if errors.is_empty() { "it has only this one".into() } else { errors.join("; ") };
+    Err(ClusterError::NoAnswer(errors))
 }

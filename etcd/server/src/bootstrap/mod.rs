@@ -12,6 +12,7 @@
 //! parts      connects the parts of a member, and stops them
 //! ports      opens the ports, and hands them over
 //! founders   the first members, by flags or by discovery
+//! roll_call  asks another member for its cluster
 //! cluster    finds out which cluster this member belongs to
 //! start      the program, from its settings to its end
 //! check      tells whether the member would start
@@ -27,6 +28,7 @@ mod founders;
 mod log;
 mod parts;
 mod ports;
+mod roll_call;
 mod start;
 mod stored_log;
 mod systemd;

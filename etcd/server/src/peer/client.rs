@@ -29,6 +29,8 @@ type Connection = SendRequest<Full<Bytes>>;
 #[derive(Debug)]
 pub(crate) struct PeerClient {
     dial: TcpDial,
+    /// How long a TLS handshake may take, after the connection is made.
+    handshake_time: Duration,
     /// The last error of TLS that was logged.
     logged: Mutex<String>,
     idle: Mutex<Vec<(PeerUrl, Connection)>>,
@@ -38,8 +40,10 @@ impl PeerClient {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
         let mut options = SocketOptions::default();
         (options.user_timeout, options.keepalive) = (Some(SILENCE_MAX), Some(SILENCE_MAX / 2));
+        let handshake_time =
+            tls.as_ref().map_or(Duration::ZERO, |it| it.config().handshake_timeout);
         let dial = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls);
-        Self { dial, logged: Mutex::default(), idle: Mutex::default() }
+        Self { dial, handshake_time, logged: Mutex::default(), idle: Mutex::default() }
     }
 
     /// Returns the first response from one of the addresses of a member.
@@ -50,18 +54,29 @@ impl PeerClient {
     ) -> Option<Response<Bytes>> {
         // The member may have closed an idle connection, so a new one gets the request again.
         if let Some((url, connection)) = self.take_idle(urls)
-            && let Some(response) = self.send(&url, connection, request).await
+            && let Ok(response) = self.send(&url, connection, request).await
         {
             return Some(response);
         }
         for url in urls {
-            if let Some(connection) = self.connect(url).await
-                && let Some(response) = self.send(url, connection, request).await
+            if let Ok(connection) = self.connect(url).await
+                && let Ok(response) = self.send(url, connection, request).await
             {
                 return Some(response);
             }
         }
         None
+    }
+
+    /// Gets a path from one address. The error says why there is no response.
+    pub(crate) async fn get(&self, url: &PeerUrl, path: &str) -> io::Result<Response<Bytes>> {
+        let request = Request::get(path).body(Bytes::new()).map_err(io::Error::other)?;
+        if let Some((_, connection)) = self.take_idle(std::slice::from_ref(url))
+            && let Ok(response) = self.send(url, connection, &request).await
+        {
+            return Ok(response);
+        }
+        self.send(url, self.connect(url).await?, &request).await
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(PeerUrl, Connection)>> {
@@ -75,29 +90,31 @@ impl PeerClient {
         Some(idle.remove(position))
     }
 
-    async fn open_socket(&self, url: &PeerUrl) -> Option<BoxSocket> {
-        let error = match timeout(CONNECT_TIME_MAX, self.dial.dial(url)).await.ok()? {
-            Ok(socket) => return Some(socket),
+    async fn open_socket(&self, url: &PeerUrl) -> io::Result<BoxSocket> {
+        let handshake_time = if url.is_tls() { self.handshake_time } else { Duration::ZERO };
+        let error = match timeout(CONNECT_TIME_MAX + handshake_time, self.dial.dial(url)).await? {
+            Ok(socket) => return Ok(socket),
             Err(error) => error,
         };
         // A member may be down. But a fault of TLS does not go away by itself.
         let is_tls =
             matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Unsupported);
-        let (error, mut logged) = (error.to_string(), self.logged.lock().ok()?);
-        if is_tls && *logged != error {
-            warn!(address = url.to_string(), error, "cannot use TLS with another member");
-            *logged = error;
+        let text = error.to_string();
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_tls && *logged != text {
+            warn!(address = url.to_string(), error = text, "cannot use TLS with another member");
+            *logged = text;
         } else {
-            debug!(address = url.to_string(), error, "cannot connect to another member");
+            debug!(address = url.to_string(), error = text, "cannot connect to another member");
         }
-        None
+        Err(error)
     }
 
-    async fn connect(&self, url: &PeerUrl) -> Option<Connection> {
-        let socket = self.open_socket(url).await?;
-        let (connection, task) = http1::handshake(TokioIo::new(socket)).await.ok()?;
+    async fn connect(&self, url: &PeerUrl) -> io::Result<Connection> {
+        let socket = TokioIo::new(self.open_socket(url).await?);
+        let (connection, task) = http1::handshake(socket).await.map_err(with_cause)?;
         tokio::spawn(task);
-        Some(connection)
+        Ok(connection)
     }
 
     async fn send(
@@ -105,13 +122,23 @@ impl PeerClient {
         url: &PeerUrl,
         mut connection: Connection,
         request: &Request<Bytes>,
-    ) -> Option<Response<Bytes>> {
+    ) -> io::Result<Response<Bytes>> {
         let mut request = request.clone().map(Full::new);
-        request.headers_mut().insert(header::HOST, url.authority().parse().ok()?);
-        connection.ready().await.ok()?;
-        let (head, body) = connection.send_request(request).await.ok()?.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok()?;
+        let host = url.authority().parse().map_err(io::Error::other)?;
+        request.headers_mut().insert(header::HOST, host);
+        connection.ready().await.map_err(with_cause)?;
+        let (head, body) = connection.send_request(request).await.map_err(with_cause)?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+        let body = body.map_err(io::Error::other)?;
         self.idle().push((url.clone(), connection));
-        Some(Response::from_parts(head, body.to_bytes()))
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+}
+
+/// hyper's text lacks the cause, such as an alert of TLS.
+fn with_cause(error: hyper::Error) -> io::Error {
+    match std::error::Error::source(&error) {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
     }
 }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Not;
+use tracing::info;
 
 const MEMBERS: &str = "members";
 const REMOVED: &str = "members_removed";
@@ -51,6 +52,20 @@ struct StoredMember {
 }
 
 impl Cluster {
+    /// The target of the lines of [`announce`](Self::announce).
+    pub(crate) const ANNOUNCEMENTS: &str = "raftwire_etcd::members";
+
+    /// Logs who a member is. The log of the program adds this to each warning with its id.
+    pub(crate) fn announce(id: MemberId, name: &str, urls: &[impl ToString]) {
+        info!(
+            target: Cluster::ANNOUNCEMENTS,
+            member = %id,
+            "member-name" = name,
+            "member-urls" = urls.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            "knows a member"
+        );
+    }
+
     /// Reads all of it from the database.
     pub(super) fn load(store: &Store) -> Result<Self, Error> {
         let invalid =
@@ -59,6 +74,7 @@ impl Cluster {
         for (key, value) in store.values(MEMBERS)? {
             let member: StoredMember = serde_json::from_slice(&value)
                 .map_err(|_| invalid(MEMBERS, &key, "the value is not a member"))?;
+            member.announce();
             members.insert(member.id, member);
         }
         let (alarms, auth) = (Alarms::load(store)?, Auth::load(store)?);
@@ -180,7 +196,15 @@ impl Cluster {
 
     fn set_member(&mut self, store: &Store, member: StoredMember) {
         store.set_value(MEMBERS, key(MemberId(member.id)), Some(json(&member).into()));
+        member.announce();
         self.members.insert(member.id, member);
+    }
+}
+
+impl StoredMember {
+    fn announce(&self) {
+        let urls = self.peer_urls.as_deref().unwrap_or_default();
+        Cluster::announce(MemberId(self.id), &self.name, urls);
     }
 }
 

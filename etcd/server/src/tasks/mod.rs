@@ -1,6 +1,7 @@
 //! What a member does by itself.
 //!
 //! ```text
+//! absent        warns about missing members while there is no leader
 //! publish       writes the attributes of this member
 //! versions      upgrades and downgrades
 //! expiry        revokes expired leases
@@ -12,6 +13,7 @@
 //! v2            expires the keys of the v2 API, and warns about that API
 //! ```
 
+mod absent;
 mod checkpoints;
 mod checks;
 mod compaction;
@@ -22,6 +24,7 @@ mod tally;
 pub(crate) mod v2;
 mod versions;
 
+pub(crate) use absent::Reminder;
 pub(crate) use checks::{InitialCheckError, check_initially};
 pub(crate) use publish::{publish, publish_again};
 
@@ -44,6 +47,7 @@ pub(crate) async fn run(member: &Member, others: &Others) {
         checks::run_for_compactions(member, others),
         damage::run(member, others),
         monitor_leader(member),
+        absent::run(member),
         alarms::watch_quota(member),
     );
 }

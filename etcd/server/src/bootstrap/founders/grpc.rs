@@ -1,6 +1,7 @@
 //! A gRPC client of the discovery service, which is another cluster. It repeats a call until it has an answer.
 
 use super::FoundersError;
+use crate::config::shown;
 use crate::config::values::founding::RegistryConfig;
 use crate::messages::{AuthenticateRequest, AuthenticateResponse};
 use bytes::{BufMut, Bytes};
@@ -54,7 +55,8 @@ pub(super) fn endpoints(config: &RegistryConfig) -> Result<Vec<Endpoint>, Founde
             "" => format!("http://{address}").parse(),
             _ => text.trim_end_matches('/').parse(),
         };
-        Ok(Endpoint { url: url.map_err(FoundersError::Endpoint)?, socket, is_tls })
+        let invalid = |error| FoundersError::Endpoint(shown(&config.endpoints.join(",")), error);
+        Ok(Endpoint { url: url.map_err(invalid)?, socket, is_tls })
     };
     config.endpoints.iter().map(parse).collect()
 }

@@ -14,10 +14,11 @@ pub(super) mod hosts;
 mod registry;
 mod srv;
 
-use crate::config::{ClusterState, Config};
+use super::roll_call;
+use crate::config::{ClusterState, Config, shown};
 use raftwire::tls::TlsError;
 use raftwire::transport::{PeerUrl, UrlError};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -27,18 +28,34 @@ pub(super) enum FoundersError {
     #[error("{0}")]
     Flags(&'static str),
     #[error(
-        "--initial-cluster has no member {name:?} with the addresses of \
-        --initial-advertise-peer-urls"
+        "multiple discovery or bootstrap flags are set: {0}. Choose one of --initial-cluster, \
+        --discovery-endpoints and --discovery-srv"
     )]
-    NotListed { name: String },
-    #[error("two founders have the address {0}")]
-    Duplicate(PeerUrl),
+    Several(String),
+    #[error(
+        "{cluster} has no member {name}, which is the value of {origin}. Its members are {names}. Set \
+        --name to one of them, or add {wanted} to the list"
+    )]
+    NoName { cluster: String, name: String, origin: String, names: String, wanted: String },
+    #[error(
+        "{cluster} has no member {name} with the addresses of {origin}. It lists {listed} for that \
+        name, and the member advertises {advertised}. Write the same URLs in both"
+    )]
+    OtherUrls { cluster: String, name: String, origin: String, listed: String, advertised: String },
+    #[error(
+        "two founders have the address {url}: {names}. List each address once, and give each member \
+        its own host or port"
+    )]
+    Duplicate { url: PeerUrl, names: String },
     #[error("cannot compare the addresses of this member: {0}")]
     Resolve(#[from] hosts::Unresolved),
     #[error("cannot use --discovery-srv: {0}")]
     Srv(String),
-    #[error("--discovery-endpoints has an invalid address: {0}")]
-    Endpoint(UrlError),
+    #[error(
+        "--discovery-endpoints has an invalid address in {0}: {1}. Write each one as HOST:PORT or \
+        https://HOST:PORT, and a user as --discovery-user"
+    )]
+    Endpoint(String, UrlError),
     #[error("cannot use TLS for the discovery service: {0}")]
     Tls(#[from] TlsError),
     #[error(
@@ -64,12 +81,15 @@ pub(super) struct Founders {
 pub(super) fn check_flags(config: &Config) -> Result<(), FoundersError> {
     let registry = &config.founding.registry;
     let has_registry = !registry.endpoints.is_empty();
-    let ways = [!config.initial_cluster.is_empty(), config.founding.discovery_srv.is_some()];
-    if ways.into_iter().chain([has_registry]).filter(|is_set| *is_set).count() > 1 {
-        return Err(FoundersError::Flags(
-            "multiple discovery or bootstrap flags are set. Choose one of --initial-cluster, \
-            --discovery-endpoints and --discovery-srv",
-        ));
+    let ways = [
+        ("initial-cluster", !config.initial_cluster.is_empty()),
+        ("discovery-srv", config.founding.discovery_srv.is_some()),
+        ("discovery-endpoints", has_registry),
+    ];
+    let set: Vec<_> =
+        ways.iter().filter(|way| way.1).map(|(flag, _)| config.origin(flag)).collect();
+    if set.len() > 1 {
+        return Err(FoundersError::Several(set.join(" and ")));
     }
     if has_registry != registry.token.is_some() {
         let text = "both --discovery-token and --discovery-endpoints must be set";
@@ -81,6 +101,14 @@ pub(super) fn check_flags(config: &Config) -> Result<(), FoundersError> {
 /// Returns the token that keeps clusters with the same addresses apart.
 pub(super) fn token(config: &Config) -> &str {
     config.founding.registry.token.as_ref().map_or(&config.initial_cluster_token, |token| &token.0)
+}
+
+/// Says which setting has the token, and its value unless that is a secret.
+pub(super) fn shown_token(config: &Config) -> String {
+    match config.founding.registry.token {
+        Some(_) => format!("{} has it", config.origin("discovery-token")),
+        None => format!("{} is {}", config.origin("initial-cluster-token"), shown(token(config))),
+    }
 }
 
 impl Founders {
@@ -129,12 +157,31 @@ impl Founders {
         }
         let (advertised, own) = (&config.initial_advertise_peer_urls, [self.own.clone()]);
         if hosts::position(&own, &[advertised], patience).await?.is_none() {
-            return Err(FoundersError::NotListed { name: config.name.clone() });
+            return Err(self.not_listed(config));
         }
-        let mut seen = BTreeSet::new();
-        match self.others.iter().flatten().chain(&self.own).find(|url| !seen.insert(*url)) {
-            Some(url) => Err(FoundersError::Duplicate(url.clone())),
-            None => Ok(self),
+        let mut seen = BTreeMap::new();
+        let members = self.names.iter().zip(&self.others).chain([(&config.name, &self.own)]);
+        for (name, url) in members.flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)))
+        {
+            if let Some(other) = seen.insert(url, name) {
+                let names = format!("{} and {}", shown(other), shown(name));
+                return Err(FoundersError::Duplicate { url: url.clone(), names });
+            }
         }
+        Ok(self)
+    }
+
+    fn not_listed(&self, config: &Config) -> FoundersError {
+        let (name, advertised) = (shown(&config.name), &config.initial_advertise_peer_urls);
+        let cluster = config.origin("initial-cluster");
+        if self.own.is_empty() {
+            let names = self.names.iter().map(|name| shown(name)).collect::<Vec<_>>().join(", ");
+            let wanted = advertised.iter().map(|url| format!("{}={url}", config.name));
+            let (origin, wanted) = (config.origin("name"), shown(&roll_call::shown(wanted)));
+            return FoundersError::NoName { cluster, name, origin, names, wanted };
+        }
+        let (listed, advertised) = (roll_call::shown(&self.own), roll_call::shown(advertised));
+        let origin = config.origin("initial-advertise-peer-urls");
+        FoundersError::OtherUrls { cluster, name, origin, listed, advertised }
     }
 }

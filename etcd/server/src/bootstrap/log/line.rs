@@ -1,11 +1,12 @@
 //! The text of a log line. No field can end the line or begin another one.
 
 use crate::config::values::log::LogFormat;
+use crate::config::without_passwords;
 use jiff::Timestamp;
 use serde_json::Value;
 use std::fmt::Debug;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level};
+use tracing::{Event, Level, Metadata};
 
 pub(super) struct Line {
     pub(super) level: Level,
@@ -14,12 +15,11 @@ pub(super) struct Line {
 }
 
 impl Line {
-    pub(super) fn new(event: &Event<'_>, format: LogFormat) -> Self {
-        let (metadata, mut fields) = (event.metadata(), Fields::default());
-        event.record(&mut fields);
+    pub(super) fn new(metadata: &Metadata<'_>, fields: Fields, format: LogFormat) -> Self {
         let (level, time) = (metadata.level().as_str().to_lowercase(), Timestamp::now());
         let (file, number) = (metadata.file().unwrap_or_default(), metadata.line().unwrap_or(0));
         let (caller, Fields { message, others }) = (format!("{file}:{number}"), fields);
+        let others: Vec<_> = others.into_iter().map(|(name, it)| (Value::from(name), it)).collect();
         let text = match format {
             LogFormat::Json => {
                 let (caller, message) = (Value::from(caller), Value::from(message));
@@ -48,14 +48,32 @@ fn escaped(message: &str) -> String {
     text
 }
 
+/// What an event says. No URL in it has a password.
 #[derive(Default)]
-struct Fields {
-    message: String,
+pub(super) struct Fields {
+    pub(super) message: String,
     /// The name and the value of each other field.
-    others: Vec<(Value, Value)>,
+    pub(super) others: Vec<(String, Value)>,
 }
 
 impl Fields {
+    pub(super) fn of(event: &Event<'_>) -> Self {
+        let mut fields = Self::default();
+        event.record(&mut fields);
+        fields
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.others.iter().find(|(other, _)| other == name)?.1.as_str()
+    }
+
+    /// Adds a field, unless the event has one with this name.
+    pub(super) fn add_new(&mut self, name: &str, value: &str) {
+        if self.others.iter().all(|(other, _)| other != name) {
+            self.others.push((name.to_owned(), value.into()));
+        }
+    }
+
     fn add(&mut self, field: &Field, value: impl Into<Value>) {
         self.others.push((field.name().into(), value.into()));
     }
@@ -67,8 +85,9 @@ impl Visit for Fields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
+        let value = without_passwords(value).into_owned();
         if field.name() == "message" {
-            value.clone_into(&mut self.message);
+            self.message = value;
         } else {
             self.add(field, value);
         }

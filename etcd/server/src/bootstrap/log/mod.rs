@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! line     the text of a line, in JSON or for the console
+//! peers    adds the names and the URLs of members to warnings
 //! file     a log file, and its rotation
 //! backups  names, compresses and removes full log files
 //! output   the places that lines go to
@@ -11,11 +12,14 @@ mod backups;
 mod file;
 mod line;
 mod output;
+mod peers;
 
 use crate::config::Settings;
 use crate::config::values::log::LogFormat;
-use line::Line;
+use crate::state::Cluster;
+use line::{Fields, Line};
 use output::Outputs;
+use peers::Peers;
 use std::sync::{Arc, Mutex, PoisonError};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
@@ -31,9 +35,8 @@ pub(super) fn start(settings: &Settings) -> Result<(), String> {
         Ok(outputs) => (outputs, Ok(())),
         Err(error) => (Outputs::stderr(), Err(error)),
     };
-    let log = Log { format: config.log_format, outputs: Arc::new(Mutex::new(outputs)) };
-    let from =
-        |level| tracing_subscriber::registry().with(LevelFilter::from(level)).with(log.clone());
+    let (format, outputs) = (config.log_format, Arc::new(Mutex::new(outputs)));
+    let from = |level| Log::subscriber(level, format, outputs.clone());
     // The warnings about ignored settings appear at every log level.
     tracing::subscriber::with_default(from(Level::WARN), || {
         settings.all_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -41,6 +44,7 @@ pub(super) fn start(settings: &Settings) -> Result<(), String> {
     let level = if config.debug { Level::DEBUG } else { settings.values.log_level };
     // This fails if the process has a subscriber already, which then gets the events.
     let _ = tracing::subscriber::set_global_default(from(level));
+    settings.notes().iter().for_each(|note| tracing::info!("{note}"));
     result
 }
 
@@ -50,15 +54,38 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
     output::check(&config.log_outputs, config.rotation()?.is_some())
 }
 
-#[derive(Clone)]
 struct Log {
+    level: Level,
     format: LogFormat,
     outputs: Arc<Mutex<Outputs>>,
+    peers: Mutex<Peers>,
+}
+
+impl Log {
+    fn subscriber(
+        level: Level,
+        format: LogFormat,
+        outputs: Arc<Mutex<Outputs>>,
+    ) -> impl Subscriber + Send + Sync {
+        // The lines that announce members have the level `info`.
+        let filter = LevelFilter::from(level.max(Level::INFO));
+        let log = Self { level, format, outputs, peers: Mutex::default() };
+        tracing_subscriber::registry().with(filter).with(log)
+    }
 }
 
 impl<S: Subscriber> Layer<S> for Log {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let line = Line::new(event, self.format);
+        let (metadata, mut fields) = (event.metadata(), Fields::of(event));
+        let peers = || self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_repeated = metadata.target() == Cluster::ANNOUNCEMENTS && !peers().learn(&fields);
+        if is_repeated || *metadata.level() > self.level {
+            return;
+        }
+        if *metadata.level() <= Level::WARN {
+            peers().describe(&mut fields);
+        }
+        let line = Line::new(metadata, fields, self.format);
         self.outputs.lock().unwrap_or_else(PoisonError::into_inner).write(&line);
     }
 }

@@ -14,14 +14,47 @@ const HOSTILE: &str = "a\"\n\t\u{1b}[2J";
 
 /// Logs one line with a hostile text, and returns the log.
 fn logged(format: LogFormat) -> String {
+    log_of(format, || tracing::warn!(key = HOSTILE, count = 2, "no {HOSTILE}"))
+}
+
+/// Returns what `run` logs from the level `warn` up.
+fn log_of(format: LogFormat, run: impl FnOnce()) -> String {
+    // With a single subscriber, a thread without one could turn a line off for all threads.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let file = tempfile::NamedTempFile::new().unwrap();
     let output = LogOutput::File(file.path().to_owned());
-    let outputs = Outputs::open(&[output.clone(), output], None).unwrap();
-    let log = Log { format, outputs: Arc::new(Mutex::new(outputs)) };
-    tracing::subscriber::with_default(tracing_subscriber::registry().with(log), || {
-        tracing::warn!(key = HOSTILE, count = 2, "no {HOSTILE}");
-    });
+    let outputs = Arc::new(Mutex::new(Outputs::open(&[output.clone(), output], None).unwrap()));
+    tracing::subscriber::with_default(Log::subscriber(Level::WARN, format, outputs), run);
     fs::read_to_string(file).unwrap()
+}
+
+#[test]
+fn a_warning_has_the_name_and_the_urls_of_each_member_in_it() {
+    let [a, b] = [0x8e9e_05c5_2164_694d, 0xabc_def0_1234_5678].map(raftwire::MemberId);
+    let text = log_of(LogFormat::Json, || {
+        Cluster::announce(a, "a", &["http://a:1", "http://a:2"]);
+        Cluster::announce(b, "b", &["http://old:1"]);
+        Cluster::announce(b, "", &["http://user:SECRET@b:1"]);
+        tracing::warn!(peer = %a, "remote-peer-id" = b.0, "fields");
+        tracing::error!(error = format!("({a})"), "member {b} differs from {b}");
+        tracing::warn!(address = "http://a:2", "only an address");
+        tracing::warn!(peer = "abc", count = 1, "nobody at https://user:SECRET@c:1");
+    });
+    let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let [fields, texts, address, nobody] = &lines[..] else { panic!("{text}") };
+    let (a, b) = (json!(["a", "http://a:1,http://a:2"]), json!(["b", "http://***@b:1"]));
+    for (line, prefix, expected) in [
+        (fields, "peer", &a),
+        (fields, "remote-peer", &b),
+        (texts, "member", &b),
+        (texts, "member-2", &a),
+        (address, "address", &a),
+        (nobody, "peer", &json!([null, null])),
+    ] {
+        let found = json!([line[format!("{prefix}-name")], line[format!("{prefix}-urls")]]);
+        assert_eq!(&found, expected, "{prefix}: {line}");
+    }
+    assert!(!text.contains("SECRET") && !text.contains("member-3"), "{text}");
 }
 
 fn names(dir: &Path) -> Vec<String> {

@@ -5,6 +5,7 @@
 mod check;
 mod discovery;
 mod files;
+mod warnings;
 
 use crate::support::process::wait;
 use crate::support::until;

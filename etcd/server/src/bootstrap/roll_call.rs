@@ -1,0 +1,118 @@
+//! Asks another member for its cluster, and says why an answer is missing or of no use.
+
+use crate::peer::PeerClient;
+use hyper::header::HeaderName;
+use raftwire::ClusterId;
+use raftwire::transport::PeerUrl;
+use raftwire_consensus::Founder;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The header with the id of the cluster.
+pub(super) const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
+/// How many addresses of a cluster a message lists.
+const SHOWN_URLS_MAX: usize = 16;
+
+/// A cluster, as one of its members tells it.
+pub(super) struct Answer {
+    pub(super) cluster: ClusterId,
+    pub(super) members: Vec<ListedMember>,
+}
+
+/// A member, as the others tell it.
+#[derive(Deserialize)]
+pub(super) struct ListedMember {
+    pub(super) id: u64,
+    #[serde(default)]
+    pub(super) name: String,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Option<Vec<String>>,
+    #[serde(rename = "clientURLs", default)]
+    client_urls: Vec<String>,
+    #[serde(rename = "isLearner", default)]
+    pub(super) is_learner: bool,
+}
+
+impl ListedMember {
+    /// A member publishes its addresses before it serves clients.
+    pub(super) fn has_started(&self) -> bool {
+        !self.client_urls.is_empty()
+    }
+
+    pub(super) fn urls(&self) -> Vec<PeerUrl> {
+        self.peer_urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
+    }
+}
+
+impl Answer {
+    /// Returns the addresses of all members, for a message.
+    pub(super) fn shown_urls(&self) -> String {
+        shown(self.members.iter().flat_map(ListedMember::urls))
+    }
+
+    /// Says which flag gives this cluster other ids than the `founders` have, and what to write.
+    ///
+    /// `token` tells the token of this member, and the setting that has it.
+    pub(super) fn difference(&self, founders: &[Founder], token: &str) -> String {
+        let own: BTreeSet<_> = founders.iter().flat_map(|it| it.urls.clone()).collect();
+        let other: BTreeSet<_> = self.members.iter().flat_map(ListedMember::urls).collect();
+        let cause = if own == other {
+            format!(
+                "it has the same members, but another token. Here {token}. Give all founders the same one"
+            )
+        } else {
+            format!(
+                "it has the members {}, and this member has {}. Give all founders the same \
+                --initial-cluster",
+                shown(other),
+                shown(own)
+            )
+        };
+        match self.members.iter().any(ListedMember::has_started) {
+            true => format!(
+                "{cause}. If this member was added to that cluster, write --initial-cluster-state existing"
+            ),
+            false => cause,
+        }
+    }
+}
+
+/// Joins addresses with commas.
+pub(super) fn shown(urls: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut urls = urls.into_iter().map(|url| format!("{:.300}", url.to_string()));
+    let text = urls.by_ref().take(SHOWN_URLS_MAX).collect::<Vec<_>>().join(",");
+    if urls.next().is_some() { text + ",..." } else { text }
+}
+
+/// Returns the first answer from the addresses of a member, or else each address with its error.
+pub(super) async fn ask(
+    urls: &[PeerUrl],
+    client: &PeerClient,
+    time_max: Duration,
+) -> Result<Answer, String> {
+    let mut errors = Vec::new();
+    for url in urls {
+        match timeout(time_max, ask_at(url, client)).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => errors.push(format!("{url}: {error}")),
+            Err(_) => errors.push(format!("{url}: no answer within {time_max:?}")),
+        }
+    }
+    Err(errors.join("; "))
+}
+
+async fn ask_at(url: &PeerUrl, client: &PeerClient) -> Result<Answer, String> {
+    let response = client.get(url, "/members").await.map_err(|error| error.to_string())?;
+    let answer = || {
+        let cluster = response.headers().get(CLUSTER_ID)?.to_str().ok()?.parse().ok()?;
+        Some(Answer { cluster, members: serde_json::from_slice(response.body()).ok()? })
+    };
+    answer().ok_or_else(|| {
+        let status = response.status();
+        format!(
+            "it answers {status}, and lists no members. Check that this is its port for members"
+        )
+    })
+}
