@@ -47,8 +47,8 @@ fn normal(text: &str) -> String {
     let text = text.trim();
     let Some((scheme, rest)) = text.split_once(':') else { return text.to_owned() };
     let scheme = scheme.to_ascii_lowercase();
-    let rest = rest.strip_suffix('#').filter(|it| !it.contains('#')).unwrap_or(rest);
-    let rest = if scheme.starts_with("http") { rest.trim_end_matches('/') } else { rest };
+    let is_surplus = |it: char| matches!(it, '/' | '#') || it.is_whitespace();
+    let rest = if scheme.starts_with("http") { rest.trim_end_matches(is_surplus) } else { rest };
     match rest.strip_prefix("//").and_then(|rest| rest.rsplit_once('@')) {
         Some((user, host)) if !user.contains(['/', '?', '#', ' ']) => {
             let parts: Vec<_> = user.splitn(2, ':').map(escaped).collect();

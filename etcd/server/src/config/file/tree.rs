@@ -16,6 +16,8 @@ const LEVELS_MAX: usize = 10;
 const KEY_BYTES_MAX: usize = 100;
 /// What a value counts beside its text. Those copies take up to this much.
 const NODE_BYTES: usize = LEVELS_MAX * KEY_BYTES_MAX;
+/// How many keys and values a file may have. etcd has about 130 settings.
+const NODES_MAX: usize = 20_000;
 /// How much all aliases may stand for. A few lines of them can stand for terabytes.
 const ALIAS_BYTES_MAX: usize = 4 << 20;
 
@@ -65,6 +67,7 @@ struct Builder {
     open: Vec<Open>,
     anchors: HashMap<usize, Rc<Node>>,
     alias_bytes: usize,
+    nodes: usize,
 }
 
 /// Returns the documents. Each is a mapping, or null.
@@ -81,6 +84,9 @@ const NO_PAIR: &str = "is not of the form `key: value`. A plain space follows th
 
 impl Builder {
     fn take(&mut self, event: Event<'_>, line: usize) -> Result<(), String> {
+        if self.nodes > NODES_MAX {
+            return Err(format!("is beyond the limit of {NODES_MAX} keys and values"));
+        }
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let is_plain = style == ScalarStyle::Plain && tag.is_none();
@@ -142,6 +148,7 @@ impl Builder {
             Value::Mapping(pairs) => pairs.iter().map(|it| &it.node).fold((NODE_BYTES, 1), add),
         };
         let node = Rc::new(Node { value, is_aliased: Cell::new(false), bytes, levels });
+        self.nodes += 1;
         // The parser counts the anchors from 1.
         if anchor > 0 {
             self.anchors.insert(anchor, node.clone());

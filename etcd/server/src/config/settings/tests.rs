@@ -418,6 +418,7 @@ fn an_error_in_a_file_names_its_line() {
         ("socket-options:\n  trusted-ca-file: a", "looks like a key for TLS"),
         ("data-dir: [a, b]", "needs one value"),
         ("name: &a:b c", "line 1 has an invalid anchor"),
+        (&format!("a: [{}]", "b,".repeat(30_000)), "limit of 20000 keys and values"),
         ("a: &a [*a]", "line 1 has an alias inside of its anchor"),
         ("client-transports-security: &a {auto-tls: true}\nb: *a", "looks like a key for TLS"),
         ("name: a\u{2028}b", "line 1 has a line separator"),
