@@ -8,8 +8,9 @@ use hyper_util::rt::TokioIo;
 use raftwire::tls::Tls;
 use raftwire::transport::{BoxSocket, Dial, PeerUrl, SocketOptions, TcpDial};
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
@@ -26,14 +27,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 type Connection = SendRequest<Full<Bytes>>;
 
 /// An HTTP client that keeps its connections open.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PeerClient {
     dial: TcpDial,
     /// How long a TLS handshake may take, after the connection is made.
     handshake_time: Duration,
     /// The last error of TLS that was logged.
-    logged: Mutex<String>,
-    idle: Mutex<Vec<(PeerUrl, Connection)>>,
+    logged: Arc<Mutex<String>>,
+    idle: Arc<Mutex<Vec<(PeerUrl, Connection)>>>,
 }
 
 impl PeerClient {
@@ -43,7 +44,7 @@ impl PeerClient {
         let handshake_time =
             tls.as_ref().map_or(Duration::ZERO, |it| it.config().handshake_timeout);
         let dial = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls);
-        Self { dial, handshake_time, logged: Mutex::default(), idle: Mutex::default() }
+        Self { dial, handshake_time, logged: Arc::default(), idle: Arc::default() }
     }
 
     /// Returns the first response from one of the addresses of a member.
@@ -110,7 +111,21 @@ impl PeerClient {
         Err(error)
     }
 
+    /// Opens a connection. If the caller gives up during a slow handshake, its next attempt finds the connection idle.
     async fn connect(&self, url: &PeerUrl) -> io::Result<Connection> {
+        if !url.is_tls() {
+            return self.connect_now(url).await;
+        }
+        let (this, url, (sender, receiver)) = (self.clone(), url.clone(), oneshot::channel());
+        tokio::spawn(async move {
+            if let Err(Ok(connection)) = sender.send(this.connect_now(&url).await) {
+                this.idle().push((url, connection));
+            }
+        });
+        receiver.await.map_err(io::Error::other)?
+    }
+
+    async fn connect_now(&self, url: &PeerUrl) -> io::Result<Connection> {
         let socket = TokioIo::new(self.open_socket(url).await?);
         let (connection, task) = http1::handshake(socket).await.map_err(with_cause)?;
         tokio::spawn(task);
@@ -140,5 +155,35 @@ fn with_cause(error: hyper::Error) -> io::Error {
     match std::error::Error::source(&error) {
         Some(cause) => io::Error::other(format!("{error}: {cause}")),
         None => io::Error::other(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftwire_testkit::authority::Authority;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tokio::time::sleep;
+
+    #[tokio::test]
+    async fn a_caller_that_repeats_short_attempts_gets_through_a_slow_handshake() {
+        let authority = Authority::new();
+        let (tls, listener) = (authority.member(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let urls = [format!("https://{}", listener.local_addr().unwrap()).parse().unwrap()];
+        let client = PeerClient::new(Some(tls.clone()));
+        // Only the first connection gets a handshake.
+        tokio::spawn(async move {
+            let (socket, _) = listener.accept().await.unwrap();
+            sleep(CONNECT_TIME_MAX + Duration::from_millis(100)).await;
+            let mut socket = tls.accept(socket, None).await.unwrap();
+            socket.read_u8().await.unwrap();
+            socket.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+            std::future::pending::<()>().await;
+        });
+        let request = Request::new(Bytes::new());
+        let _ = timeout(Duration::from_secs(1), client.ask_any(&urls, &request)).await;
+        raftwire_testkit::servers::until(|| client.idle().first().map(drop)).await;
+        assert_eq!(client.ask_any(&urls, &request).await.unwrap().status(), 204);
     }
 }
