@@ -103,7 +103,12 @@ impl Cluster {
 }
 
 fn parse_urls(urls: &[String]) -> Result<Vec<PeerUrl>, Error> {
-    let parsed = urls.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>();
+    // As in etcd, the spaces around a URL and the case of its scheme mean nothing.
+    let parse = |url: &String| {
+        let (scheme, rest) = url.trim().split_once(':').unwrap_or_default();
+        format!("{}:{rest}", scheme.to_ascii_lowercase()).parse()
+    };
+    let parsed = urls.iter().map(parse).collect::<Result<Vec<_>, _>>();
     let mut urls = parsed.ok().filter(|urls| !urls.is_empty()).ok_or(Error::InvalidUrls)?;
     // etcd lists them in this order.
     urls.sort();

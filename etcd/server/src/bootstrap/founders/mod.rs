@@ -32,16 +32,8 @@ pub(super) enum FoundersError {
         --discovery-endpoints and --discovery-srv"
     )]
     Several(String),
-    #[error(
-        "{cluster} has no member {name}, which is the value of {origin}. Its members are {names}. Set \
-        --name to one of them, or add {wanted} to the list"
-    )]
-    NoName { cluster: String, name: String, origin: String, names: String, wanted: String },
-    #[error(
-        "{cluster} has no member {name} with the addresses of {origin}. It lists {listed} for that \
-        name, and the member advertises {advertised}. Write the same URLs in both"
-    )]
-    OtherUrls { cluster: String, name: String, origin: String, listed: String, advertised: String },
+    #[error("{origin} has no member {name}{why}")]
+    NotListed { origin: String, name: String, why: String },
     #[error(
         "two founders have the address {url}: {names}. List each address once, and give each member \
         its own host or port"
@@ -172,16 +164,24 @@ impl Founders {
     }
 
     fn not_listed(&self, config: &Config) -> FoundersError {
-        let (name, advertised) = (shown(&config.name), &config.initial_advertise_peer_urls);
-        let cluster = config.origin("initial-cluster");
-        if self.own.is_empty() {
+        let advertised = &config.initial_advertise_peer_urls;
+        let why = if self.own.is_empty() {
             let names = self.names.iter().map(|name| shown(name)).collect::<Vec<_>>().join(", ");
             let wanted = advertised.iter().map(|url| format!("{}={url}", config.name));
             let (origin, wanted) = (config.origin("name"), shown(&roll_call::shown(wanted)));
-            return FoundersError::NoName { cluster, name, origin, names, wanted };
-        }
-        let (listed, advertised) = (roll_call::shown(&self.own), roll_call::shown(advertised));
-        let origin = config.origin("initial-advertise-peer-urls");
-        FoundersError::OtherUrls { cluster, name, origin, listed, advertised }
+            format!(
+                ", which is the value of {origin}. Its members are {names}. Set --name to one of \
+                them, or add {wanted} to the list"
+            )
+        } else {
+            let (listed, advertised) = (roll_call::shown(&self.own), roll_call::shown(advertised));
+            let origin = config.origin("initial-advertise-peer-urls");
+            format!(
+                " with the addresses of {origin}. It lists {listed} for that name, and the member \
+                advertises {advertised}. Write the same URLs in both"
+            )
+        };
+        let (origin, name) = (config.origin("initial-cluster"), shown(&config.name));
+        FoundersError::NotListed { origin, name, why }
     }
 }

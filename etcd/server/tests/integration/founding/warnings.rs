@@ -1,7 +1,9 @@
 //! What a member says and publishes at its start.
 
 use super::{Host, Running};
+use crate::support::site::call;
 use crate::support::until;
+use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse};
 use raftwire_etcd::program::member_id;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -105,6 +107,7 @@ fn a_member_that_is_not_in_the_list_says_what_to_write() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a warning is right after a real time")]
 fn three_equal_members_start_without_a_warning() {
     let (hosts, begin) = (NAMES.map(|_| Host::new()), Instant::now());
     let start = |at| founder(&hosts, at, &["--heartbeat-interval=100", "--election-timeout=1000"]);
@@ -129,6 +132,11 @@ fn urls_are_published_and_hashed_in_the_form_of_etcd() {
     assert_eq!(member.client_urls, ["http://B:1", "http://b:1"]);
     assert_eq!(member.peer_urls, urls);
     assert_eq!(member.id, member_id(&urls.map(|url| url.parse().unwrap()), "etcd-cluster").0);
+    let learner = Host::new();
+    let peer_urls = vec![format!(" {} ", learner.url().to_uppercase())];
+    let add = MemberAddRequest { peer_urls, is_learner: true };
+    let added: MemberAddResponse = call(&host.client(), "Cluster/MemberAdd", add).unwrap();
+    assert_eq!(added.member.unwrap().peer_urls, [learner.url()]);
 }
 
 #[test]
