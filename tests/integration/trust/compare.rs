@@ -58,14 +58,13 @@ impl Drop for Etcd {
     }
 }
 
-/// Returns whether a refusal of ours belongs to this kind.
-fn explains(kind: &str, reason: &str) -> bool {
+/// Returns whether a refusal of ours belongs to this kind. `is_by_list` says that the list has caused it.
+fn explains(kind: &str, reason: &str, is_by_list: bool) -> bool {
     let signs: &[_] = match kind {
         stricter::KEY => &["no valid key"],
         stricter::ODD_NAME => &["name constraints"],
         stricter::POLICY => &["policy"],
-        stricter::UNSENT => &["is in the list"],
-        stricter::SERVER => &["Revoked", "revoked"],
+        stricter::UNSENT | stricter::SERVER => return is_by_list,
         // The last two happen if the malformed certificate is in the CA file.
         _ => &["of the chain", "cannot use", "no valid cert", "UnknownIssuer", "BadSignature"],
     };
@@ -85,11 +84,17 @@ async fn accepts_no_chain_that_etcd_refuses() {
     for seed in first..first + count {
         let rng = fastrand::Rng::with_seed(seed);
         let mut dice = Dice { rng, story: Vec::new(), stricter: Vec::new() };
-        let (case, is_old) = random::case(&mut dice);
+        let (mut case, is_old) = random::case(&mut dice);
         let (theirs, is_unreadable) = if is_old { &mut old } else { &mut new }.verdict(&case);
         let ours = case.verdict().await;
         let reason = ours.as_ref().err().map_or("", String::as_str);
-        let kind = dice.stricter.iter().find(|kind| explains(kind, reason));
+        let is_by_list = theirs.is_ok()
+            && ours.is_err()
+            && case.list.take().is_some()
+            && case.verdict().await.is_ok();
+        // With another reason beside the list, the text of the refusal has to tell.
+        let is_by_list = is_by_list || reason.to_lowercase().contains("revoked");
+        let kind = dice.stricter.iter().find(|kind| explains(kind, reason, is_by_list));
         let outcome = match (&theirs, &ours, kind) {
             _ if is_unreadable && reason.contains("is damaged") => "neither starts".to_owned(),
             (Ok(theirs), Ok(ours), _) if theirs == ours => format!("both accept a {:?}", case.role),
