@@ -190,3 +190,28 @@ async fn secure(
     let remote = Remote { address, is_tls: true, common_name: common_name(&socket) };
     Ok((Box::new(socket), remote))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftwire_testkit::authority::Authority;
+    use tokio::io::duplex;
+    use tokio::time::sleep;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_handshake_has_10_s_and_a_port_with_optional_tls_waits_for_its_begin() {
+        let (authority, places) = (Authority::new(), Places::new(1));
+        let tls = authority.member();
+        for (pause_s, is_optional, is_accepted) in
+            [(9, false, true), (11, false, false), (100_000, true, true)]
+        {
+            let (near, far) = duplex(64 << 10);
+            let client = async {
+                sleep(Duration::from_secs(pause_s)).await;
+                tls.connect(near, "127.0.0.1").await
+            };
+            let server = secure(Box::new(far), None, Some(tls.clone()), is_optional, &places);
+            assert_eq!(tokio::join!(client, server).1.is_ok(), is_accepted, "{pause_s}");
+        }
+    }
+}

@@ -3,12 +3,18 @@
 use super::start_site;
 use crate::gateway::raw::Raw;
 use crate::gateway::web::{Web, soon};
+use crate::support::until;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use raftwire_testkit::authority::Authority;
+use std::io::Write;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 
 /// This is less than the time after which a client counts as stalled.
@@ -90,4 +96,56 @@ fn a_body_that_is_announced_as_huge_gets_its_answer_at_once() {
         let mut raw = Raw::connect(&site.client_address, None).await;
         assert_eq!(raw.send("POST /v3/kv/put", &" ".repeat(long)).await.status(), 429);
     });
+}
+
+#[test]
+fn a_handshake_may_be_slow_and_a_probe_causes_no_warning() {
+    let authority = Authority::new();
+    let tls = authority.member();
+    let site = start_site(|site| {
+        let (clients, peers) = (&site.client_address, &site.peer_address);
+        site.flags.extend([
+            format!("--listen-client-urls=https://{clients},http://{clients}"),
+            format!("--listen-peer-urls=https://{peers}"),
+            format!("--initial-advertise-peer-urls=https://{peers}"),
+            format!("--initial-cluster=a=https://{peers}"),
+        ]);
+        for (flag, file) in
+            [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")]
+        {
+            let path = authority.path(file);
+            site.flags.extend(
+                ["", "peer-"].map(|side| format!("--{side}{flag}-file={}", path.display())),
+            );
+        }
+    });
+    let addresses = [&site.client_address, &site.peer_address];
+    // A probe closes or resets the connection. A client of gRPC may also leave in the middle of its hello.
+    for (address, hello) in addresses.iter().flat_map(|it| [(it, &[][..]), (it, &[22, 3, 1])]) {
+        for linger in [None, Some(Duration::ZERO)] {
+            let mut socket = std::net::TcpStream::connect(address).unwrap();
+            socket.write_all(hello).unwrap();
+            socket2::SockRef::from(&socket).set_linger(linger).unwrap();
+        }
+    }
+    soon(join_all(addresses.map(async |address| {
+        // The first byte passes at once, so that the time of the member runs.
+        let (mut socket, (near, mut far)) =
+            (TcpStream::connect(address).await.unwrap(), tokio::io::duplex(64 << 10));
+        tokio::spawn(async move {
+            socket.write_u8(far.read_u8().await?).await?;
+            sleep(Duration::from_millis(5500)).await;
+            tokio::io::copy_bidirectional(&mut socket, &mut far).await
+        });
+        let secured = tls.connect(near, "127.0.0.1").await.unwrap();
+        Raw(BufReader::new(Box::new(secured))).ask("GET /version", "").await
+    })));
+    assert!(!site.log().contains("rejected connection"));
+
+    for (address, endpoint) in addresses.iter().zip(["client", "peer"]) {
+        let mut socket = std::net::TcpStream::connect(address).unwrap();
+        socket.write_all(&[22, 3, 1, 0, 4, 99, 0, 0, 0]).unwrap();
+        let warning = format!("rejected connection on {endpoint} endpoint");
+        until("an invalid hello causes a warning", || site.log().find(&warning));
+    }
 }
