@@ -37,17 +37,18 @@ impl Store {
         Ok(())
     }
 
-    /// Fills `pages` with `read`, and checks those that are in use. The caller must hold a snapshot.
+    /// Fills `pages` with `read`, and checks those that are in use.
     ///
     /// The writer may fill a free page meanwhile, or cut it off. So a checksum counts only if it is the
-    /// same before and after the read, and a difference only if a second read has one too.
+    /// same before and after the read, and a difference only if a second read has one too. No page
+    /// becomes free during that read, because a page could get its old bytes again.
     pub(crate) fn read_checked(
         &self,
         first: u64,
         pages: &mut [u8],
         read: impl Fn(&mut [u8], u64) -> io::Result<usize>,
     ) -> Result<(), Error> {
-        let (count, mut is_repeated) = (pages.len() / self.page_bytes, false);
+        let (count, mut no_reuse) = (pages.len() / self.page_bytes, None);
         loop {
             let before = self.sums.get(first, count);
             let end = read(pages, first * self.page_bytes as u64)?;
@@ -58,10 +59,10 @@ impl Store {
                 .position(|((sum, after), it)| sum != UNKNOWN && sum == after && sum != sum_of(it));
             match changed {
                 None => return Ok(()),
-                Some(at) if is_repeated => {
+                Some(at) if no_reuse.is_some() => {
                     return Err(self.sums.report(first + at as u64, CHANGED));
                 }
-                Some(_) => is_repeated = true,
+                Some(_) => no_reuse = Some(self.reusing.read()),
             }
         }
     }

@@ -5,19 +5,19 @@ use crate::checked::CONDEMNED;
 use crate::edit::{BUFFER_BYTES, Editor};
 use crate::file::open_file;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
+use crate::old_states::{OldStates, page_sum};
 use crate::page::{self, Content, HEADER_BYTES, Page, u64_at};
 use crate::scan::{self, Depth, scan};
 use crate::shrink::Sweep;
 use crate::snapshot::Version;
-use crate::space::{Run, Space};
+use crate::space::Space;
 use crate::store::{OnMiss, Store};
 use crate::sums::sum_of;
 use crate::tree::{BUCKET_BYTES, Tree, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
-use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 /// bbolt's limits.
 const KEY_BYTES_MAX: usize = 32768;
@@ -77,8 +77,7 @@ pub struct Database {
 struct Writer {
     /// The pages that the last commit, older snapshots or the file's end use.
     space: Space,
-    /// Old states, each with the pages that no later state uses.
-    old: VecDeque<(Weak<Version>, Vec<Run>)>,
+    old: OldStates,
     /// The length of the file.
     file_bytes: u64,
     sweep: Sweep,
@@ -149,11 +148,14 @@ impl Database {
         let scan = scan(&store, &meta, depth)?;
         let free_list_pages = scan.free_list.map_or(0, |(_, count)| count);
         let used_pages = scan.space.used() - u64::from(free_list_pages);
-        let current = Arc::new(Version { store: store.clone(), meta });
-        let old = scan.free_list.map(|pages| (Arc::downgrade(&current), vec![pages]));
+        let current = Version::new(store.clone(), meta);
+        let mut old = OldStates::default();
+        if let Some(pages) = scan.free_list {
+            old.push(&current, Vec::new(), vec![pages]);
+        }
         let writer = Writer {
             space: scan.space,
-            old: old.into_iter().collect(),
+            old,
             file_bytes,
             sweep: Sweep::default(),
             buffer: Vec::new(),
@@ -171,7 +173,7 @@ impl Database {
 
     /// Returns a view of the last commit. It never changes.
     ///
-    /// This is cheap. The file cannot reuse the pages of a snapshot that still exists.
+    /// This is cheap. The file cannot reuse the pages of a snapshot that still exists, but it reuses all others.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         Snapshot { version: self.current().clone() }
@@ -243,9 +245,8 @@ impl Database {
 
         let used_pages = self.used_pages.load(Ordering::Relaxed) + page_sum(&written);
         self.used_pages.store(used_pages.saturating_sub(page_sum(&freed)), Ordering::Relaxed);
-        writer.old.push_back((Arc::downgrade(&before), freed));
-        let version = Version { store: self.store.clone(), meta };
-        *self.current() = Arc::new(version);
+        writer.old.push(&before, written, freed);
+        *self.current() = Version::new(self.store.clone(), meta);
         writer.cut_file(&self.store, page_count);
         Ok(())
     }
@@ -261,8 +262,7 @@ impl Database {
     pub fn verify(&self) -> Result<bool, Error> {
         let mut writer = self.writer()?;
         let meta = Meta { seal: writer.seal, ..self.current().meta };
-        let old = writer.old.iter().flat_map(|(_, pages)| pages);
-        writer.seal = self.store.check_seal(&meta, &writer.space, old)?;
+        writer.seal = self.store.check_seal(&meta, &writer.space, writer.old.held())?;
         Ok(meta.seal != Seal::None)
     }
 
@@ -335,18 +335,21 @@ impl Database {
 impl Writer {
     /// Frees the pages that only dropped snapshots have used.
     fn reuse_old_pages(&mut self, store: &Store) -> Result<(), Error> {
-        while self.old.front().is_some_and(|(version, _)| version.strong_count() == 0) {
-            for (page, count) in self.old.pop_front().into_iter().flat_map(|(_, pages)| pages) {
-                store.release((page, count));
-                if !self.space.release(page, count) {
-                    self.has_failed = true;
-                    return Err(Error::InvalidPage { page, problem: "freed twice" });
-                }
+        // The next commit frees them if a reader is checking a page now.
+        let _reusing = match store.reusing.try_write() {
+            Err(TryLockError::WouldBlock) => return Ok(()),
+            locked => locked,
+        };
+        let mut freed_twice = None;
+        self.old.free_unused(|(page, count)| {
+            store.release((page, count));
+            if !self.space.release(page, count) {
+                freed_twice.get_or_insert(page);
             }
-        }
-        // Whatever a thread did before it dropped a snapshot has happened before the next writes.
-        fence(Ordering::Acquire);
-        Ok(())
+        });
+        let Some(page) = freed_twice else { return Ok(()) };
+        self.has_failed = true;
+        Err(Error::InvalidPage { page, problem: "freed twice" })
     }
 
     /// Cuts off free pages at the end of the file.
@@ -410,10 +413,6 @@ fn change_buckets(
         roots.push(Change { key: name, action });
     }
     editor.change_tree(buckets, roots)
-}
-
-fn page_sum(runs: &[Run]) -> u64 {
-    runs.iter().map(|(_, count)| u64::from(*count)).sum()
 }
 
 /// Writes a meta page, and waits for the disk.

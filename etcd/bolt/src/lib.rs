@@ -49,7 +49,7 @@
 //!
 //! A commit never changes a page that is in use. It writes the changed leaves and all branches
 //! above them to free pages, waits for the disk, writes the older meta page, and waits again. The
-//! replaced pages are free when no snapshot needs them.
+//! replaced pages are free when no snapshot needs them. So a snapshot holds at most its own size.
 //!
 //! bbolt 1.3 to 1.5 read and continue these files, with any page size. The list of free pages is
 //! not stored, as in etcd's files. Buckets inside buckets can be read, and commits keep them, but
@@ -66,6 +66,7 @@ mod error;
 mod file;
 mod lengths;
 mod meta;
+mod old_states;
 mod page;
 mod scan;
 mod shrink;
@@ -81,4 +82,6 @@ pub use database::{Database, Options};
 pub use error::Error;
 pub use file::{File, open_file};
 pub use snapshot::{Bucket, Lookup, Range, Snapshot};
+#[doc(hidden)]
+pub use whole::FileCopy;
 pub use whole::SnapshotReader;

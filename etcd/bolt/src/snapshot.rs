@@ -10,12 +10,21 @@ use crate::tree::{Cursor, Tree, open_bucket};
 use bytes::Bytes;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The state after a commit. The writer does not reuse its pages before it is dropped.
 #[derive(Debug)]
 pub(crate) struct Version {
     pub(crate) store: Arc<Store>,
     pub(crate) meta: Meta,
+    /// The pages that this state uses, and no later one that still exists. Each commit updates the count.
+    pub(crate) held_pages: AtomicU64,
+}
+
+impl Version {
+    pub(crate) fn new(store: Arc<Store>, meta: Meta) -> Arc<Self> {
+        Arc::new(Self { store, meta, held_pages: AtomicU64::new(0) })
+    }
 }
 
 /// The state of a database after one commit. Clones are cheap.
@@ -60,6 +69,36 @@ impl Snapshot {
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.version.meta.seal != crate::meta::Seal::None
+    }
+
+    /// Returns the size that the file had after this commit, in bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.version.meta.page_count * self.version.store.page_bytes as u64
+    }
+
+    /// Returns how many bytes the last commit could not reuse, because they belong to this state.
+    ///
+    /// A page that several old states use counts only for the newest of them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held_bytes(&self) -> u64 {
+        self.version.held_pages.load(Ordering::Relaxed) * self.version.store.page_bytes as u64
+    }
+
+    /// Returns the number of the commit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn commit_number(&self) -> u64 {
+        self.version.meta.commit
+    }
+
+    /// Returns whether both snapshots are of the same open database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_same_file(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.version.store, &other.version.store)
     }
 
     /// Returns the bucket with the buckets of the top level.

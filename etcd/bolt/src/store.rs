@@ -7,7 +7,7 @@ use crate::sums::{Sums, UNKNOWN};
 use crate::{Error, File};
 use bytes::Bytes;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::{fmt, io};
 
 /// The file and its cache.
@@ -16,6 +16,8 @@ pub(crate) struct Store {
     pub(crate) page_bytes: usize,
     pub(crate) sums: Sums,
     pub(crate) lengths: Lengths,
+    /// The writer locks this to free pages. A reader locks it to check pages that its snapshot does not use.
+    pub(crate) reusing: RwLock<()>,
     /// Each page has one slot that it can be in. A page that is loaded replaces the page before it,
     /// but a leaf does not replace a branch, because each lookup reads several branches.
     slots: Vec<Mutex<Option<Page>>>,
@@ -54,6 +56,7 @@ impl Store {
             page_bytes,
             sums,
             lengths: Lengths::default(),
+            reusing: RwLock::default(),
             slots,
             old_nodes,
             has_cached_reads,

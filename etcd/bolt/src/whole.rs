@@ -4,7 +4,6 @@ use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
 use crate::snapshot::Version;
 use crate::{Error, Snapshot};
 use std::io::{self, Read};
-use std::sync::Arc;
 
 /// How much a [`SnapshotReader`] reads at a time. No page is larger.
 const PART_BYTES: usize = 64 << 10;
@@ -15,15 +14,7 @@ impl Snapshot {
     /// Commits go on while the reader exists, but the file cannot reuse the pages of this state.
     #[must_use]
     pub fn reader(&self) -> SnapshotReader {
-        let Version { store, meta, .. } = &*self.version;
-        let mut metas = vec![0; 2 * store.page_bytes];
-        // Both pages have the same state, as in the files that bbolt copies.
-        for commit in [meta.commit, meta.commit.saturating_sub(1)] {
-            let (bytes, page) = Meta { commit, free_list: NO_FREE_LIST, ..*meta }.write();
-            let start = if page == 0 { 0 } else { store.page_bytes };
-            metas[start..start + META_BYTES].copy_from_slice(&bytes);
-        }
-        SnapshotReader { version: self.version.clone(), part: metas, taken: 0, next_page: 2 }
+        SnapshotReader { snapshot: self.clone(), copy: FileCopy::new(self) }
     }
 
     /// Compares about `bytes` of the file with their checksums, from `offset` on. Returns the offset
@@ -56,38 +47,58 @@ impl Version {
 /// Reads a whole database file with the state of a [`Snapshot`].
 #[derive(Debug)]
 pub struct SnapshotReader {
-    version: Arc<Version>,
-    /// The pages before `next_page`, of which `taken` bytes were returned.
-    part: Vec<u8>,
-    taken: usize,
-    next_page: u64,
+    snapshot: Snapshot,
+    copy: FileCopy,
 }
 
 impl SnapshotReader {
     /// Returns the length of the file in bytes.
     #[must_use]
     pub fn length(&self) -> u64 {
-        self.version.meta.page_count * self.version.store.page_bytes as u64
-    }
-
-    fn read_part(&mut self) -> Result<(), Error> {
-        let store = &self.version.store;
-        let count = self.version.pages_from(self.next_page).min(PART_BYTES / store.page_bytes);
-        self.part.resize(count * store.page_bytes, 0);
-        // After an error, nothing of this part is returned.
-        self.taken = self.part.len();
-        let read = |pages: &mut [u8], offset| store.file.read_at(pages, offset);
-        store.read_checked(self.next_page, &mut self.part, read)?;
-        (self.taken, self.next_page) = (0, self.next_page + count as u64);
-        Ok(())
+        self.snapshot.size()
     }
 }
 
 impl Read for SnapshotReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let ready = match self.version.store.sums.damage() {
+        self.copy.read(&self.snapshot, buffer)
+    }
+}
+
+/// The position of a [`SnapshotReader`]. It holds no pages, so its owner can give up the snapshot between two reads.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct FileCopy {
+    /// The pages before `next_page`, of which `taken` bytes were returned.
+    part: Vec<u8>,
+    taken: usize,
+    next_page: u64,
+}
+
+impl FileCopy {
+    /// Begins a copy of the file with the state of `snapshot`.
+    #[must_use]
+    pub fn new(snapshot: &Snapshot) -> Self {
+        let Version { store, meta, .. } = &*snapshot.version;
+        let mut metas = vec![0; 2 * store.page_bytes];
+        // Both pages have the same state, as in the files that bbolt copies.
+        for commit in [meta.commit, meta.commit.saturating_sub(1)] {
+            let (bytes, page) = Meta { commit, free_list: NO_FREE_LIST, ..*meta }.write();
+            let start = if page == 0 { 0 } else { store.page_bytes };
+            metas[start..start + META_BYTES].copy_from_slice(&bytes);
+        }
+        Self { part: metas, taken: 0, next_page: 2 }
+    }
+
+    /// Reads the next bytes. `snapshot` must be the one that began the copy.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or `InvalidData` if the database is damaged.
+    pub fn read(&mut self, snapshot: &Snapshot, buffer: &mut [u8]) -> io::Result<usize> {
+        let ready = match snapshot.version.store.sums.damage() {
             Some(damage) => Err(damage),
-            None if self.taken == self.part.len() => self.read_part(),
+            None if self.taken == self.part.len() => self.read_part(&snapshot.version),
             None => Ok(()),
         };
         ready.map_err(|error| match error {
@@ -97,5 +108,17 @@ impl Read for SnapshotReader {
         let count = (&self.part[self.taken..]).read(buffer)?;
         self.taken += count;
         Ok(count)
+    }
+
+    fn read_part(&mut self, version: &Version) -> Result<(), Error> {
+        let store = &version.store;
+        let count = version.pages_from(self.next_page).min(PART_BYTES / store.page_bytes);
+        self.part.resize(count * store.page_bytes, 0);
+        // After an error, nothing of this part is returned.
+        self.taken = self.part.len();
+        let read = |pages: &mut [u8], offset| store.file.read_at(pages, offset);
+        store.read_checked(self.next_page, &mut self.part, read)?;
+        (self.taken, self.next_page) = (0, self.next_page + count as u64);
+        Ok(())
     }
 }

@@ -6,6 +6,7 @@ mod checksums;
 mod costs;
 mod crashes;
 mod equals_a_map;
+mod held_pages;
 mod interop;
 mod model;
 mod shrink;
