@@ -55,7 +55,7 @@ pub struct NodeConfig {
     /// How many entries are applied between two snapshots. The default is 10 000, as in etcd from
     /// 3.6 on.
     ///
-    /// A snapshot is also taken after 128 MiB of entries. A lower number makes restarts faster.
+    /// A snapshot is also taken after 128 MB of entries. A lower number makes restarts faster.
     pub snapshot_entries: u64,
     /// How many applied entries stay in memory for slow followers. The default is 5000, as in etcd.
     ///

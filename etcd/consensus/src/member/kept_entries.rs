@@ -9,6 +9,7 @@ use crate::config::CATCH_UP_ENTRIES;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire_raft::Role;
+use tracing::warn;
 
 /// This many bytes of entries stay in memory even if all members have them. A member that joins a young cluster then
 /// needs no snapshot.
@@ -35,15 +36,15 @@ impl<S: StateMachine> Member<S> {
             self.applied.index.saturating_sub(self.config.catch_up_entries).max(self.unneeded);
         let members = self.raft.members();
         // A follower that gets a snapshot needs the entries after it.
-        let matched = |id: &MemberId| {
-            let member = members.iter().find(|member| member.id == *id);
+        let matched = |id: MemberId| {
+            let member = members.iter().find(|member| member.id == id);
             member.map_or(u64::MAX, |member| member.matched)
         };
-        if let Some((sent, sent_to)) = self.sent_snapshots.current()
-            && (sent_to.is_empty() || sent_to.iter().map(matched).any(|matched| matched < sent))
-        {
-            index = index.min(sent);
-        }
+        let pending = self.sent_snapshots.pending().filter(|(to, sent)| matched(*to) < *sent);
+        index = pending
+            .map(|(_, sent)| sent)
+            .chain(self.sent_snapshots.offered())
+            .fold(index, u64::min);
         // Waiting for a slow follower is cheaper than sending it a snapshot.
         if self.raft.role() == Role::Leader {
             let active = members.iter().filter(|member| member.is_active && member.matched > 0);
@@ -51,7 +52,23 @@ impl<S: StateMachine> Member<S> {
         }
         // The limit in bytes holds even if a follower needs the entries.
         let index_min =
-            self.raft.log().index_within(self.config.catch_up_bytes).max(self.unreplayable);
-        self.raft.compact(index.max(index_min).min(self.applied.index));
+            self.raft.log().index_within(self.config.catch_up_bytes).min(self.applied.index);
+        if index_min > index && self.raft.role() == Role::Leader {
+            self.warn_of_slow_followers(index_min);
+        }
+        self.raft.compact(index.max(index_min).max(self.unreplayable).min(self.applied.index));
+    }
+
+    /// Names the followers whose next entry is still in memory, but is dropped with those up to `index`.
+    fn warn_of_slow_followers(&self, index: u64) {
+        let dropped = self.raft.log().first_index()..=index;
+        for follower in self.raft.members().iter().filter(|it| dropped.contains(&it.next)) {
+            warn!(
+                peer = %follower.id,
+                "peer-urls" = self.urls_of(follower.id),
+                "kept-bytes" = self.config.catch_up_bytes,
+                "dropped entries that a slow follower lacks; it will need a snapshot"
+            );
+        }
     }
 }

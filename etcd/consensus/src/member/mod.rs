@@ -18,6 +18,7 @@ mod snapshot_dir;
 mod status;
 #[cfg(test)]
 mod tests;
+mod transfers;
 mod turn;
 
 pub use error::{NodeError, ProposeError, ReadError};

@@ -8,12 +8,14 @@
 //!     ─▶ offer: keep the state of this moment
 //!     ─▶ job, only if the data is long: encode it
 //!     ─▶ raft sends the message, and the caller sends the state
+//!     ─▶ the transfer ends: drop the state, because it keeps resources of the state machine
 //! a leader sent a snapshot
 //!     ─▶ job: load the state, write the snapshot file ─▶ raft accepts the message
 //!     ─▶ install: write the record to the log, replace the state
 //! ```
 
 use super::job::{JobKind, LoadedState};
+use super::transfers::Transfers;
 use super::{Member, NodeError, PeerChange};
 use crate::membership::Members;
 use crate::state_machine::StateMachine;
@@ -26,8 +28,8 @@ use std::io;
 use std::sync::Arc;
 use tracing::info;
 
-/// How many ticks a sent snapshot stays in memory, with the entries after it. The follower needs
-/// these entries once it has installed the snapshot. With ticks of 100 ms this is 30 s, as in etcd.
+/// How many ticks the entries after a sent snapshot stay in memory. The follower needs them once it has installed the
+/// snapshot. A snapshot that was never sent stays as long. With ticks of 100 ms this is 30 s, as in etcd.
 const SENT_TICKS_MAX: u32 = 300;
 
 /// Decides when the next snapshot is due.
@@ -63,8 +65,7 @@ impl SnapshotSchedule {
 pub(super) struct SentSnapshots<T> {
     /// The snapshot that followers get now.
     current: Option<CurrentSnapshot<T>>,
-    /// The followers to which a snapshot is on its way.
-    receivers: Vec<MemberId>,
+    pub(super) transfers: Transfers,
     /// Whether a job encodes the data of the current snapshot. Raft does not have that snapshot yet.
     is_encoding: bool,
 }
@@ -72,21 +73,27 @@ pub(super) struct SentSnapshots<T> {
 struct CurrentSnapshot<T> {
     index: u64,
     state: Arc<T>,
-    /// The ticks since the snapshot was made, or since its last transfer ended.
+    /// The ticks since the snapshot was made.
     ticks: u32,
-    sent_to: Vec<MemberId>,
+    /// Whether a transfer of it has ended. Raft then no longer has it.
+    is_withdrawn: bool,
 }
 
 impl<T> Default for SentSnapshots<T> {
     fn default() -> Self {
-        Self { current: None, receivers: Vec::new(), is_encoding: false }
+        Self { current: None, transfers: Transfers::default(), is_encoding: false }
     }
 }
 
 impl<T> SentSnapshots<T> {
-    /// Returns the index of the current snapshot, and the followers that it was sent to.
-    pub(super) fn current(&self) -> Option<(u64, &[MemberId])> {
-        self.current.as_ref().map(|current| (current.index, &current.sent_to[..]))
+    /// Returns the index of the snapshot that followers get now.
+    pub(super) fn offered(&self) -> Option<u64> {
+        self.current.as_ref().filter(|current| !current.is_withdrawn).map(|current| current.index)
+    }
+
+    /// Returns the followers that get or install a snapshot, each with the index of that snapshot.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (MemberId, u64)> {
+        self.transfers.pending(SENT_TICKS_MAX)
     }
 }
 
@@ -117,7 +124,7 @@ impl<S: StateMachine> Member<S> {
             return None;
         }
         let state = Arc::new(self.machine.snapshot());
-        let current = CurrentSnapshot { index, state, ticks: 0, sent_to: Vec::new() };
+        let current = CurrentSnapshot { index, state, ticks: 0, is_withdrawn: false };
         let older = self.sent_snapshots.current.replace(current);
         self.drop_later(older.map(|older| older.state));
         let metadata = self.applied_metadata();
@@ -171,7 +178,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns to how many followers a snapshot is on its way.
     pub(crate) fn snapshot_receivers(&self) -> usize {
-        self.sent_snapshots.receivers.len()
+        self.sent_snapshots.transfers.sending().count()
     }
 
     fn applied_metadata(&self) -> SnapshotMetadata {
@@ -245,40 +252,31 @@ impl<S: StateMachine> Member<S> {
 
     pub(super) fn record_sent_snapshot(&mut self, message: &Message) {
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
-        info!(index, to = %message.to, "sending a snapshot");
-        let sent = &mut self.sent_snapshots;
-        sent.receivers.push(message.to);
-        if let Some(current) = &mut sent.current
-            && !current.sent_to.contains(&message.to)
-        {
-            current.sent_to.push(message.to);
-        }
+        self.begin_transfer(message.to, index);
     }
 
-    /// Tells the member whether `peer` has received the snapshot that was sent to it.
-    ///
-    /// Call it once for each `MsgSnap`. Until then, raft sends nothing else to the peer.
-    pub fn report_snapshot(&mut self, peer: MemberId, is_received: bool) {
-        if is_received {
-            info!(to = %peer, "sent database snapshot");
-        }
+    /// Stops offering the snapshot at `index`. The next attempt gets a new one, so no follower can keep a state alive.
+    pub(super) fn withdraw_snapshot(&mut self, index: u64) {
         let sent = &mut self.sent_snapshots;
-        sent.receivers.retain(|to| *to != peer);
-        if let Some(current) = &mut sent.current {
-            current.ticks = 0;
+        if let Some(current) = &mut sent.current
+            && current.index == index
+            && !sent.is_encoding
+        {
+            current.is_withdrawn = true;
+            self.raft.offer_snapshot(None);
         }
-        self.raft.report_snapshot(peer, is_received);
     }
 
     pub(super) fn tick_snapshots(&mut self) {
         self.snapshot_dir.tick(self.snapshot);
+        self.tick_transfers();
         let sent = &mut self.sent_snapshots;
         if let Some(current) = &mut sent.current
-            && sent.receivers.is_empty()
+            && sent.transfers.sending().all(|index| index != current.index)
             && !sent.is_encoding
         {
             current.ticks += 1;
-            if current.ticks > SENT_TICKS_MAX {
+            if current.is_withdrawn || current.ticks > SENT_TICKS_MAX {
                 let state = sent.current.take().map(|current| current.state);
                 self.drop_later(state);
                 self.raft.offer_snapshot(None);

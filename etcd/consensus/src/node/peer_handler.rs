@@ -49,7 +49,10 @@ impl<S: StateMachine> MessageHandler<Message> for PeerHandler<S> {
         if !may_come_from(snapshot, from) {
             return Err(io::Error::other("it is sent in the name of another member"));
         }
-        let state = self.mailbox.snapshot_dir.receive(database).map_err(io::Error::other)?;
+        let state = self.mailbox.snapshot_dir.receive(database).map_err(|error| {
+            warn!(parent: &self.span, peer = %from, %error, "cannot save the snapshot of a leader");
+            io::Error::other(error)
+        })?;
         self.mailbox.add_input(Input::Snapshot { message: snapshot.clone(), state });
         Ok(())
     }

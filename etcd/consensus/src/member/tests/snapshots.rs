@@ -7,6 +7,7 @@ use super::{
 use crate::member::NodeError;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
+use std::sync::Arc;
 
 #[test]
 fn a_written_snapshot_commits_no_entries_that_are_not_on_disk() {
@@ -316,6 +317,62 @@ fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
     leader.report_snapshot(MemberId(3), true);
     (0..400).for_each(|_| leader.tick());
     assert!(leader.sent_state(&sent).is_none());
+}
+
+/// Runs a cluster in which member 3 installs no snapshot. Returns the tick and the index of each one that it is sent.
+fn fail_snapshots(cluster: &mut Cluster, ticks: u64, is_received: bool) -> Vec<(u64, u64)> {
+    let mut attempts = Vec::new();
+    for tick in 0..ticks {
+        if tick % 10 == 0 {
+            cluster.members[0].propose([put(tick)]).unwrap();
+        }
+        cluster.members[0].tick();
+        let mut sent = cluster.settle_without(3);
+        while let Some(message) = sent.pop() {
+            let [leader, _, follower] = &mut cluster.members[..] else { panic!("three members") };
+            if let Some(snapshot) = &message.snapshot {
+                attempts.push((tick, snapshot.metadata.index));
+                let state = Arc::downgrade(&leader.sent_state(&message).unwrap());
+                leader.report_snapshot(MemberId(3), is_received);
+                leader.tick_snapshots();
+                sent.extend(cluster.settle_without(3));
+                assert_eq!(state.strong_count(), 0, "the leader keeps the state");
+                continue;
+            }
+            follower.receive(message).unwrap();
+            turns(follower).into_iter().for_each(|answer| leader.receive(answer).unwrap());
+            leader.offer_snapshot();
+            sent.extend(cluster.settle_without(3));
+        }
+    }
+    attempts
+}
+
+#[test]
+fn snapshots_that_do_not_help_are_new_ones_and_become_rare() {
+    // The follower cannot save the snapshot, or it saves the snapshot and cannot load it.
+    for is_received in [false, true] {
+        let mut cluster = cluster_with_member_3_far_behind();
+        let attempts = fail_snapshots(&mut cluster, 400, is_received);
+        assert!((8..15).contains(&attempts.len()), "{attempts:?}");
+        let &[.., before, last] = &attempts[..] else { panic!("{attempts:?}") };
+        assert!((99..110).contains(&(last.0 - before.0)) && last.1 > before.1, "{attempts:?}");
+        // The follower has room again.
+        for _ in 0..110 {
+            cluster.members[0].tick();
+            cluster.settle();
+            cluster.members[0].offer_snapshot();
+        }
+        assert_eq!(cluster.members[2].applied, cluster.members[0].applied);
+        // The next time, it does not wait.
+        for id in 0..30 {
+            cluster.members[0].propose([put(id)]).unwrap();
+            cluster.members[0].tick();
+            cluster.settle_without(3);
+        }
+        cluster.members[0].report_unreachable(MemberId(3));
+        assert!(fail_snapshots(&mut cluster, 15, is_received).len() >= 3);
+    }
 }
 
 #[test]
