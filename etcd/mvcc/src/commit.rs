@@ -1,11 +1,13 @@
 //! Writing changes to the file.
 
 use crate::error::Error;
+use crate::loans::{Borrower, Loan};
 use crate::lock::lock;
 use crate::state::Saved;
 use crate::store::{Shared, Store};
-use raftwire_bolt::Snapshot;
-use std::sync::{Arc, MutexGuard, OnceLock};
+use raftwire_bolt::{FileCopy, Snapshot};
+use std::io::{self, Read};
+use std::sync::{Arc, MutexGuard};
 use std::{mem, thread};
 
 /// A log entry that is being applied. It ends when this is dropped.
@@ -37,10 +39,13 @@ impl Drop for Entry<'_> {
 }
 
 /// The state after one log entry, to be sent to another member.
+///
+/// The file cannot reuse its pages. If several frozen states together hold more than twice the size of the largest
+/// one, and more than 64 MiB, the store gives up some of them.
 #[derive(Clone, Debug)]
 pub struct Frozen {
     store: Store,
-    snapshot: Arc<OnceLock<Snapshot>>,
+    loan: Arc<Loan>,
 }
 
 impl Store {
@@ -77,6 +82,7 @@ impl Store {
             let database = state.database.clone();
             let revision = changes.last_revision().max(state.saved.revision);
             drop(state);
+            let size_before = database.size();
             let committed = database.commit(changes.batch()).map_err(Error::from);
             let saved = committed.and_then(|()| Saved::new(&database, revision));
             state = self.shared.write();
@@ -85,14 +91,15 @@ impl Store {
                 return Ok(());
             }
             let saved = saved.inspect_err(|error| state.fail(error))?;
-            if let Some(frozen) = &changes.frozen {
-                // Nobody else sets it.
-                let _ = frozen.set(saved.snapshot.clone());
+            if let Some(loan) = changes.frozen.upgrade() {
+                self.shared.loans.begin(&loan, saved.snapshot.clone(), database.size_in_use());
             }
+            let current = saved.snapshot.clone();
             let old = (mem::replace(&mut state.saved, saved), state.saving.remove(0), changes);
             drop(state);
             // This releases the memory of the changes, which takes a while.
             drop(old);
+            self.shared.loans.limit(&current, size_before);
             state = self.shared.write();
         }
         Ok(())
@@ -100,13 +107,27 @@ impl Store {
 
     /// Keeps the current state for a snapshot. This is fast.
     pub fn freeze(&self) -> Frozen {
-        let snapshot = Arc::new(OnceLock::new());
+        let loan = Arc::new(Loan::default());
         let _applying = lock(&self.shared.applying);
         let mut state = self.shared.write();
-        state.unsaved.frozen = Some(snapshot.clone());
+        state.unsaved.frozen = Arc::downgrade(&loan);
         let unsaved = mem::take(&mut state.unsaved);
         state.saving.push(Arc::new(unsaved));
-        Frozen { store: self.clone(), snapshot }
+        Frozen { store: self.clone(), loan }
+    }
+
+    /// Lets the store give up frozen states before they make the file reach this size.
+    #[doc(hidden)]
+    pub fn set_quota(&self, quota_bytes: u64) {
+        self.shared.loans.set_quota(quota_bytes);
+    }
+
+    /// Returns the readers of frozen states that keep the file from reusing their pages.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn borrowers(&self) -> Vec<Borrower> {
+        let current = self.shared.read().saved.snapshot.clone();
+        self.shared.loans.borrowers(&current)
     }
 }
 
@@ -116,12 +137,52 @@ impl Frozen {
     ///
     /// # Errors
     ///
-    /// The database cannot be written, or a leader sent another one.
+    /// The database cannot be written, a leader sent another one, or the store has given up this state.
     pub fn snapshot(&self) -> Result<Snapshot, Error> {
-        if self.snapshot.get().is_none() {
+        if self.loan.snapshot().map_err(raftwire_bolt::Error::Io)?.is_none() {
             self.store.commit()?;
         }
-        self.snapshot.get().cloned().ok_or(Error::Replaced)
+        self.loan.snapshot().map_err(raftwire_bolt::Error::Io)?.ok_or(Error::Replaced)
+    }
+
+    /// Commits, and returns a reader of a file with this state, and the length of that file.
+    ///
+    /// Unlike a [snapshot](Self::snapshot), a slow reader cannot hold pages without a limit. It fails with the kind
+    /// `QuotaExceeded` once the store has given up the state. Warnings call the reader by `name`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`snapshot`](Self::snapshot).
+    #[doc(hidden)]
+    pub fn reader(&self, name: &str) -> Result<(Box<dyn Read + Send>, u64), Error> {
+        self.loan.set_name(name);
+        let snapshot = self.snapshot()?;
+        let (copy, left) = (FileCopy::new(&snapshot), snapshot.size());
+        let (store, loan) = (self.store.clone(), Some(self.loan.clone()));
+        Ok((Box::new(FrozenReader { store, loan, copy, left }), left))
+    }
+}
+
+/// Reads a file with a frozen state.
+struct FrozenReader {
+    store: Store,
+    /// `None` after the last byte, because the caller may need long to send the rest.
+    loan: Option<Arc<Loan>>,
+    copy: FileCopy,
+    left: u64,
+}
+
+impl Read for FrozenReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(loan) = &self.loan else { return Ok(0) };
+        let snapshot = loan.snapshot()?.ok_or_else(|| io::Error::other(Error::Replaced))?;
+        let count = self.copy.read(&snapshot, buffer)?;
+        self.store.shared.loans.record_use(loan);
+        self.left = self.left.saturating_sub(count as u64);
+        if self.left == 0 {
+            self.loan = None;
+        }
+        Ok(count)
     }
 }
 
@@ -133,7 +194,6 @@ mod tests {
     use crate::store::tests::empty_store;
     use raftwire_bolt::Database;
     use std::fs::File;
-    use std::io;
 
     #[test]
     fn a_frozen_state_has_no_later_changes() {

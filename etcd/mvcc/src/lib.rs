@@ -69,7 +69,8 @@
 // 2. The locks: store.
 // 3. Work on the state: load, read, settle, txn, txn_reads, write.
 // 4. What the main lock protects: state.
-// 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, unsaved.
+// 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, loans,
+//    unsaved.
 // 6. Plain data and helpers: check, error, key_range, lock, messages, raft_thread, record, revision, schema.
 
 #![forbid(unsafe_code)]
@@ -92,6 +93,7 @@ mod lease;
 mod lease_requests;
 mod lease_times;
 mod load;
+mod loans;
 mod lock;
 pub mod messages;
 mod quota;
@@ -119,6 +121,8 @@ pub use encoded_range::EncodedRange;
 pub use error::Error;
 pub use hashing::HashKv;
 pub use lease_requests::LeaseStatus;
+#[doc(hidden)]
+pub use loans::Borrower;
 pub use messages::KeyValue;
 pub use quota::LEASE_BYTES;
 #[doc(hidden)]

@@ -3,6 +3,7 @@
 use crate::error::{Error, unless_missed};
 use crate::hub::Hub;
 use crate::lease::LeaseClock;
+use crate::loans::Loans;
 use crate::lock::lock;
 use crate::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -77,6 +78,7 @@ pub(crate) struct Shared {
     /// How much work compactions may still do. See [`Store::allow_compacting`].
     pub(crate) allowance: AtomicUsize,
     pub(crate) options: Options,
+    pub(crate) loans: Loans,
 }
 
 /// The only writer. What it reads in a [`View`] stays true until it makes its changes, so that
@@ -207,6 +209,7 @@ impl Store {
             hub: Mutex::default(),
             clock: Mutex::default(),
             allowance: AtomicUsize::new(usize::MAX),
+            loans: Loans::default(),
             options,
         };
         Ok(Self { shared: Arc::new(shared) })

@@ -1,13 +1,14 @@
 //! Changes that are not in the file yet.
 
 use crate::deletions::Deletions;
+use crate::loans::Loan;
 use crate::record::Record;
 use crate::revision::{RECORD_KEY_BYTES_MAX, RecordKey, Revision};
 use crate::schema;
 use bytes::{Bytes, BytesMut};
-use raftwire_bolt::{Batch, Snapshot};
+use raftwire_bolt::Batch;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Weak};
 
 /// Changes that the next commit writes to the file. Reads see them at once.
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ pub(crate) struct Unsaved {
     /// The index and term of the last entry that was applied.
     applied: Option<(u64, u64)>,
     /// Gets the snapshot that contains these changes, and no later ones.
-    pub(crate) frozen: Option<Arc<OnceLock<Snapshot>>>,
+    pub(crate) frozen: Weak<Loan>,
     bytes: usize,
 }
 

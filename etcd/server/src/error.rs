@@ -120,6 +120,9 @@ errors! {
     LeaseExpired = Unavailable "etcdserver: lease expired and is being revoked";
     Replaced = Unavailable "etcdserver: the database was replaced; try again";
     NoRoom = ResourceExhausted "etcdserver: too many requests";
+    CopyEnded { cause: String } = ResourceExhausted "etcdserver: {cause}";
+    CopyStalled { reader: String } = FailedPrecondition
+        "etcdserver: the file cannot shrink, because {reader} has stalled; end that transfer, and defragment again";
 
     // etcd sends the code `Unknown` for these, and clients expect it.
     TooManyRequests = Unknown "etcdserver: too many requests";

@@ -41,6 +41,8 @@ pub(crate) struct Client {
     /// The last revision with an event for this client, and whether the queue was full then.
     revision: i64,
     was_full: bool,
+    /// Whether the client has asked for a response since the last call of `stalled_bytes`.
+    has_popped: bool,
     pub(crate) waker: Option<Waker>,
 }
 
@@ -217,6 +219,7 @@ impl Client {
     pub(crate) fn pop(&mut self, revision: i64) -> Option<Popped> {
         let mut changes: Vec<Change> = Vec::new();
         let mut bytes = 0;
+        self.has_popped = true;
         while let Some(item) = self.items.front() {
             match (item, changes.last()) {
                 (Item::Response(_), Some(_)) => break,
@@ -245,6 +248,25 @@ impl Client {
             self.items = VecDeque::new();
         }
         (!changes.is_empty()).then_some(Popped::Changes(changes))
+    }
+
+    /// Returns the size of the queue, or 0 if the client has asked for a response since the last call.
+    pub(crate) fn stalled_bytes(&mut self) -> usize {
+        if std::mem::take(&mut self.has_popped) { 0 } else { self.bytes }
+    }
+
+    /// Drops the events after the last response. Returns the first dropped revision of each watch.
+    ///
+    /// Events before a response stay, because it may tell the client that it has got them.
+    pub(crate) fn drop_events(&mut self) -> BTreeMap<i64, i64> {
+        let mut dropped = BTreeMap::new();
+        while let Some(item @ Item::Change(Change { watch, revision, .. })) = self.items.back() {
+            self.bytes -= item.bytes();
+            dropped.insert(*watch, *revision);
+            self.items.pop_back();
+        }
+        self.items.shrink_to_fit();
+        dropped
     }
 
     /// Removes a watch and its queued events.

@@ -129,7 +129,7 @@ impl WatchStream {
     }
 
     /// Changes the watches while no change of a key can become visible.
-    fn update(&self, update: impl FnOnce(&State, &mut Hub, &mut Client)) {
+    pub(super) fn update(&self, update: impl FnOnce(&State, &mut Hub, &mut Client)) {
         let waker = {
             let state = self.shared().read();
             let mut hub = self.shared().hub();

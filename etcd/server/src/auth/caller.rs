@@ -7,6 +7,7 @@ use crate::member::{Member, Share};
 use crate::state::User;
 use crate::state::auth::Access;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tokio::time::timeout;
 
@@ -59,6 +60,14 @@ impl Connection {
     pub(crate) fn new(member: &Member, common_name: Option<String>) -> Self {
         let (common_name, share) = (common_name.map(Arc::from), Arc::new(member.budgets.share()));
         Self { common_name, last_token: Mutex::default(), share }
+    }
+
+    /// Sets the address by which warnings name the client.
+    pub(crate) fn at(mut self, address: Option<SocketAddr>) -> Self {
+        if let Some(share) = Arc::get_mut(&mut self.share) {
+            share.set_address(address);
+        }
+        self
     }
 
     /// Returns the caller of a request on this connection. `token` is the value of its field `token` or

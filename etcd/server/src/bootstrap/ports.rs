@@ -228,6 +228,9 @@ impl Ports {
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
             transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
+            // A faulty leader must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.
+            transport.snapshot_limits.database_bytes_max =
+                service.quota_bytes.saturating_mul(4).max(32 << 30);
         })
     }
 

@@ -128,7 +128,7 @@ impl Clients {
         }
         let user = http.remote.common_name.clone().filter(|_| self.site.certificates_name_users);
         let dispatcher = self.site.dispatcher.clone();
-        let connection = Connection::new(&dispatcher.member, user);
+        let connection = Connection::new(&dispatcher.member, user).at(http.remote.address);
         let _open = self.connections.token();
         let Http1 { stopping, calls, places, .. } = &self.http1;
         let (calls, owed, places) = (calls.clone(), Some(calls.token()), places.clone());

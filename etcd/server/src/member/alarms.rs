@@ -17,6 +17,9 @@ const QUOTA_PERIOD: Duration = Duration::from_millis(500);
 /// bucket.
 const BUCKETS_BYTES: u64 = 10 * 4096;
 
+/// The file may grow this far past the quota without an alarm, because each commit needs some free pages.
+const FREE_BYTES: u64 = 1 << 20;
+
 /// Raises an alarm about a member, on all members.
 pub(crate) async fn raise(member: &Member, about: MemberId, kind: AlarmType) -> Result<(), Error> {
     let (action, alarm) = (AlarmAction::Activate.into(), kind.into());
@@ -29,24 +32,48 @@ pub(crate) async fn check_quota(member: &Member, cost: u64) -> Result<(), Error>
     if member.store().has_room(cost, member.config.quota_bytes.saturating_add(BUCKETS_BYTES)) {
         return Ok(());
     }
-    if !member.cluster().alarms.has(AlarmType::NoSpace) {
-        let quota = member.config.quota_bytes;
-        warn!("quota-size-bytes" = quota, "message exceeded backend quota; raising alarm");
-        // If this fails, the next request tries again. The box keeps the future of each put small.
-        let _ = Box::pin(raise(member, member.id, AlarmType::NoSpace)).await;
-    }
+    // The box keeps the future of each put small.
+    Box::pin(raise_no_space(member)).await;
     Err(Error::NoSpace)
 }
 
+async fn raise_no_space(member: &Member) {
+    if !member.cluster().alarms.has(AlarmType::NoSpace) {
+        let (size, in_use) = member.store().file_size();
+        warn!(
+            "quota-size-bytes" = member.config.quota_bytes,
+            "current-db-size-bytes" = size,
+            "current-db-size-in-use-bytes" = in_use,
+            "message exceeded backend quota; raising alarm"
+        );
+        // If this fails, the next request tries again.
+        let _ = raise(member, member.id, AlarmType::NoSpace).await;
+    }
+}
+
 /// Raises NOSPACE when the clients of other members have filled the database. It never returns.
+///
+/// It also does so when the file grows past the quota although the data fits. That happens if a backup holds the other
+/// pages, or if the gaps are too small for new values. A large file that does not grow has room, and gets no alarm.
 pub(crate) async fn watch_quota(member: &Member) {
-    let puts = || member.store().written_keys().put;
+    let (store, quota) = (member.store(), member.config.quota_bytes);
+    store.set_quota(quota);
+    let puts = || store.written_keys().put;
+    let mut size_before = store.file_size().0;
     loop {
-        let before = puts();
+        let (puts_before, had_alarm) = (puts(), member.cluster().alarms.has(AlarmType::NoSpace));
         sleep(QUOTA_PERIOD).await;
+        let size = store.file_size().0;
+        // The deletions that make room may grow the file too.
+        size_before = if had_alarm { size } else { size_before.min(size) };
         // Without new puts the alarm stays disarmed, as in etcd.
-        if puts() != before {
-            let _ = check_quota(member, 1).await;
+        if puts() == puts_before {
+            continue;
         }
+        let is_past_quota = size > size_before.max(quota.saturating_add(FREE_BYTES));
+        if check_quota(member, 1).await.is_ok() && is_past_quota {
+            raise_no_space(member).await;
+        }
+        size_before = size;
     }
 }

@@ -276,9 +276,7 @@ impl StateMachine for Applier {
     }
 
     fn read_snapshot(snapshot: &Frozen) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let reader = snapshot.snapshot().map_err(io::Error::other)?.reader();
-        let bytes = reader.length();
-        Ok((Box::new(reader), bytes))
+        snapshot.reader("a snapshot for a follower").map_err(io::Error::other)
     }
 
     fn load(&self, file: &Path, index: u64) -> io::Result<(Store, PathBuf)> {

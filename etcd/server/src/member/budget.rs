@@ -1,11 +1,16 @@
 //! The memory and the threads that the requests to one member may take.
 
+mod watch_queues;
+
 use super::turns::Turns;
 use crate::config::Host;
+use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use watch_queues::WatchQueues;
 
 pub(crate) use tokio::sync::OwnedSemaphorePermit as Permit;
 
@@ -40,6 +45,8 @@ pub(crate) struct Budgets {
     pub(crate) range_mib: Budget,
     /// The long responses that are read in parts. Each takes 256 KiB, and one more value.
     pub(crate) ranges_in_parts: Budget,
+    /// The events for clients that do not read their watches.
+    pub(crate) watch_queues: WatchQueues,
     /// For long ranges. The other processors serve short requests.
     pub(crate) long_reads: Turns,
     /// For short reads that miss the page cache.
@@ -67,6 +74,7 @@ impl Budgets {
             txn_parts: Budget::new((1 << 17) / divisor),
             range_mib: Budget::new(512 / divisor),
             ranges_in_parts: Budget::new(256 / divisor),
+            watch_queues: WatchQueues::new((128 << 20) / divisor as usize),
             // Each takes up to half of `range_mib` while it reads.
             long_reads: Turns::new(2),
             cold_reads: Turns::new(16),
@@ -100,6 +108,7 @@ impl Budgets {
     pub(crate) fn share(&self) -> Share {
         let responses = Budget::new(CONNECTION_RESPONSES.min(self.ranges_in_parts.size / 4));
         Share {
+            remote: Remote(None),
             responses,
             cold_reads: Budget::new(CONNECTION_COLD_READS),
             txn_parts: Budget::new(self.txn_parts.size / 4),
@@ -110,12 +119,32 @@ impl Budgets {
 /// What one connection may take of the budgets, so that it cannot keep other clients waiting.
 #[derive(Debug)]
 pub(crate) struct Share {
+    pub(crate) remote: Remote,
     /// Its long responses.
     pub(crate) responses: Budget,
     /// Its short reads that wait for the disk, until the connection has collected their results.
     pub(crate) cold_reads: Budget,
     /// The operations and conditions of its open transactions.
     pub(crate) txn_parts: Budget,
+}
+
+impl Share {
+    pub(crate) const fn set_address(&mut self, address: Option<SocketAddr>) {
+        self.remote = Remote(address);
+    }
+}
+
+/// The address of a client, to name it in warnings.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Remote(Option<SocketAddr>);
+
+impl fmt::Display for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(address) => address.fmt(f),
+            None => f.write_str("a local client"),
+        }
+    }
 }
 
 /// A limit on bytes or items. A request for more than the whole budget takes the whole budget.

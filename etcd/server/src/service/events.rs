@@ -20,7 +20,9 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) fn new(member: Arc<Member>, share: Arc<Share>) -> Self {
-        Self { stream: Arc::new(member.store().watch_stream()), member, share, reading: None }
+        let stream = Arc::new(member.store().watch_stream());
+        member.budgets.watch_queues.add(&stream, share.remote);
+        Self { stream, member, share, reading: None }
     }
 
     /// Returns the watches, unless another thread reads for them.

@@ -1,9 +1,9 @@
 //! The service `Maintenance`.
 
-use super::kv::wait_for_compaction;
+use super::defragment;
 use crate::auth::{Caller, Permission};
 use crate::error::Error;
-use crate::member::{Applier, Member, propose, run_blocking};
+use crate::member::{Member, propose, run_blocking};
 use crate::messages::{
     AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest,
     DefragmentResponse, DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
@@ -14,9 +14,9 @@ use crate::state::{ALARM, ETCD_VERSION, Proposal, alarm_name};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire::MemberId;
-use raftwire_consensus::{Role, StateMachine};
+use raftwire_consensus::Role;
 use sha2::{Digest, Sha256};
-use std::io::Read;
+use std::io::{self, Read};
 use std::iter;
 use std::sync::Arc;
 
@@ -25,9 +25,6 @@ const SNAPSHOT_PART_BYTES: usize = 32 << 10;
 
 /// How many parts of a snapshot one blocking task reads. Each such task wakes two threads.
 const SNAPSHOT_PARTS_AT_ONCE: usize = 8;
-
-/// A commit moves at least so much of the file, if it can move anything.
-const MOVED_BYTES_MIN: u64 = 32 << 10;
 
 #[derive(Debug)]
 pub(super) struct Maintenance {
@@ -106,25 +103,12 @@ impl Maintenance {
         Ok(AlarmResponse { header: member.current_header(), alarms })
     }
 
-    /// Shrinks the file while other requests go on.
-    ///
-    /// Each commit moves some pages to the front of the file. This makes the commits that an idle member lacks.
     pub(super) async fn defragment(
         &self,
         _: &Caller,
         _: DefragmentRequest,
     ) -> Result<DefragmentResponse, Error> {
-        let member = &self.member;
-        wait_for_compaction(member).await?;
-        for _ in 0..member.store().file_size().0.div_ceil(MOVED_BYTES_MIN) {
-            let (size, in_use) = member.store().file_size();
-            // The database moves no pages while at most a fifth of the file, or 1 MiB, is free.
-            if size <= in_use + (in_use / 4).max(1 << 20) {
-                break;
-            }
-            let store = member.store().clone();
-            member.budgets.long_reads.run(move || store.freeze().snapshot().map(drop)).await??;
-        }
+        defragment::run(&self.member).await?;
         Ok(DefragmentResponse {})
     }
 
@@ -174,12 +158,14 @@ impl Maintenance {
         _: SnapshotRequest,
     ) -> Result<impl Stream<Item = Result<SnapshotResponse, Error>> + use<>, Error> {
         self.member.check_sound()?;
-        let failed = |error: std::io::Error| Error::Database { cause: error.to_string() };
+        let failed = |error: io::Error| match error.kind() {
+            io::ErrorKind::QuotaExceeded => Error::CopyEnded { cause: error.to_string() },
+            _ => Error::Database { cause: error.to_string() },
+        };
         let place = caller.share.responses.take(1).await;
-        let member = self.member.clone();
-        let open = move || Applier::read_snapshot(&member.server.node.machine().snapshot());
-        let opened = run_blocking(open).await?;
-        let (mut file, length) = opened.map_err(failed)?;
+        let store = self.member.store().clone();
+        let name = format!("a backup for {}", caller.share.remote);
+        let (mut file, length) = run_blocking(move || store.freeze().reader(&name)).await??;
         let (mut left, mut hash, mut is_done) = (length, Sha256::new(), false);
         let version = self.storage_version();
         let next = move || -> Result<Option<SnapshotResponse>, Error> {

@@ -3,6 +3,7 @@
 //! ```text
 //! decode, encode   messages from and to bytes
 //! range, events    read the store without blocking
+//! defragment       shrinks the file
 //! kv, watch, lease, keep_alive, cluster, maintenance, auth, election, lock, health     the services
 //! services         Services: one of each
 //! table            a row for each method
@@ -15,6 +16,7 @@ mod auth;
 mod call;
 mod cluster;
 mod decode;
+mod defragment;
 mod downgrade;
 mod election;
 mod encode;

@@ -49,6 +49,7 @@ pub(crate) async fn run(member: &Member, others: &Others) {
         monitor_leader(member),
         absent::run(member),
         alarms::watch_quota(member),
+        member.budgets.watch_queues.run(),
     );
 }
 

@@ -1,5 +1,7 @@
 //! Alarms, and the recovery from a full database.
 
+mod held_pages;
+
 use crate::support::cluster::{Cluster, Options};
 use crate::support::process::wait;
 use crate::support::until;

@@ -98,7 +98,7 @@ impl Session {
     pub(in crate::client) fn new(gateway: Arc<Gateway>, address: Option<SocketAddr>) -> Self {
         Self {
             // Any web page can make a browser send its certificate. So a certificate names no user here.
-            connection: Connection::new(&gateway.dispatcher.member, None),
+            connection: Connection::new(&gateway.dispatcher.member, None).at(address),
             gateway,
             address,
             request_bytes: Arc::new(Semaphore::new(REQUEST_BYTES_MAX as usize)),

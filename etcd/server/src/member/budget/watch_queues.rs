@@ -1,0 +1,127 @@
+//! Limits the events that wait for clients who do not read their watches.
+//!
+//! The store queues up to 4 MiB for each stream, and a member may have many thousands of streams.
+
+use super::Remote;
+use crate::member::run_blocking;
+use raftwire_mvcc::WatchStream;
+use std::cmp::Reverse;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use tokio::time::sleep;
+use tracing::warn;
+
+/// A stream has stalled if its client has read nothing between two checks.
+const CHECK_PERIOD: Duration = Duration::from_secs(2);
+
+/// The streams of all watches of a member. Clones share the list.
+#[derive(Clone, Debug)]
+pub(crate) struct WatchQueues {
+    streams: Arc<Mutex<Vec<Queue>>>,
+    /// How much the stalled streams may queue together.
+    bytes_max: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Queue {
+    stream: Weak<WatchStream>,
+    remote: Remote,
+}
+
+impl WatchQueues {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { streams: Arc::default(), bytes_max }
+    }
+
+    pub(crate) fn add(&self, stream: &Arc<WatchStream>, remote: Remote) {
+        self.streams().push(Queue { stream: Arc::downgrade(stream), remote });
+    }
+
+    /// Checks the streams again and again. It never returns.
+    pub(crate) async fn run(&self) {
+        loop {
+            sleep(CHECK_PERIOD).await;
+            if !self.streams().is_empty() {
+                let this = self.clone();
+                // This fails only when the member stops.
+                let _ = run_blocking(move || this.check()).await;
+            }
+        }
+    }
+
+    /// Drops the events of the longest stalled queues, until the others fit into the limit.
+    fn check(&self) {
+        let mut streams = self.streams();
+        streams.retain(|queue| queue.stream.strong_count() > 0);
+        // New streams must not wait for the check.
+        let all = streams.clone();
+        drop(streams);
+        let measure = |Queue { stream, remote }| {
+            let stream = stream.upgrade()?;
+            Some((stream.stalled_bytes(), stream, remote)).filter(|(bytes, ..)| *bytes > 0)
+        };
+        let mut stalled: Vec<_> = all.into_iter().filter_map(measure).collect();
+        let queued_bytes: usize = stalled.iter().map(|(bytes, ..)| bytes).sum();
+        if queued_bytes <= self.bytes_max {
+            return;
+        }
+        stalled.sort_by_key(|(bytes, ..)| Reverse(*bytes));
+        let (mut left, mut first) = (queued_bytes, None);
+        for (bytes, stream, remote) in &stalled {
+            if left <= self.bytes_max {
+                break;
+            }
+            stream.drop_events();
+            let freed = bytes.saturating_sub(stream.stalled_bytes());
+            left -= freed;
+            first = first.or_else(|| (freed > 0).then_some(remote));
+        }
+        if let Some(remote) = first {
+            warn!(
+                "remote-addr" = %remote,
+                "stalled-streams" = stalled.len(),
+                "queued-bytes" = queued_bytes,
+                "clients do not read their watches; they will get their events from the history, unless it is compacted"
+            );
+        }
+    }
+
+    fn streams(&self) -> MutexGuard<'_, Vec<Queue>> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftwire_bolt::Database;
+    use raftwire_mvcc::Store;
+    use raftwire_mvcc::messages::{PutRequest, WatchCreateRequest};
+
+    #[test]
+    fn stalled_streams_share_a_limit_and_lose_no_event() {
+        let file = Box::new(tempfile::tempfile().unwrap());
+        let database = Database::with_file(file, &Default::default()).unwrap();
+        let store = Store::open(database, Default::default()).unwrap();
+        let queues = WatchQueues::new(250_000);
+        let streams = ["a", "b", "c", "d", "e"].map(|key| {
+            let stream = Arc::new(store.watch_stream());
+            queues.add(&stream, Remote(None));
+            stream.create(&WatchCreateRequest { key: key.into(), ..Default::default() });
+            assert!(stream.next().unwrap().unwrap().created);
+            let value = vec![0; 100_000].into();
+            store.put(&PutRequest { key: key.into(), value, ..Default::default() }).unwrap();
+            stream
+        });
+        let queued = || streams.iter().filter(|stream| stream.stalled_bytes() > 0).count();
+        queues.check();
+        assert_eq!(queued(), 5, "the clients have just read");
+        queues.check();
+        assert_eq!(queued(), 2);
+        for stream in streams {
+            assert_eq!(stream.next().unwrap().unwrap().events.len(), 1);
+        }
+        queues.check();
+        assert!(queues.streams().is_empty());
+    }
+}
