@@ -1,4 +1,4 @@
-# In the root folder of the project: docker build -f deploy/Dockerfile -t raftwire-etcd .
+# In the root folder of the project: docker build -f deploy/Dockerfile -t raftwire-etcd:3.7.4 .
 FROM docker.io/library/rust:1-bookworm AS build
 COPY . /src
 ENV CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=true

@@ -19,7 +19,8 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: raftwire-etcd:latest
+      # kubeadm takes the tag for the version of etcd. Before an upgrade, read "Upgrades with kubeadm" in README.md.
+      image: raftwire-etcd:3.7.4
       imagePullPolicy: IfNotPresent
       command:
         - etcd
