@@ -4,6 +4,7 @@
 //! DIR/cluster.json    the addresses of the members
 //! DIR/lock            locked while the cluster runs
 //! DIR/member-1/       the data of member 1
+//! DIR/member-1.log    its log
 //! ```
 
 use super::format_0;
@@ -12,6 +13,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 /// The name of the file with the [`Description`].
@@ -30,6 +32,15 @@ pub(super) struct ClusterDir {
     pub(super) is_migrated: bool,
     /// The file stays locked while it is open.
     _lock: File,
+}
+
+/// What the command line says about the cluster.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Wishes {
+    pub(super) members: Option<u64>,
+    /// The first of the ports.
+    pub(super) port: Option<u16>,
+    pub(super) peer_auto_tls: bool,
 }
 
 /// The content of `cluster.json`.
@@ -57,6 +68,12 @@ pub(super) enum ClusterDirError {
     OtherSize { dir: PathBuf, members: usize },
     #[error("{} holds a cluster without TLS; leave out --peer-auto-tls", dir.display())]
     WithoutTls { dir: PathBuf },
+    #[error("{} holds a cluster whose member 1 serves clients on port {port}; leave out --port", dir.display())]
+    OtherPort { dir: PathBuf, port: u16 },
+    #[error("{members} members need {} ports, and the last port is 65535; choose a lower --port than {first}", 2 * members)]
+    PortTooHigh { first: u16, members: u64 },
+    #[error("cannot listen on {address}: {error}; choose another --port, or leave it out")]
+    PortTaken { address: SocketAddr, error: io::Error },
     #[error("cannot find free ports for the members: {0}")]
     Ports(io::Error),
     #[error("{}: {reason}", path.display())]
@@ -68,12 +85,9 @@ pub(super) enum ClusterDirError {
 impl ClusterDir {
     /// Opens the directory of an existing cluster, or creates a new cluster in an empty or missing directory.
     ///
-    /// Fails if an existing cluster has another number of members, or if `peer_auto_tls` is set and it has no TLS.
-    pub(super) fn open(
-        dir: &Path,
-        members: Option<u64>,
-        peer_auto_tls: bool,
-    ) -> Result<Self, ClusterDirError> {
+    /// Fails if an existing cluster contradicts the wishes.
+    pub(super) fn open(dir: &Path, wishes: Wishes) -> Result<Self, ClusterDirError> {
+        let Wishes { members, port, peer_auto_tls } = wishes;
         let dir = dir.to_owned();
         fs::create_dir_all(&dir).map_err(|error| match error.kind() {
             ErrorKind::AlreadyExists => ClusterDirError::NoDirectory { path: dir.clone() },
@@ -89,12 +103,17 @@ impl ClusterDir {
             Ok(bytes) => {
                 let old_size = format_0::members(&bytes);
                 let description = match old_size {
-                    Some(size) => Description::new(check_size(&path, size)? as u64, false)?,
+                    Some(size) => Description::new(check_size(&path, size)? as u64, port, false)?,
                     None => describe(&path, &bytes)?,
                 };
                 let size = description.members.len();
                 if members.is_some_and(|members| members != size as u64) {
                     return Err(ClusterDirError::OtherSize { dir, members: size });
+                }
+                if let Some(first) = description.members.first().map(|it| it.clients.port())
+                    && port.is_some_and(|port| port != first)
+                {
+                    return Err(ClusterDirError::OtherPort { dir, port: first });
                 }
                 if peer_auto_tls && !description.peer_auto_tls {
                     return Err(ClusterDirError::WithoutTls { dir });
@@ -114,7 +133,8 @@ impl ClusterDir {
                 return Err(ClusterDirError::NoCluster { dir });
             }
         }
-        let description = Description::new(members.unwrap_or(MEMBERS_DEFAULT), peer_auto_tls)?;
+        let description =
+            Description::new(members.unwrap_or(MEMBERS_DEFAULT), port, peer_auto_tls)?;
         description.write(&path).map_err(about(&path))?;
         Ok(Self { dir, description, is_new: true, is_migrated: false, _lock: lock })
     }
@@ -123,12 +143,28 @@ impl ClusterDir {
     pub(super) fn of_member(&self, number: u64) -> PathBuf {
         self.dir.join(member_name(number))
     }
+
+    /// Returns the log file of a member.
+    pub(super) fn log_of(&self, number: u64) -> PathBuf {
+        self.of_member(number).with_extension("log")
+    }
 }
 
 impl Description {
-    /// Describes a new cluster on free ports.
-    fn new(members: u64, peer_auto_tls: bool) -> Result<Self, ClusterDirError> {
-        let members = Addresses::find(members).map_err(ClusterDirError::Ports)?;
+    /// Describes a new cluster on the ports from `port` on, or on any free ports.
+    fn new(members: u64, port: Option<u16>, peer_auto_tls: bool) -> Result<Self, ClusterDirError> {
+        let members = match port {
+            Some(first) => {
+                let addresses = addresses_from(first, members)?;
+                // The addresses of a cluster never change, so a taken port must not get into the file.
+                for address in addresses.iter().flat_map(|it| [it.clients, it.peer]) {
+                    TcpListener::bind(address)
+                        .map_err(|error| ClusterDirError::PortTaken { address, error })?;
+                }
+                addresses
+            }
+            None => Addresses::find(members).map_err(ClusterDirError::Ports)?,
+        };
         Ok(Self { members, peer_auto_tls, token: format!("{:x}", fastrand::u64(..)) })
     }
 
@@ -142,6 +178,13 @@ impl Description {
         fs::rename(&new, path)?;
         path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
+}
+
+/// Gives each member two ports in a row, for clients and for peers. So 2379 gives member 1 the ports of etcd.
+fn addresses_from(first: u16, members: u64) -> Result<Vec<Addresses>, ClusterDirError> {
+    let mut ports = (first..=u16::MAX).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    let all = (0..members).map(|_| Some(Addresses { clients: ports.next()?, peer: ports.next()? }));
+    all.collect::<Option<_>>().ok_or(ClusterDirError::PortTooHigh { first, members })
 }
 
 /// Returns the name of the data directory of a member.
@@ -187,23 +230,36 @@ mod tests {
     use super::*;
 
     fn refusal(dir: &Path, members: Option<u64>) -> ClusterDirError {
-        ClusterDir::open(dir, members, false).map(|_| ()).unwrap_err()
+        ClusterDir::open(dir, Wishes { members, ..Wishes::default() }).map(|_| ()).unwrap_err()
     }
 
     #[test]
     fn reopens_a_cluster_and_refuses_a_second_command() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("new/one");
-        let cluster_dir = ClusterDir::open(&dir, Some(5), false).unwrap();
+        let cluster_dir =
+            ClusterDir::open(&dir, Wishes { members: Some(5), ..Wishes::default() }).unwrap();
         assert!(cluster_dir.is_new);
         assert!(matches!(refusal(&dir, None), ClusterDirError::InUse { .. }));
         let token = cluster_dir.description.token.clone();
         drop(cluster_dir);
         assert!(matches!(refusal(&dir, Some(3)), ClusterDirError::OtherSize { members: 5, .. }));
-        let with_tls = ClusterDir::open(&dir, None, true);
+        let with_tls = ClusterDir::open(&dir, Wishes { peer_auto_tls: true, ..Wishes::default() });
         assert!(matches!(with_tls.err().unwrap(), ClusterDirError::WithoutTls { .. }));
-        let reopened = ClusterDir::open(&dir, None, false).unwrap();
+        let reopened = ClusterDir::open(&dir, Wishes::default()).unwrap();
         assert_eq!((reopened.is_new, reopened.description.token), (false, token));
+    }
+
+    #[test]
+    fn gives_each_member_two_ports_in_a_row() {
+        let ports = |first, members| {
+            let addresses = addresses_from(first, members).ok()?;
+            Some(Vec::from_iter(
+                addresses.iter().flat_map(|it| [it.clients.port(), it.peer.port()]),
+            ))
+        };
+        assert_eq!(ports(2379, 2).unwrap(), [2379, 2380, 2381, 2382]);
+        assert_eq!((ports(65534, 1), ports(65535, 1)), (Some(vec![65534, 65535]), None));
     }
 
     #[test]

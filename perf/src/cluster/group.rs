@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -38,6 +39,7 @@ struct Slot {
     /// The address for clients.
     address: SocketAddr,
     flags: Vec<String>,
+    log_path: PathBuf,
     process: Option<Arc<Member>>,
 }
 
@@ -47,12 +49,15 @@ impl Group {
         let Description { members, peer_auto_tls, token } = &dir.description;
         let scheme = if *peer_auto_tls { "https" } else { "http" };
         let flags = founder_flags(members, scheme, |number| dir.of_member(number));
-        let slot = |(at, mut flags): (&Addresses, Vec<String>)| {
+        let slot = |(number, (at, mut flags)): (u64, (&Addresses, Vec<String>))| {
             flags.push(format!("--initial-cluster-token={token}"));
             flags.extend(peer_auto_tls.then(|| "--peer-auto-tls".to_owned()));
-            Slot { address: at.clients, flags, process: None }
+            (
+                number,
+                Slot { address: at.clients, flags, log_path: dir.log_of(number), process: None },
+            )
         };
-        let members = (1..).zip(members.iter().zip(flags).map(slot)).collect();
+        let members = (1..).zip(members.iter().zip(flags)).map(slot).collect();
         Self { members, last_leader: None, screen: screen.clone() }
     }
 
@@ -79,7 +84,7 @@ impl Group {
 
     fn spawn(&mut self, number: u64) -> io::Result<()> {
         let Some(slot) = self.members.get_mut(&number) else { return Ok(()) };
-        slot.process = Some(Member::start(number, &slot.flags, &self.screen)?);
+        slot.process = Some(Member::start(number, &slot.flags, &slot.log_path, &self.screen)?);
         Ok(())
     }
 

@@ -1,12 +1,14 @@
 //! The process of a member.
 //!
-//! A thread reads its log. The process has its own process group, so ctrl-c only reaches this command. See
+//! A thread copies its log to a file. The process has its own process group, so ctrl-c only reaches this command. See
 //! [`crate::member`] for how the member stops.
 
+use super::log_file::LogFile;
 use super::screen::Screen;
 use crate::member::COMMAND;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, ChildStderr, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -14,7 +16,7 @@ use tokio::sync::watch;
 
 /// The message of the log line that a member writes when clients can connect.
 const READY: &str = r#""msg":"serving client traffic""#;
-/// A longer log line is printed in parts.
+/// A longer log line is read in parts.
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
 /// A member's process.
@@ -40,8 +42,10 @@ impl Member {
     pub(super) fn start(
         number: u64,
         flags: &[String],
+        log_path: &Path,
         screen: &Arc<Screen>,
     ) -> io::Result<Arc<Self>> {
+        let file = LogFile::open(log_path)?;
         let mut child = Command::new(std::env::current_exe()?)
             .arg(COMMAND)
             .args(flags)
@@ -55,7 +59,7 @@ impl Member {
         let (child, stdin) = (Mutex::new(child), Mutex::new(stdin));
         let member = Arc::new(Self { number, pid, child, stdin, progress });
         let (reader, screen) = (member.clone(), screen.clone());
-        thread::Builder::new().spawn(move || reader.read(stderr, &progresses, &screen))?;
+        thread::Builder::new().spawn(move || reader.read(stderr, file, &progresses, &screen))?;
         Ok(member)
     }
 
@@ -88,18 +92,24 @@ impl Member {
         let _ = lock(&self.child).kill();
     }
 
-    /// Prints the log until the process ends.
+    /// Copies the log to its file until the process ends.
     fn read(
         &self,
         stderr: Option<ChildStderr>,
+        mut file: LogFile,
         progress: &watch::Sender<Progress>,
         screen: &Screen,
     ) {
         let mut log = stderr.map(BufReader::new);
-        let mut line = Vec::new();
+        let (mut line, mut last_line, mut has_complained) = (Vec::new(), Vec::new(), false);
         while let Some(log) = &mut log
             && log.take(LINE_BYTES_MAX).read_until(b'\n', &mut line).is_ok_and(|count| count > 0)
         {
+            if let Err(error) = file.write(&line)
+                && !std::mem::replace(&mut has_complained, true)
+            {
+                screen.complain(format_args!("cannot write {}: {error}", file.path().display()));
+            }
             let text = String::from_utf8_lossy(&line);
             screen.log(self.number, text.trim_end());
             if text.contains(READY) {
@@ -107,6 +117,7 @@ impl Member {
                 screen.say(format_args!("member {number} serves clients, process {pid}"));
                 let _ = progress.send(Progress::Ready);
             }
+            std::mem::swap(&mut line, &mut last_line);
             line.clear();
         }
         let status = lock(&self.child).wait();
@@ -115,6 +126,11 @@ impl Member {
         progress.send_modify(|progress| {
             *progress = Progress::Ended;
             if lock(&self.stdin).is_some() {
+                // A member that exits by itself has logged the reason.
+                if status.as_ref().is_ok_and(|status| status.code().is_some_and(|code| code != 0)) {
+                    let (path, text) = (file.path().display(), String::from_utf8_lossy(&last_line));
+                    screen.complain(format_args!("{path} ends with: {}", text.trim_end()));
+                }
                 self.report_death(status.ok(), screen);
             }
         });

@@ -1,7 +1,7 @@
 //! `raftwire cluster`: runs a cluster on this machine, to try things out.
 //!
 //! Each member is a process of its own with the program of `raftwire-etcd`. This process starts and stops the
-//! members, prints their logs, and reads commands from standard input.
+//! members, writes their logs to files, and reads commands from standard input.
 //!
 //! | file | content |
 //! |---|---|
@@ -9,6 +9,7 @@
 //! | `format_0.rs` | migrates a directory whose members have no database |
 //! | `command.rs` | parses commands |
 //! | `member.rs` | the process of a member |
+//! | `log_file.rs` | the file with the log of a member |
 //! | `group.rs` | all members, and the current leader |
 //! | `screen.rs` | prints messages and logs |
 
@@ -16,10 +17,11 @@ mod cluster_dir;
 mod command;
 mod format_0;
 mod group;
+mod log_file;
 mod member;
 mod screen;
 
-use cluster_dir::{ClusterDir, ClusterDirError};
+use cluster_dir::{ClusterDir, ClusterDirError, Wishes};
 use command::Command;
 use group::Group;
 use screen::Screen;
@@ -33,9 +35,8 @@ use tokio::sync::mpsc;
 
 /// Runs a cluster on this machine, to try things out
 ///
-/// Starts each member as a process, and stops them at ctrl-c, SIGTERM or `quit`. Prints their logs on standard
-/// error, and reads commands from standard input: `help` lists them. The data stays in the directory, and the
-/// next run continues with it.
+/// Starts each member as a process, and stops them at ctrl-c, SIGTERM or `quit`. Reads commands from standard input:
+/// `help` lists them. The data and the members' logs stay in the directory, and the next run continues with them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Directory of the cluster's data. It is created if missing. An existing cluster is started again
@@ -44,10 +45,14 @@ pub(crate) struct Args {
     /// How many members a new cluster has [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
     members: Option<u64>,
+    /// Port for the clients of member 1 of a new cluster. The next port is for its peers, the next two are for member 2,
+    /// and so on [default: free ports]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
     /// Encrypt the connections between the members of a new cluster, with certificates that they generate
     #[arg(long)]
     peer_auto_tls: bool,
-    /// Print raft's own log lines too
+    /// Also print the members' logs, on standard error
     #[arg(long, short)]
     verbose: bool,
 }
@@ -93,14 +98,15 @@ enum ClusterError {
     /// The system refused a process, a pipe, a thread or a signal handler.
     #[error(transparent)]
     Io(io::Error),
-    #[error("member {0} did not start; see its last log line")]
+    #[error("member {0} did not start; see the last line of its log")]
     NotStarted(u64),
 }
 
 async fn serve(args: &Args, screen: &Arc<Screen>) -> Result<Stopped, ClusterError> {
     // Install the handlers before there are processes to stop.
     let mut signals = Signals::new().map_err(ClusterError::Io)?;
-    let dir = ClusterDir::open(&args.dir, args.members, args.peer_auto_tls);
+    let Args { members, port, peer_auto_tls, .. } = *args;
+    let dir = ClusterDir::open(&args.dir, Wishes { members, port, peer_auto_tls });
     let dir = dir.map_err(ClusterError::Dir)?;
     if dir.is_migrated {
         let old = args.dir.join(format_0::OLD);
@@ -116,6 +122,7 @@ async fn serve(args: &Args, screen: &Arc<Screen>) -> Result<Stopped, ClusterErro
         dir.description.members.len(),
         args.dir.display()
     ));
+    screen.say(format_args!("the members log to {}", args.dir.join("member-N.log").display()));
     let started = tokio::select! {
         started = group.start_all() => started,
         () = signals.next() => return Ok(group.stop().await),

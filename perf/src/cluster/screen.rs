@@ -1,4 +1,4 @@
-//! Prints answers and events on standard output, and the members' logs on standard error.
+//! Prints answers and events on standard output, and with `--verbose` the members' logs on standard error.
 //!
 //! Each log line begins with the number of the member. On a terminal, each member has a colour. Output errors
 //! are ignored, so the cluster keeps running if nobody reads its output.
@@ -9,9 +9,6 @@ use std::sync::Arc;
 
 /// The colour codes of members 1 to 6. Further members begin again with the first colour.
 const COLOURS: [u8; 6] = [36, 33, 35, 32, 34, 31];
-
-/// This text identifies the log lines of raft itself.
-const OF_RAFT: &str = r#""level":"info","msg":"raft: "#;
 
 /// The two outputs.
 pub(super) struct Screen {
@@ -38,9 +35,9 @@ impl Screen {
         let _ = io::stderr().write_all(format!("raftwire cluster: {what}\n").as_bytes());
     }
 
-    /// Prints a line of a member's log. Raft's own lines are printed only with `--verbose`.
+    /// Prints a line of a member's log, if the command has `--verbose`.
     pub(super) fn log(&self, number: u64, line: &str) {
-        if self.is_verbose || !line.contains(OF_RAFT) {
+        if self.is_verbose {
             let _ = io::stderr().write_all(line_of(number, line, self.has_colours).as_bytes());
         }
     }

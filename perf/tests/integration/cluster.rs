@@ -11,11 +11,13 @@ use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeRespon
 use raftwire_testkit::client::Client;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use tokio::net::TcpSocket;
 
 /// How long a test waits for the next line of output.
 const LINE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -170,6 +172,23 @@ fn kill(signal: &str, process: &str) {
     assert!(Command::new("kill").args([signal, process]).status().unwrap().success());
 }
 
+/// Reserves two ports until the sockets are dropped. They do not listen, so a member can.
+fn two_ports_in_a_row() -> [TcpSocket; 2] {
+    let reserve = |port| {
+        let socket = TcpSocket::new_v4().unwrap();
+        // The flag comes second, so that this fails if another test has reserved the port.
+        socket.bind(([127, 0, 0, 1], port).into()).ok()?;
+        socket.set_reuseaddr(true).unwrap();
+        Some(socket)
+    };
+    let pair = |_| {
+        let first = reserve(0)?;
+        let second = reserve(first.local_addr().unwrap().port().checked_add(1)?)?;
+        Some([first, second])
+    };
+    (0..1000).find_map(pair).expect("two free ports in a row")
+}
+
 fn is_running(process: &str) -> bool {
     Command::new("kill").args(["-0", process]).stderr(Stdio::null()).status().unwrap().success()
 }
@@ -201,12 +220,50 @@ fn executes_commands_while_members_stop_and_start() {
     cluster.type_in("kill 4");
     cluster.until("there is no member 4");
     cluster.type_in("quit");
-    let log = cluster.ended();
-    // The log has lines of every member. It has no colours, because standard error is not a terminal.
+    assert_eq!(cluster.ended(), "", "the logs are in files");
     for number in 1..=3 {
-        assert!(log.lines().any(|line| line.starts_with(&format!("{number} | "))), "{log}");
+        let log = std::fs::read_to_string(dir.path().join(format!("member-{number}.log"))).unwrap();
+        let starts = log.matches("serving client traffic").count();
+        assert_eq!(starts, if number == leader { 2 } else { 1 }, "{log}");
     }
-    assert!(!log.contains('\x1b'), "{log}");
+}
+
+#[test]
+fn uses_the_given_ports_and_names_a_taken_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |port: u16| {
+        let mut command = command();
+        command
+            .args(["cluster", "--members=1", &format!("--port={port}"), "--dir"])
+            .arg(dir.path());
+        let output = command.output().unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let error = run(taken.local_addr().unwrap().port());
+    assert!(
+        error.contains(&format!("cannot listen on {}", taken.local_addr().unwrap())),
+        "{error}"
+    );
+
+    let ports = two_ports_in_a_row();
+    let port = ports[0].local_addr().unwrap().port();
+    let cluster =
+        Cluster::start(dir.path(), &["--members=1", &format!("--port={port}"), "--verbose"]);
+    assert_eq!(cluster.endpoints, [format!("127.0.0.1:{port}")]);
+    cluster.put(1, "blue");
+    cluster.signal("-INT");
+    // The log has no colours, because standard error is not a terminal.
+    let log = cluster.ended();
+    assert!(log.starts_with("1 | ") && !log.contains('\x1b'), "{log}");
+    let error = run(port + 1);
+    assert!(error.contains(&format!("on port {port}; leave out --port")), "{error}");
+
+    // The member cannot start, and the command shows why.
+    let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let error = run(port);
+    assert!(error.contains("member-1.log ends with: ") && error.contains("in use"), "{error}");
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::cluster_dir::ClusterDir;
+use crate::cluster::cluster_dir::{ClusterDir, Wishes};
 use raftwire_testkit::released;
 use tempfile::TempDir;
 
@@ -21,7 +21,7 @@ fn killed() -> TempDir {
 /// Opens the directory, and compares the keys of each member with those that were put.
 #[track_caller]
 fn assert_opens_with_all_keys(dir: &Path) {
-    let opened = ClusterDir::open(dir, None, false).unwrap();
+    let opened = ClusterDir::open(dir, Wishes::default()).unwrap();
     let mut expected: Vec<_> =
         (3..40).map(|at| (format!("k{at:02}"), format!("v{at}"), 1)).collect();
     let others = [("first", "1", 1), ("k02", "again", 2), ("last", "1", 1)];
@@ -73,10 +73,12 @@ fn needs_the_files_of_a_majority() {
     damaged[200] ^= 1;
     fs::write(file(3, LOG), damaged).unwrap();
     fs::remove_dir_all(file(2, "member/snap")).unwrap();
-    let error = ClusterDir::open(dir.path(), None, false).err().unwrap().to_string();
+    let error = ClusterDir::open(dir.path(), Wishes::default()).err().unwrap().to_string();
     assert!(error.contains("cannot read member-3"), "{error}");
     fs::write(file(3, LOG), intact).unwrap();
-    assert!(ClusterDir::open(dir.path(), Some(5), false).is_err());
+    assert!(
+        ClusterDir::open(dir.path(), Wishes { members: Some(5), ..Wishes::default() }).is_err()
+    );
     assert!(!dir.path().join(OLD).exists());
     assert_opens_with_all_keys(dir.path());
 }
