@@ -1,4 +1,4 @@
-//! Reads untrusted bytes. Nothing else indexes them.
+//! Reads the fields of a protobuf message from untrusted bytes.
 //!
 //! A [`ProtoReader`] walks one protobuf message inside a larger buffer. Its positions are offsets
 //! in that buffer, so errors name the wrong byte, and payloads can be sliced later. It never
