@@ -65,7 +65,6 @@ impl<S: StateMachine> Member<S> {
         for follower in self.raft.members().iter().filter(|it| dropped.contains(&it.next)) {
             warn!(
                 peer = %follower.id,
-                "peer-urls" = self.urls_of(follower.id),
                 "kept-bytes" = self.config.catch_up_bytes,
                 "dropped entries that a slow follower lacks; it will need a snapshot"
             );

@@ -80,7 +80,6 @@ impl<S: StateMachine> Member<S> {
         if last.is_some_and(|last| last.phase == Phase::Reported { is_received: true }) {
             warn!(
                 peer = %to,
-                "peer-urls" = self.urls_of(to),
                 attempts,
                 "a follower needs another snapshot: it has refused the last one, or was too slow; see its log"
             );
@@ -105,7 +104,6 @@ impl<S: StateMachine> Member<S> {
         } else {
             warn!(
                 %peer,
-                "peer-urls" = self.urls_of(peer),
                 attempts,
                 "retry-after" = ?self.config.tick.saturating_mul(pause_ticks),
                 "a follower has not received its snapshot; check its disk space, its log and the network"
@@ -122,7 +120,7 @@ impl<S: StateMachine> Member<S> {
         for Transfer { to, phase, ticks, .. } in &self.sent_snapshots.transfers.0 {
             if *phase == Phase::Sending && ticks.is_multiple_of(SLOW_TICKS) {
                 let took = self.config.tick.saturating_mul(*ticks);
-                warn!(peer = %to, "peer-urls" = self.urls_of(*to), ?took, "a follower receives its snapshot slowly");
+                warn!(peer = %to, ?took, "a follower receives its snapshot slowly");
             }
         }
         self.end_pauses();
@@ -142,11 +140,5 @@ impl<S: StateMachine> Member<S> {
                 self.raft.report_snapshot(transfer.to, is_received);
             }
         }
-    }
-
-    /// Returns the addresses of a member, for a warning.
-    pub(super) fn urls_of(&self, id: MemberId) -> String {
-        let urls = self.members.get(id).into_iter().flat_map(|member| &member.urls);
-        urls.map(ToString::to_string).collect::<Vec<_>>().join(",")
     }
 }
