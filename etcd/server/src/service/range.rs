@@ -13,10 +13,12 @@ use prost::encoding::bytes::encoded_len_repeated;
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use raftwire_mvcc::{EncodedRange, Error as StoreError, Hold, RangeReader, Store};
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tracing::warn;
 
 /// How long a response may delay compactions.
 const HOLD_TIME: Duration = Duration::from_secs(10);
@@ -43,6 +45,7 @@ pub(super) async fn long(
     share: &Share,
 ) -> Result<Prepared<RangeResponse>, Error> {
     let (place, this) = (share.responses.take(1).await, member.clone());
+    let remote = share.remote;
     let read = move || {
         let mut memory = Memory::take(&this);
         let opened = match this.store().encoded_range(&request, memory.bytes()) {
@@ -50,8 +53,8 @@ pub(super) async fn long(
                 let len = range.parts.iter().map(Bytes::len).sum();
                 return Ok(Long::Encoded { range, len, permit: memory.keep(len) });
             }
-            Ok(None) => LongRange::read(&this, &request, memory),
-            Err(StoreError::TooLong) => LongRange::read(&this, &request, Memory(None)),
+            Ok(None) => LongRange::read(&this, &request, memory, remote),
+            Err(StoreError::TooLong) => LongRange::read(&this, &request, Memory(None), remote),
             Err(error) => Err(error),
         };
         opened.map(Long::Read)
@@ -215,7 +218,8 @@ impl LongRange {
         share: &Share,
     ) -> Result<Self, Error> {
         let (place, this) = (share.responses.take(1).await, member.clone());
-        let read = move || Self::read(&this, &request, Memory::take(&this));
+        let remote = share.remote;
+        let read = move || Self::read(&this, &request, Memory::take(&this), remote);
         Ok(Self { _place: place, ..read_long(member, read).await? })
     }
 
@@ -224,6 +228,7 @@ impl LongRange {
         member: &Arc<Member>,
         request: &RangeRequest,
         mut memory: Memory,
+        remote: impl Display + Send + 'static,
     ) -> Result<Self, StoreError> {
         let (reader, hold) = member.store().range_reader(request, memory.bytes())?;
         let len = hold.is_none().then(|| encoded_len_repeated(PAIRS, reader.in_memory()));
@@ -231,7 +236,8 @@ impl LongRange {
             Some(_) => Some(member.budgets.ranges_in_parts.try_take(1).ok_or(StoreError::TooLong)?),
             None => memory.keep(reader.memory_bytes()),
         };
-        let (member, _end) = (member.clone(), hold.map(limit));
+        let _end = hold.map(|hold| limit(hold, member.store().clone(), remote));
+        let member = member.clone();
         Ok(Self { member, reader, len, _permit, _place: None, _end })
     }
 
@@ -285,10 +291,16 @@ impl LongRange {
 }
 
 /// Drops `hold` after [`HOLD_TIME`], or earlier if the caller drops the returned sender.
-fn limit(hold: Arc<Hold>) -> oneshot::Sender<Infallible> {
+fn limit(
+    hold: Arc<Hold>,
+    store: Store,
+    remote: impl Display + Send + 'static,
+) -> oneshot::Sender<Infallible> {
     let (end, ended) = oneshot::channel();
     tokio::spawn(async move {
-        let _ = timeout(HOLD_TIME, ended).await;
+        if timeout(HOLD_TIME, ended).await.is_err() && store.is_compacting() {
+            warn!("remote-addr" = %remote, "a compaction no longer waits for a client that reads a range slowly");
+        }
         drop(hold);
     });
     end
