@@ -216,8 +216,8 @@ impl RequestWriter<'_> {
 
 /// Passes a part of a file to a TCP socket, and returns how many bytes it took.
 ///
-/// It ends early if the file does, if the peer sends something, or if the request is canceled. One thread does all of
-/// this, because passing the work between threads cost more than sending.
+/// It ends early if the file does, if the system refuses `sendfile`, if the peer sends something, or if the request is
+/// canceled. One thread does all of this, because passing the work between threads cost more than sending.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn send_file(
     socket: &BoxSocket,
@@ -226,7 +226,8 @@ fn send_file(
     timeout: Duration,
     mut canceled: oneshot::Receiver<()>,
 ) -> io::Result<u64> {
-    let tcp = (**socket).as_tcp().ok_or(io::ErrorKind::Unsupported)?;
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    let tcp = (**socket).as_tcp().ok_or(Unsupported)?;
     let mut offset = start;
     let mut waited = Duration::ZERO;
     while offset < end && canceled.try_recv() == Err(TryRecvError::Empty) {
@@ -254,8 +255,28 @@ fn send_file(
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            // The kernel, the file system or a seccomp filter refuses the call.
+            Err(error) if matches!(error.kind(), Unsupported | PermissionDenied | InvalidInput) => {
+                break;
+            }
             Err(error) => return Err(error),
         }
     }
     Ok(offset - start)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use tokio::net::{TcpListener, TcpStream};
+
+    #[tokio::test]
+    async fn leaves_the_file_to_the_caller_if_the_system_refuses_sendfile() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (socket, (_waiting, canceled)) = (Box::new(socket) as BoxSocket, oneshot::channel());
+        // Every kernel refuses a directory.
+        let file = File::open("/").unwrap();
+        assert_eq!(send_file(&socket, &file, 0..10, Duration::MAX, canceled).unwrap(), 0);
+    }
 }
