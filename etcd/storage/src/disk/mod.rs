@@ -7,6 +7,8 @@
 
 mod aligned;
 mod error;
+mod file_system;
+mod opens;
 mod os;
 
 pub use aligned::AlignedBuffer;
@@ -178,6 +180,18 @@ pub trait File: Send + fmt::Debug {
 
     /// Returns true if the file was removed, and has no other hard link. The default is false.
     fn has_no_name(&self) -> bool {
+        false
+    }
+
+    /// Begins to watch whether any process opens the file. Returns false if the file cannot tell.
+    #[doc(hidden)]
+    fn watch_opens(&mut self) -> bool {
+        false
+    }
+
+    /// Ends the watch. Returns true if it is certain that no process has opened the file meanwhile.
+    #[doc(hidden)]
+    fn was_never_opened(&mut self) -> bool {
         false
     }
 

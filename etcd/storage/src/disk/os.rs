@@ -10,15 +10,16 @@
 //! | `pwritev2` with `RWF_DSYNC` | 70 us | 25 us | 95-122 us |
 //! | the same with `O_DIRECT`, a block of 4096 bytes | 65 us | 22 us | 97-109 us |
 //!
-//! Some file systems lack these flags, such as network file systems and tmpfs in some kernels.
-//! Without `O_DIRECT` the file uses the system's cache. Without `RWF_DSYNC` a write is followed by
-//! `fdatasync`.
+//! Only the file systems in `file_system.rs` get these flags. On all others, and if the system refuses
+//! `pwritev2`, a durable write is `pwrite` and `fdatasync`.
 
+use super::file_system::{is_known, is_refusal};
+use super::opens::OpenWatch;
 use super::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2};
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -33,7 +34,7 @@ pub struct OsDisk {
 }
 
 impl OsDisk {
-    /// Uses `O_DIRECT` for files with whole blocks, if the file system supports it.
+    /// Uses `O_DIRECT` for files with whole blocks, on ext4, XFS, Btrfs and F2FS.
     #[must_use]
     pub const fn new() -> Self {
         Self { direct: true, is_inspecting: false }
@@ -58,8 +59,8 @@ impl OsDisk {
         path: &Path,
     ) -> Result<Box<dyn File>, DiskError> {
         let file = options.open(path).map_err(|error| DiskError::new(operation, path, error))?;
-        let path = path.to_owned();
-        Ok(Box::new(OsFile { file, path, may_direct: self.direct, direct: false, dsync: true }))
+        let (path, may_direct) = (path.to_owned(), self.direct);
+        Ok(Box::new(OsFile { file, path, may_direct, direct: false, dsync: None, watch: None }))
     }
 }
 
@@ -142,8 +143,9 @@ struct OsFile {
     may_direct: bool,
     /// Whether the file has `O_DIRECT`.
     direct: bool,
-    /// Whether the file system supports `RWF_DSYNC`.
-    dsync: bool,
+    /// Whether `RWF_DSYNC` works. The first durable write finds that out.
+    dsync: Option<bool>,
+    watch: Option<OpenWatch>,
 }
 
 impl OsFile {
@@ -159,13 +161,16 @@ impl OsFile {
         Ok(())
     }
 
-    fn write_all(&mut self, bytes: &[u8], offset: u64, dsync: bool) -> io::Result<()> {
+    fn write_all(&mut self, bytes: &[u8], offset: u64, durably: bool) -> io::Result<()> {
         let mut written = 0;
-        let mut flags = ReadWriteFlags::empty();
-        flags.set(ReadWriteFlags::DSYNC, dsync && self.dsync);
+        let mut dsync = durably && *self.dsync.get_or_insert_with(|| is_known(&self.file));
         while written < bytes.len() {
-            let rest = [IoSlice::new(&bytes[written..])];
-            match rustix::io::pwritev2(&self.file, &rest, offset + written as u64, flags) {
+            let (rest, offset) = (&bytes[written..], offset + written as u64);
+            let result = match dsync {
+                true => pwritev2(&self.file, &[IoSlice::new(rest)], offset, ReadWriteFlags::DSYNC),
+                false => pwrite(&self.file, rest, offset),
+            };
+            match result {
                 Ok(count) if self.direct && count < bytes.len() - written => {
                     // The next write must begin at a block boundary, so a partial block is written
                     // again.
@@ -180,14 +185,13 @@ impl OsFile {
                 Err(Errno::INTR) => {}
                 // Some file systems accept the flag and then refuse the write.
                 Err(Errno::INVAL) if self.direct => self.set_direct(false)?,
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) if self.dsync => {
-                    self.dsync = false;
-                    flags = ReadWriteFlags::empty();
+                Err(error) if dsync && is_refusal(error) => {
+                    (self.dsync, dsync) = (Some(false), false)
                 }
                 Err(error) => return Err(error.into()),
             }
         }
-        if dsync && !self.dsync {
+        if durably && !dsync {
             rustix::fs::fdatasync(&self.file)?;
         }
         Ok(())
@@ -196,7 +200,7 @@ impl OsFile {
 
 impl File for OsFile {
     /// Uses an open file description lock like etcd. So etcd and this crate never use a file
-    /// together. Uses `flock` if the kernel does not support these locks.
+    /// together. Uses `flock` if the system refuses these locks.
     fn lock(&mut self) -> Result<(), DiskError> {
         #[allow(clippy::cast_possible_truncation, reason = "constants that fit")]
         let lock = libc::flock {
@@ -208,11 +212,11 @@ impl File for OsFile {
         };
         let locked = match fcntl(&self.file, FcntlArg::F_OFD_SETLK(&lock)) {
             Ok(_) => return Ok(()),
-            Err(nix::Error::EINVAL) => {
+            Err(nix::Error::EACCES) => Err(ErrorKind::WouldBlock.into()),
+            Err(error) if is_refusal(Errno::from_raw_os_error(error as i32)) => {
                 rustix::fs::flock(&self.file, FlockOperation::NonBlockingLockExclusive)
                     .map_err(io::Error::from)
             }
-            Err(nix::Error::EACCES) => Err(ErrorKind::WouldBlock.into()),
             Err(error) => Err(error.into()),
         };
         locked.map_err(|error| self.error(DiskOperation::Lock, error))
@@ -233,7 +237,7 @@ impl File for OsFile {
 
     fn write_whole_blocks(&mut self) {
         // The file works without `O_DIRECT` too.
-        let _ = self.may_direct && self.set_direct(true).is_ok();
+        let _ = self.may_direct && is_known(&self.file) && self.set_direct(true).is_ok();
     }
 
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
@@ -260,13 +264,25 @@ impl File for OsFile {
         let allocate = || rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length);
         match rustix::io::retry_on_intr(allocate) {
             // As in etcd, a full disk then shows only at a write.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.truncate(length),
+            Err(error) if is_refusal(error) => self.truncate(length),
             allocated => allocated.map_err(|error| self.error(DiskOperation::Write, error)),
         }
     }
 
     fn has_no_name(&self) -> bool {
         self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+    }
+
+    fn watch_opens(&mut self) -> bool {
+        self.watch = None;
+        if is_known(&self.file) {
+            self.watch = OpenWatch::new(&self.path);
+        }
+        self.watch.is_some()
+    }
+
+    fn was_never_opened(&mut self) -> bool {
+        self.watch.as_mut().is_some_and(OpenWatch::end)
     }
 
     fn renamed(&mut self, path: &Path) {
