@@ -21,6 +21,7 @@ fn main() {
     let options = WalOptions { segment_bytes: 8 << 20, ..WalOptions::default() };
     for disk in [OsDisk::new(), OsDisk::buffered()] {
         let mut wal = Wal::create(Arc::new(disk), &dir, METADATA, options).unwrap();
+        wal.keep_witness().unwrap();
         let small = entry(1, 1, vec![7; 256]);
         let large = entry(1, 1, vec![7; 64 << 10]);
         let mut round = |count: u64| {

@@ -101,9 +101,10 @@ impl<S: StateMachine> Member<S> {
         let wal_dir = elsewhere.unwrap_or_else(|| member_dir.join("wal"));
         let has_log = wal::exists(&**disk, &wal_dir)?;
         let mut initial = match has_log {
-            true => restart(&config, &machine, disk, &wal_dir, &snapshot_dir)?,
+            true => restart(&config, options, &machine, disk, &wal_dir, &snapshot_dir)?,
             false => found(&config, options, disk, &wal_dir)?,
         };
+        initial.wal.keep_witness()?;
         let durable_index = machine.durable_index().map_err(NodeError::OpenState)?;
         let (snapshot, learners_max) = (initial.stored.compacted, options.learners_max);
         if options.is_only_founder && !config.join && durable_index <= 1 {

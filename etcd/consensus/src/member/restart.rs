@@ -20,6 +20,7 @@ use tracing::{info, warn};
 
 pub(super) fn restart<S: StateMachine>(
     config: &NodeConfig,
+    options: &StartOptions,
     machine: &S,
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -47,7 +48,15 @@ pub(super) fn restart<S: StateMachine>(
         term: at.term,
         conf_state: (at.index > 0).then(|| conf_state.clone()),
     };
-    let (wal, replay) = Wal::open(disk.clone(), dir, &from, config.wal)?;
+    let on_loss = &mut |loss| {
+        // No other member counts on the entries or the vote of a member that removes them all.
+        if !options.force_new_cluster {
+            return Err(loss);
+        }
+        warn!("forcing a new cluster with what is left of the log: {loss}");
+        Ok(())
+    };
+    let (wal, replay) = Wal::open_with(disk.clone(), dir, &from, config.wal, on_loss)?;
     let Metadata { member, cluster } = replay.metadata;
     if (member, cluster) != (config.id.0, config.cluster.0) {
         return Err(NodeError::OtherMember { dir: config.dir.clone(), member, cluster });

@@ -262,6 +262,8 @@ fn both_repair_a_torn_record_alike() {
     let tear = |at: &Path, cuts: bool| {
         let segment = at.join("wal").join(entry.segment.to_string());
         let file = File::options().write(true).open(segment).unwrap();
+        // The witness knows of no torn write.
+        fs::remove_file(at.join("wal").join(wal::WITNESS_NAME)).unwrap();
         let middle = entry.offset + entry.bytes / 2;
         if cuts {
             // The file is too short.

@@ -3,7 +3,7 @@
 //! | error | what to do |
 //! |---|---|
 //! | [`WalError::Failed`] | Stop the member. Entries that were not acknowledged may be in the log or not. |
-//! | [`WalError::Disk`] | Nothing was appended. Repair the disk and open the log again. |
+//! | [`WalError::Disk`] | Nothing was appended. Repair the disk and open the log again. But with the kind `InvalidData`, the log has lost records: see the last row. |
 //! | [`WalError::Locked`] | Another process uses the log. Stop one of the two. |
 //! | all others | The log is damaged. Remove the member from the cluster and add a new one, or restore a backup if it is the only one. |
 
@@ -18,6 +18,8 @@ use thiserror::Error;
 #[derive(Clone, Debug, Error)]
 pub enum WalError {
     /// The disk failed, but not while the log was written.
+    ///
+    /// The kind `InvalidData` means that durable records are lost.
     #[error("{0}")]
     Disk(Arc<DiskError>),
     /// The disk failed while the log was written.

@@ -6,6 +6,7 @@
 //!   0000000000000000-0000000000000000.wal   crc metadata snapshot(0) ...
 //!   0000000000000001-00000000000153a2.wal   crc metadata hard-state entry entry hard-state ...
 //!   0.tmp                                   a spare segment, full of zeros
+//!   0-raftwire-durable.tmp                  the witness of a member's log: how far it is durable
 //! ```
 //!
 //! A segment has 64 000 000 bytes. All of them read as zero before the first record is written
@@ -16,9 +17,8 @@
 //!
 //! # The end of the log
 //!
-//! A crash may leave any sectors of the last batch unwritten. These are still zero, and the last
-//! record is *torn*. A torn record is cut off ([`Repair`]). Any other damage changed bytes that
-//! were durable, and is an error. The [`WalReader`] distinguishes these cases:
+//! A crash may leave any sectors of the last batch unwritten. These are still zero, so the log ends
+//! early or with a *torn* record. The [`WalReader`] distinguishes these cases:
 //!
 //! | at the next frame | in the last segment | in other segments |
 //! |---|---|---|
@@ -33,6 +33,32 @@
 //! | an entry after the snapshot that leaves a gap | `Gap` | `Gap` |
 //! | different metadata, or a different term for the snapshot | `Metadata`, `SnapshotTerm` | the same |
 //!
+//! The CRC does not cover the kind of a record. An entry that has the kind of a hard state is
+//! malformed data, and so is the reverse.
+//!
+//! # Lost records
+//!
+//! Durable bytes that became zeros, or were cut off, look like such an end too. So [`Wal::open`]
+//! looks for a proof that the log was durable beyond it (`loss.rs`):
+//!
+//! | proof | why it holds |
+//! |---|---|
+//! | the witness names a later place | a member writes it after each batch is durable, and before it acknowledges the batch (`witness.rs`) |
+//! | an entry, a hard state and the length of another frame follow the end | a hard state after an entry ends a batch, in etcd too. The next batch begins only when that one is durable |
+//! | a segment has no record | a segment gets its name once its first records are durable |
+//!
+//! With a proof, the log does not open, and stays as it is. Without one, a torn record is cut off
+//! ([`Repair`]), and everything after the end becomes zero.
+//!
+//! A loss has no proof if both of these hold:
+//!
+//! - The witness is older than the lost records. It is missing or damaged, another program wrote
+//!   them, or the machine crashed before the system wrote the witness to the disk. The log itself
+//!   syncs the witness only for a new segment, and when it is closed.
+//! - No batch with an entry and a hard state is left between the damage and a later batch.
+//!
+//! # Replaced entries
+//!
 //! Two kinds of entries are not replayed, although etcd's reader keeps them:
 //!
 //! - Entries that a leader's snapshot replaced. A snapshot came from a leader if the log has no
@@ -44,6 +70,7 @@ mod batch;
 mod directory;
 mod error;
 mod frame;
+mod loss;
 mod open;
 mod options;
 mod reader;
@@ -53,10 +80,13 @@ mod repair;
 mod replay;
 mod segment;
 mod spare;
+mod witness;
 mod writer;
 mod zeros;
 
 pub use error::{Corruption, CorruptionKind, WalError};
+#[doc(hidden)]
+pub use open::dry_run;
 pub use options::WalOptions;
 pub use reader::{Record, Tail, WalReader};
 pub use record::{DataError, Metadata, RecordKind, SnapshotRecord};
@@ -65,6 +95,8 @@ pub use replay::{Replay, usable_snapshots};
 pub use segment::SegmentName;
 pub(crate) use segment::parse_hex_digits;
 pub use spare::PrepareSpares;
+#[doc(hidden)]
+pub use witness::WITNESS_NAME;
 pub use writer::{Wal, WalStats};
 
 use crate::disk::Disk;

@@ -3,14 +3,16 @@
 use super::batch::Batch;
 use super::directory;
 use super::error::WalError;
+use super::loss::Rest;
 use super::reader::WalReader;
 use super::record::{EncodedFields, Metadata, RecordKind, SnapshotRecord};
 use super::replay::{Replay, ReplayBuilder};
 use super::segment::{Segment, SegmentName};
 use super::spare;
 use super::writer::Wal;
-use super::{WalOptions, exists, repair};
+use super::{WalOptions, exists, repair, witness};
 use crate::disk::Disk;
+use bytes::Bytes;
 use raftwire::raftpb::{Entry, HardState, Message, RaftMessage};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -71,7 +73,7 @@ impl Wal {
 
         let name = SegmentName { sequence: 0, index: 0 };
         let path = unfinished.join(name.to_string());
-        let mut file = spare::make(&*disk, &path, options.segment_bytes)?;
+        let mut file = spare::prepare(disk.create(&path)?, options.segment_bytes)?;
         let mut batch = Batch::new(&[], 0, 0);
         let metadata = metadata.encode();
         batch.put(RecordKind::CRC, &[]);
@@ -106,12 +108,31 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// Any [`WalError`] except `Exists`, `SegmentsRemoved` and `Failed`.
+    /// Any [`WalError`] except `Exists`, `SegmentsRemoved` and `Failed`. If the log has lost durable
+    /// records, the error is `Disk`, of the kind `InvalidData`.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
         from: &SnapshotRecord,
         options: WalOptions,
+    ) -> Result<(Self, Replay), WalError> {
+        Self::open_with(disk, dir, from, options, &mut Err)
+    }
+
+    /// Opens a log like [`open`](Self::open). If it has lost durable records, `on_loss` decides.
+    ///
+    /// If that returns `Ok`, the log ends before the first lost record, and the rest is cut off.
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open).
+    #[doc(hidden)]
+    pub fn open_with(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        from: &SnapshotRecord,
+        options: WalOptions,
+        on_loss: &mut dyn FnMut(WalError) -> Result<(), WalError>,
     ) -> Result<(Self, Replay), WalError> {
         let names = directory::segments(&*disk, dir)?;
         let names = directory::from_index(dir, &names, from.index)?;
@@ -119,32 +140,61 @@ impl Wal {
         disk.sync_dir(parent(dir))?;
         disk.sync_dir(dir)?;
         let mut reader = WalReader::new(directory::open(&*disk, dir, names)?)?;
-        let mut builder = ReplayBuilder::new(from);
-        builder.add_all(&mut reader)?;
-        if !builder.has_snapshot {
-            return Err(WalError::NoSnapshot { dir: dir.to_owned(), index: from.index });
+        let (builder, metadata, metadata_bytes) = replay(&mut reader, dir, from)?;
+        let Rest { is_zero, loss } = reader.rest(&*disk, dir)?;
+        let has_loss = loss.map(on_loss).transpose()?.is_some();
+        if has_loss {
+            witness::remove(&*disk, dir)?;
         }
-        let Some((metadata, metadata_bytes)) = builder.metadata else {
-            return Err(WalError::NoMetadata { dir: dir.to_owned() });
-        };
 
         let (tail, crc) = (reader.tail().cloned(), reader.crc());
         let mut segments = reader.into_segments();
         let (Some(mut last), Some(tail)) = (segments.pop(), tail) else {
             return Err(WalError::NoSegment { dir: dir.to_owned(), index: from.index });
         };
-        let repaired = match tail.torn {
-            Some(_) => Some(repair::cut_off(&*disk, dir, &mut last, &tail)?),
-            None => None,
+        let repaired = match tail.torn.is_some() || has_loss {
+            true => Some(repair::cut_off(&*disk, dir, &mut last, &tail)?),
+            false => None,
         };
         repair::rewrite(&mut last, tail.offset)?;
-        let head = repair::zero_after(&mut last, tail.offset, options.segment_bytes)?;
+        let is_zero = is_zero || repaired.is_some();
+        let head = repair::zero_after(&mut last, tail.offset, is_zero, options.segment_bytes)?;
 
         let batch = Batch::new(&head, tail.offset, crc);
         let mut wal = Self::new(disk, dir, options, metadata_bytes, segments, last, batch);
         wal.resume(builder.hard_state, builder.last_index);
         let (hard_state, entries) = (builder.hard_state, builder.entries);
         Ok((wal, Replay { metadata, hard_state, entries, repaired }))
+    }
+}
+
+/// Returns what [`Wal::open`] would replay, if no durable record is lost. Locks and changes nothing.
+///
+/// # Errors
+///
+/// As [`Wal::open`], except for those of [`WalReader::loss`].
+pub fn dry_run(disk: &dyn Disk, dir: &Path, from: &SnapshotRecord) -> Result<Replay, WalError> {
+    let names = directory::segments(disk, dir)?;
+    let names = directory::from_index(dir, &names, from.index)?;
+    let mut reader = WalReader::new(directory::open_to_read(disk, dir, names)?)?;
+    let (ReplayBuilder { hard_state, entries, .. }, metadata, _) = replay(&mut reader, dir, from)?;
+    Ok(Replay { metadata, hard_state, entries, repaired: None })
+}
+
+/// Reads all records. Also returns the metadata, and its encoded bytes.
+fn replay<'a>(
+    reader: &mut WalReader,
+    dir: &Path,
+    from: &'a SnapshotRecord,
+) -> Result<(ReplayBuilder<'a>, Metadata, Bytes), WalError> {
+    let mut builder = ReplayBuilder::new(from);
+    builder.add_all(reader)?;
+    if !builder.has_snapshot {
+        return Err(WalError::NoSnapshot { dir: dir.to_owned(), index: from.index });
+    }
+    match builder.metadata.take() {
+        Some((metadata, bytes)) => Ok((builder, metadata, bytes)),
+        None => Err(WalError::NoMetadata { dir: dir.to_owned() }),
     }
 }
 

@@ -46,6 +46,16 @@ pub struct Tail {
     pub torn: Option<CorruptionKind>,
 }
 
+/// What the reader has passed.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    /// The data of the last record of each of these kinds.
+    pub(super) metadata: Bytes,
+    pub(super) hard_state: Bytes,
+    /// The first segment without a record.
+    pub(super) empty_segment: Option<PathBuf>,
+}
+
 /// Reads the records of a log, in order.
 #[derive(Debug)]
 pub struct WalReader {
@@ -61,14 +71,15 @@ pub struct WalReader {
     piece: Bytes,
     crc: u32,
     tail: Option<Tail>,
+    seen: Seen,
 }
 
 impl WalReader {
     /// Reads `segments`, of which there must be at least one.
     pub(super) fn new(segments: Vec<Segment>) -> Result<Self, DiskError> {
         let length = segments[0].file.length()?;
-        let (piece, tail) = (Bytes::new(), None);
-        Ok(Self { segments, current: 0, length, offset: 0, piece, crc: 0, tail })
+        let (piece, tail, seen) = (Bytes::new(), None, Seen::default());
+        Ok(Self { segments, current: 0, length, offset: 0, piece, crc: 0, tail, seen })
     }
 
     /// Reads the next record. Returns `None` at the end of the log. [`tail`](Self::tail) then
@@ -76,10 +87,15 @@ impl WalReader {
     ///
     /// # Errors
     ///
-    /// [`WalError::Corrupt`] or [`WalError::Disk`]. A torn record is not an error.
+    /// [`WalError::Corrupt`] or [`WalError::Disk`]. A torn record is not an error. Only
+    /// [`Wal::open`](super::Wal::open) finds out whether durable records followed it.
     pub fn next_record(&mut self) -> Result<Option<Record>, WalError> {
         while self.tail.is_none() {
-            match self.frame()? {
+            let next = self.frame()?;
+            if self.offset == 0 && self.seen.empty_segment.is_none() {
+                self.seen.empty_segment = Some(self.path().to_owned());
+            }
+            match next {
                 NextFrame::Record(record) => return Ok(Some(record)),
                 NextFrame::End if self.current + 1 < self.segments.len() => self.next_segment()?,
                 NextFrame::End => self.end(None),
@@ -98,6 +114,15 @@ impl WalReader {
     /// Returns the running CRC after the last record.
     pub(super) const fn crc(&self) -> u32 {
         self.crc
+    }
+
+    /// Returns the current segment, and the offset after its last record that was read.
+    pub(super) fn position(&self) -> (&Segment, u64) {
+        (&self.segments[self.current], self.offset)
+    }
+
+    pub(super) const fn seen(&self) -> &Seen {
+        &self.seen
     }
 
     /// Returns the segments.
@@ -192,6 +217,11 @@ impl WalReader {
                 return self.damaged(&body, CorruptionKind::Crc { stored, computed });
             }
             self.crc = computed;
+        }
+        match kind {
+            RecordKind::METADATA => self.seen.metadata = data.clone(),
+            RecordKind::HARD_STATE => self.seen.hard_state = data.clone(),
+            _ => {}
         }
         let segment = self.segments[self.current].name;
         let record = Record { kind, crc: stored, data, segment, offset: self.offset, bytes };

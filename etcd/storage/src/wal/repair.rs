@@ -71,10 +71,11 @@ pub(super) fn rewrite(segment: &mut Segment, end: u64) -> Result<(), DiskError> 
 /// Fills the segment after `end` with zeros, up to at least `segment_bytes`, durably.
 ///
 /// Otherwise a reader could mistake old bytes after the last record for another record. Writes
-/// nothing if all bytes are zero already. Returns the bytes before `end` in the block of `end`.
+/// nothing if they are `all_zero` already. Returns the bytes before `end` in the block of `end`.
 pub(super) fn zero_after(
     segment: &mut Segment,
     end: u64,
+    all_zero: bool,
     segment_bytes: u64,
 ) -> Result<Vec<u8>, DiskError> {
     let file = &mut *segment.file;
@@ -92,7 +93,6 @@ pub(super) fn zero_after(
         ));
     }
     let whole = segment_bytes.next_multiple_of(block).max(length.next_multiple_of(block));
-    let all_zero = is_zero_after(file, end)?;
     if !all_zero || length < whole {
         // Truncating first makes sure that a crash leaves no old bytes.
         if !all_zero {
@@ -103,19 +103,4 @@ pub(super) fn zero_after(
     }
     file.write_whole_blocks();
     Ok(head)
-}
-
-fn is_zero_after(file: &dyn File, mut offset: u64) -> Result<bool, DiskError> {
-    let zeros = [0; BLOCK_BYTES];
-    loop {
-        let piece = file.read_at(offset, PIECE_BYTES)?;
-        if piece.is_empty() {
-            return Ok(true);
-        }
-        // Comparing whole blocks is much faster than looking at each byte.
-        if piece.chunks(BLOCK_BYTES).any(|block| *block != zeros[..block.len()]) {
-            return Ok(false);
-        }
-        offset += piece.len() as u64;
-    }
 }

@@ -2,13 +2,16 @@
 
 use super::error::{CorruptionKind, WalError};
 use super::reader::{Record, WalReader};
-use super::record::{Metadata, RecordKind, SnapshotRecord};
+use super::record::{DataError, Metadata, RecordKind, SnapshotRecord};
 use super::repair::Repair;
 use crate::disk::Disk;
 use bytes::Bytes;
 use raftwire::MemberId;
-use raftwire::raftpb::{Entry, HardState, Wire};
+use raftwire::raftpb::{Entry, EntryType, HardState, Wire};
 use std::path::Path;
+
+/// No term is this far above the one before it. Nearly all ids of members are.
+const TERM_STEP_MAX: u64 = 1 << 32;
 
 /// The state that a log had when it was opened.
 #[derive(Debug)]
@@ -76,12 +79,18 @@ impl<'a> ReplayBuilder<'a> {
             },
             RecordKind::ENTRY => {
                 let entry = Entry::decode(&record.data).map_err(|e| malformed(e.into()))?;
+                if self.is_hard_state(&entry) {
+                    return Err(malformed(DataError::Protobuf));
+                }
                 self.last_index = entry.index;
                 self.push(entry)?;
             }
             RecordKind::HARD_STATE => {
                 self.hard_state =
                     HardState::decode(&record.data).map_err(|e| malformed(e.into()))?;
+                if is_entry(self.hard_state, &record.data) {
+                    return Err(malformed(DataError::Protobuf));
+                }
             }
             RecordKind::SNAPSHOT => {
                 let snapshot = SnapshotRecord::decode(&record.data).map_err(malformed)?;
@@ -102,6 +111,20 @@ impl<'a> ReplayBuilder<'a> {
             kind => return Err(CorruptionKind::Kind(kind)),
         }
         Ok(())
+    }
+
+    /// Returns whether `entry` is a hard state whose record has the wrong kind.
+    ///
+    /// The CRC does not cover the kind, and these two kinds differ in one bit. The term then reads as
+    /// the type, the vote as the term, and the commit index as the index.
+    fn is_hard_state(&self, entry: &Entry) -> bool {
+        let terms = 1..=self.hard_state.term.saturating_add(TERM_STEP_MAX);
+        let leaves_joint =
+            entry.entry_type == EntryType::CONF_CHANGE_V2 && terms.contains(&entry.term);
+        entry.data.is_none()
+            && entry.entry_type != EntryType::NORMAL
+            && !leaves_joint
+            && (entry.index <= self.last_index || self.last_index == 0)
     }
 
     /// Adds an entry. It replaces entries with the same or a higher index.
@@ -128,6 +151,11 @@ impl<'a> ReplayBuilder<'a> {
             }
         }
     }
+}
+
+/// Returns whether `state`, which was decoded from `data`, is an entry whose record has the wrong kind.
+fn is_entry(state: HardState, data: &Bytes) -> bool {
+    (state.term == 0 && state.vote.0 != 0) || Entry::decode(data).is_ok_and(|it| it.data.is_some())
 }
 
 /// Returns the snapshots at which the log in `dir` can be opened.

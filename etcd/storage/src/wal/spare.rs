@@ -5,12 +5,15 @@
 
 use super::removed::Removed;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::thread::{Builder, JoinHandle};
-use std::time::Instant;
+
+/// How many segments stay open so that their readers are known. Older ones are not freed in steps.
+const WATCHED_MAX: usize = 64;
 
 /// Which thread prepares spare segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub enum PrepareSpares {
 pub(super) struct Spare {
     pub(super) path: PathBuf,
     pub(super) file: Box<dyn File>,
+    /// The same file, which watches whether anyone opens it. Opening it for its removal would count too.
+    pub(super) watched: Option<Box<dyn File>>,
 }
 
 /// Provides spare segments.
@@ -35,6 +40,8 @@ pub(super) struct Spares {
     maker: Maker,
     /// The thread, unless spares are prepared inline.
     background: Option<Background>,
+    /// The segments that were spares, oldest first.
+    watched: VecDeque<(PathBuf, Box<dyn File>)>,
 }
 
 /// The thread that prepares spares.
@@ -59,12 +66,14 @@ impl Spares {
         bytes: u64,
         prepare: PrepareSpares,
     ) -> Self {
-        let maker = Maker { disk, dir, bytes, count: 0 };
+        let maker = Maker { disk, dir, bytes, count: 0, watches: false };
         let background = match prepare {
-            PrepareSpares::Background => Background::start(maker.clone()),
+            PrepareSpares::Background => {
+                Background::start(Maker { watches: true, ..maker.clone() })
+            }
             PrepareSpares::Inline => None,
         };
-        Self { maker, background }
+        Self { maker, background, watched: VecDeque::new() }
     }
 
     /// Asks the thread for the next segment once `used` reaches a quarter of the current segment.
@@ -87,11 +96,23 @@ impl Spares {
         })
     }
 
+    /// Keeps the [watched](Spare::watched) file of the segment at `path` until its removal.
+    pub(super) fn keep(&mut self, path: &Path, watched: Option<Box<dyn File>>) {
+        self.watched.extend(watched.map(|file| (path.to_owned(), file)));
+        if self.watched.len() > WATCHED_MAX {
+            self.watched.pop_front();
+        }
+    }
+
     /// Removes a segment. The thread frees its blocks later.
-    pub(super) fn remove(&self, path: &Path) -> Result<(), DiskError> {
+    pub(super) fn remove(&mut self, path: &Path) -> Result<(), DiskError> {
         let disk = &self.maker.disk;
         let Some(background) = &self.background else { return disk.remove_if_exists(path) };
-        let open = disk.open(path).or_else(|_| disk.open_to_read(path));
+        let position = self.watched.iter().position(|(other, _)| other == path);
+        let open = match position.and_then(|position| self.watched.remove(position)) {
+            Some((_, file)) => Ok(file),
+            None => disk.open_to_read(path),
+        };
         disk.remove_if_exists(path)?;
         if let Ok(file) = open {
             // Without the thread, the file is closed here.
@@ -139,29 +160,33 @@ struct Maker {
     bytes: u64,
     /// How many spares were created.
     count: u64,
+    /// Whether spares are watched. Only the thread frees segments in steps.
+    watches: bool,
 }
 
 impl Maker {
     /// Does the work of the thread until the log is closed.
-    #[expect(clippy::disallowed_methods, reason = "a simulation has no such thread")]
     fn serve(mut self, orders: &Receiver<Work>, results: &Sender<Result<Spare, DiskError>>) {
         let mut removed = Removed::default();
         loop {
-            match orders.recv_timeout(removed.free_next(Instant::now())) {
+            // Orders come first, because the log may wait for a spare.
+            let order = match orders.try_recv() {
+                Err(TryRecvError::Empty) if removed.free_next() => continue,
+                order => order.or_else(|_| orders.recv()),
+            };
+            match order {
                 Ok(Work::Make) => drop(results.send(match self.make() {
                     // A full disk may have room without the removed segments.
                     Err(_) if removed.close_all() => self.make(),
                     made => made,
                 })),
                 // A crash must not bring back the name of a segment that was shortened.
-                Ok(Work::Free(file)) if file.has_no_name() => match self.disk.sync_dir(&self.dir) {
-                    Ok(()) => removed.add(file, Instant::now()),
+                Ok(Work::Free(file)) => match self.disk.sync_dir(&self.dir) {
+                    Ok(()) => removed.add(file),
                     // The log fails when it takes the next spare.
                     Err(error) => drop(results.send(Err(error))),
                 },
-                // A backup may have a hard link to the segment, so it is only closed.
-                Ok(Work::Free(_)) | Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return,
+                Err(_) => return,
             }
         }
     }
@@ -170,10 +195,16 @@ impl Maker {
         // Two names alternate, because the previous spare may not be renamed yet.
         let path = self.dir.join(format!("{}.tmp", self.count % 2));
         self.disk.remove_if_exists(&path)?;
-        match make(&*self.disk, &path, self.bytes) {
-            Ok(file) => {
+        let made = self.disk.create(&path).and_then(|file| {
+            // The watch begins at once, because it misses earlier opens.
+            let watched = self.watches.then(|| self.disk.open(&path).ok()).flatten();
+            let watched = watched.and_then(|mut file| file.watch_opens().then_some(file));
+            Ok((prepare(file, self.bytes)?, watched))
+        });
+        match made {
+            Ok((file, watched)) => {
                 self.count += 1;
-                Ok(Spare { path, file })
+                Ok(Spare { path, file, watched })
             }
             Err(error) => {
                 // Otherwise the next call removes the file.
@@ -184,9 +215,8 @@ impl Maker {
     }
 }
 
-/// Creates and locks a segment full of zeros.
-pub(super) fn make(disk: &dyn Disk, path: &Path, bytes: u64) -> Result<Box<dyn File>, DiskError> {
-    let mut file = disk.create(path)?;
+/// Locks a new file, and makes it a segment full of zeros.
+pub(super) fn prepare(mut file: Box<dyn File>, bytes: u64) -> Result<Box<dyn File>, DiskError> {
     file.lock()?;
     file.write_whole_blocks();
     file.allocate(bytes.max(1).next_multiple_of(BLOCK_BYTES as u64))?;
@@ -202,20 +232,26 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_thread_frees_a_removed_segment_unless_it_has_another_name() {
+    fn the_thread_frees_a_removed_segment_in_steps_unless_it_was_opened() {
         let dir = tempfile::tempdir().unwrap();
-        let [linked, backup, alone] = ["linked", "backup", "alone"].map(|it| dir.path().join(it));
-        [&linked, &alone].into_iter().for_each(|path| fs::write(path, "records").unwrap());
-        fs::hard_link(&linked, &backup).unwrap();
-        let reader = fs::File::open(&alone).unwrap();
         let (disk, prepare) = (Arc::new(OsDisk::new()), PrepareSpares::Background);
-        let spares = Spares::new(disk, dir.path().to_owned(), 4096, prepare);
-        [&linked, &alone].into_iter().for_each(|path| spares.remove(path).unwrap());
-        let is_freed = (0..6000).any(|_| {
-            std::thread::park_timeout(Duration::from_millis(10));
-            reader.metadata().unwrap().len() == 0
+        let mut spares = Spares::new(disk, dir.path().to_owned(), 4096, prepare);
+        let [read, alone] = ["read", "alone"].map(|name| {
+            let (spare, path) = (spares.take().unwrap(), dir.path().join(name));
+            fs::rename(&spare.path, &path).unwrap();
+            let is_watched = spare.watched.is_some();
+            spares.keep(&path, spare.watched);
+            (path, spare.file, is_watched)
         });
-        assert!(is_freed && !linked.exists() && !alone.exists());
-        assert_eq!(fs::read(backup).unwrap(), b"records");
+        let reader = fs::File::open(&read.0).unwrap();
+        [&read.0, &alone.0].into_iter().for_each(|path| spares.remove(path).unwrap());
+        // The thread frees the segments in this order. Not every file system can be watched.
+        let expected = if alone.2 { 0 } else { 4096 };
+        assert!((0..6000).any(|_| {
+            std::thread::park_timeout(Duration::from_millis(10));
+            alone.1.length().unwrap() == expected
+        }));
+        assert_eq!(reader.metadata().unwrap().len(), 4096);
+        assert!(!read.0.exists() && !alone.0.exists());
     }
 }

@@ -7,6 +7,7 @@ use super::error::WalError;
 use super::record::{EncodedFields, RecordKind, SnapshotRecord};
 use super::segment::{Segment, SegmentName};
 use super::spare::Spares;
+use super::witness::{Place, Witness};
 use super::zeros::Zeros;
 use crate::disk::{Disk, DiskError};
 use bytes::Bytes;
@@ -45,6 +46,7 @@ pub struct Wal {
     batch: Batch,
     zeros: Zeros,
     spares: Spares,
+    witness: Option<Witness>,
     /// The last hard state in the log or the batch.
     hard_state: HardState,
     /// The hard state to add at the end of the batch.
@@ -79,6 +81,7 @@ impl Wal {
             batch,
             zeros: Zeros::default(),
             spares: Spares::new(spares_disk, spares_dir, options.segment_bytes, options.prepare),
+            witness: None,
             hard_state: HardState::default(),
             next_hard_state: None,
             must_sync: false,
@@ -91,6 +94,19 @@ impl Wal {
     /// Sets the state that was replayed.
     pub(super) fn resume(&mut self, hard_state: HardState, last_index: u64) {
         (self.hard_state, self.last_index) = (hard_state, last_index);
+    }
+
+    /// Notes in a file how far the log is durable, now and after each batch.
+    ///
+    /// [`open`](Self::open) then also finds the loss of the last batches.
+    ///
+    /// # Errors
+    ///
+    /// [`WalError::Disk`].
+    #[doc(hidden)]
+    pub fn keep_witness(&mut self) -> Result<(), WalError> {
+        self.witness = Some(Witness::open(&*self.disk, &self.dir, &self.metadata)?);
+        Ok(self.note_end()?)
     }
 
     /// Adds an entry to the batch.
@@ -179,7 +195,8 @@ impl Wal {
     ///
     /// [`WalError::Failed`].
     pub fn close(mut self) -> Result<(), WalError> {
-        self.sync()
+        self.sync()?;
+        self.sync_witness().map_err(|error| self.fail(error))
     }
 
     fn check(&self) -> Result<(), WalError> {
@@ -216,7 +233,17 @@ impl Wal {
             return self.cut(end);
         }
         self.spares.report_used(end);
-        Ok(())
+        self.note_end()
+    }
+
+    fn note_end(&mut self) -> Result<(), DiskError> {
+        let offset = self.batch.end() - self.batch.pending_bytes() as u64;
+        let end = Place { sequence: self.last.name.sequence, offset };
+        self.witness.as_mut().map_or(Ok(()), |witness| witness.note(end))
+    }
+
+    fn sync_witness(&mut self) -> Result<(), DiskError> {
+        self.witness.as_mut().map_or(Ok(()), Witness::sync)
     }
 
     fn put_hard_state(&mut self, state: HardState) {
@@ -252,13 +279,16 @@ impl Wal {
         self.disk.rename(&spare.path, &path)?;
         self.disk.sync_dir(&self.dir)?;
         spare.file.renamed(&path);
+        self.spares.keep(&path, spare.watched);
         let next = Segment { name, path, file: spare.file };
         self.held.push_back(std::mem::replace(&mut self.last, next));
         self.stats.cuts += 1;
-        Ok(())
+        // Nothing else shows that the new segment exists.
+        self.note_end()?;
+        self.sync_witness()
     }
 
-    fn purge(&self) -> Result<(), DiskError> {
+    fn purge(&mut self) -> Result<(), DiskError> {
         let names = directory::segments(&*self.disk, &self.dir)?;
         let oldest_held = self.held.front().unwrap_or(&self.last).name;
         let surplus = names.len().saturating_sub(self.options.kept_segments.max(1));

@@ -4,7 +4,10 @@
 
 mod snap;
 mod support;
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+mod system_calls;
 mod wal;
 mod wal_crash;
 mod wal_damage;
 mod wal_golden;
+mod wal_loss;

@@ -77,6 +77,33 @@ fn reads_what_it_wrote_across_segments() {
 }
 
 #[test]
+fn a_reader_of_a_removed_segment_gets_all_of_it() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("wal");
+    let options = WalOptions { kept_segments: 1, ..in_background(8 << 10) };
+    let mut wal = Wal::create(Arc::new(OsDisk::new()), &dir, METADATA, options).unwrap();
+    write(&mut wal, 1, 5, 9000);
+    // A backup has begun with the first segment, which was never a spare, and with the second one.
+    let paths: Vec<_> = names(&dir).iter().take(2).map(|name| dir.join(name)).collect();
+    let backup = |path| (fs::File::open(path).unwrap(), fs::read(path).unwrap());
+    let readers: Vec<_> = paths.iter().map(backup).collect();
+    wal.release_to(5).unwrap();
+    assert!(paths.iter().all(|path| !path.exists()));
+    // The thread has closed a segment once the reader is the only one in this process who has it.
+    let is_removed = |fd: &fs::DirEntry| {
+        let target = fs::read_link(fd.path()).unwrap_or_default();
+        target.starts_with(dir.canonicalize().unwrap()) && !target.exists()
+    };
+    assert!((0..6000).any(|_| {
+        std::thread::park_timeout(std::time::Duration::from_millis(10));
+        fs::read_dir("/proc/self/fd").unwrap().flatten().filter(is_removed).count() == readers.len()
+    }));
+    for (reader, whole) in readers {
+        assert_eq!(reader.metadata().unwrap().len(), whole.len() as u64);
+    }
+}
+
+#[test]
 fn works_on_tmpfs() {
     let memory = Path::new("/dev/shm");
     if !memory.is_dir() {

@@ -130,7 +130,10 @@ impl Model {
         disk: &FaultDisk,
         segment_bytes: u64,
     ) -> Result<Option<Wal>, String> {
-        let opened = self.try_recover(disk, segment_bytes);
+        let opened = self.try_recover(disk, segment_bytes).and_then(|mut wal| {
+            wal.iter_mut().try_for_each(Wal::keep_witness).map_err(|error| error.to_string())?;
+            Ok(wal)
+        });
         if disk.has_crashed() { Ok(None) } else { opened }
     }
 

@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 use bytes::Bytes;
-use raftwire::raftpb::{Entry, HardState, Wire};
+use raftwire::raftpb::{Entry, EntryType, HardState, Wire};
 use std::ops::ControlFlow;
 
 /// The expected result of opening a log.
@@ -19,7 +19,7 @@ pub(crate) enum Verdict {
         end: usize,
         torn: bool,
     },
-    /// An error in this segment at this offset, or `None` if a required record is missing.
+    /// An error in this segment at this offset, or `None` if records are missing.
     Refused(Option<(usize, usize)>),
 }
 
@@ -64,7 +64,8 @@ pub(crate) fn verdict(segments: &[Vec<u8>]) -> Verdict {
                 }
                 Found::Nothing if !is_last => break,
                 end @ (Found::Nothing | Found::Torn) => {
-                    if !log.met || log.metadata.is_none() {
+                    let has_lost = at == 0 || goes_on(segment, at);
+                    if !log.met || log.metadata.is_none() || has_lost {
                         return Verdict::Refused(None);
                     }
                     let torn = matches!(end, Found::Torn);
@@ -113,6 +114,23 @@ fn find(segment: &[u8], at: usize, running: u32, is_last: bool) -> Found {
         return damaged();
     }
     Found::Frame { kind, crc, data, next }
+}
+
+/// Returns whether an entry and a hard state follow `from`, with another frame after them.
+fn goes_on(segment: &[u8], from: usize) -> bool {
+    (from..segment.len().saturating_sub(24)).step_by(8).any(|at| {
+        let Some(mut head) = segment[at + 8..].strip_prefix(&[8, 2, 16]) else { return false };
+        let crc = varint(&mut head).and_then(|crc| u32::try_from(crc).ok());
+        let length = u64::from_le_bytes(*segment[at..].first_chunk().unwrap());
+        let padding = if length >> 63 == 1 { length >> 56 & 7 } else { 0 };
+        let end = at + 8 + usize::try_from((length << 8 >> 8) + padding).unwrap();
+        match crc.filter(|_| end < segment.len()).map(|crc| find(segment, end, crc, true)) {
+            Some(Found::Frame { kind: 3, next, .. }) => {
+                segment[next..].iter().take(8).any(|it| *it != 0)
+            }
+            _ => false,
+        }
+    })
 }
 
 /// Decodes the three fields of a record.
@@ -188,7 +206,9 @@ impl Log {
             }
             2 => {
                 let Ok(entry) = Entry::decode(&Bytes::from(data)) else { return NO };
-                if entry.index > self.entries.len() as u64 + 1 {
+                let was_hard_state = entry.data.is_none()
+                    && ![EntryType::NORMAL, EntryType::CONF_CHANGE_V2].contains(&entry.entry_type);
+                if was_hard_state || entry.index > self.entries.len() as u64 + 1 {
                     return NO;
                 }
                 if entry.index > 0 {
@@ -198,6 +218,8 @@ impl Log {
                 OK
             }
             3 => match HardState::decode(&Bytes::from(data)) {
+                // The type of an entry reads as the term.
+                Ok(state) if state.term == 0 => NO,
                 Ok(state) => {
                     self.hard_state = state;
                     OK

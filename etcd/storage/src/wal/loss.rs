@@ -1,0 +1,145 @@
+//! Tells the loss of durable bytes from the end of a log, and from a torn last write.
+//!
+//! The reader stops at the first bytes that are no intact record. The documentation of the parent
+//! module lists the proofs that the log went on.
+
+use super::error::WalError;
+use super::frame::{LENGTH_BYTES, Lengths};
+use super::reader::WalReader;
+use super::record::{RecordFields, RecordKind};
+use super::segment::Segment;
+use super::witness::{self, Place};
+use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
+use bytes::Bytes;
+use prost::Message;
+use raftwire::raftpb::{HardState, Wire};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+/// The size of a read.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// How many bytes after the end are searched for records. This is twice the size of a segment.
+const SEARCHED_BYTES_MAX: u64 = 128 << 20;
+
+/// The record of an entry begins with its kind and the key of its CRC.
+const ENTRY_BEGIN: [u8; 3] = [0x08, 0x02, 0x10];
+
+/// The maximum size of the kind and the CRC of a record.
+const KIND_AND_CRC_BYTES_MAX: usize = 8;
+
+/// The maximum size of the record of a hard state.
+const HARD_STATE_BYTES_MAX: usize = 48;
+
+/// What follows the last intact record of a log.
+#[derive(Debug)]
+pub(super) struct Rest {
+    /// Whether the last segment has only zeros there.
+    pub(super) is_zero: bool,
+    /// Which durable bytes are lost, if any.
+    pub(super) loss: Option<WalError>,
+}
+
+impl WalReader {
+    /// Returns which durable bytes the log in `dir` has lost, if any. Call it at the end of the log.
+    ///
+    /// No process may write the log meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// [`WalError::Disk`].
+    #[doc(hidden)]
+    pub fn loss(&self, disk: &dyn Disk, dir: &Path) -> Result<Option<WalError>, WalError> {
+        Ok(self.rest(disk, dir)?.loss)
+    }
+
+    pub(super) fn rest(&self, disk: &dyn Disk, dir: &Path) -> Result<Rest, DiskError> {
+        let ((last, offset), seen) = (self.position(), self.seen());
+        let written = end_of_data(&*last.file, offset)?;
+        let end = Place { sequence: last.name.sequence, offset };
+        let durable = witness::read(disk, dir, &seen.metadata)?.filter(|durable| *durable > end);
+        let loss = match (durable, &seen.empty_segment) {
+            (Some(Place { sequence, .. }), _) if sequence > end.sequence => {
+                Some(lost(dir, &format!("the segment {sequence:016x}-*.wal is missing")))
+            }
+            (Some(Place { offset: durable, .. }), _) => Some(cut_short(last, offset, durable)),
+            (None, Some(path)) => Some(lost(path, "the segment does not begin with a record")),
+            (None, None) => {
+                let count = (written - offset).min(SEARCHED_BYTES_MAX);
+                let count = usize::try_from(count).unwrap_or(0);
+                let bytes = last.file.read_at(offset, count)?.into();
+                let before = HardState::decode(&seen.hard_state).unwrap_or_default();
+                let durable = end_of_finished_write(&bytes, before);
+                durable.map(|durable| cut_short(last, offset, offset + durable as u64))
+            }
+        };
+        Ok(Rest { is_zero: written == offset, loss })
+    }
+}
+
+fn cut_short(segment: &Segment, end: u64, durable: u64) -> WalError {
+    let what = format!("its records end at byte {end}, but it had records up to byte {durable}");
+    lost(&segment.path, &what)
+}
+
+fn lost(path: &Path, what: &str) -> WalError {
+    let text = format!("{what}. The log has lost entries or votes that were on disk");
+    DiskError::new(DiskOperation::Read, path, io::Error::new(ErrorKind::InvalidData, text)).into()
+}
+
+/// Returns the offset after the last byte that is not zero, or `from` if that is higher.
+fn end_of_data(file: &dyn File, from: u64) -> Result<u64, DiskError> {
+    let (zeros, mut offset, mut end) = ([0; BLOCK_BYTES], from, from);
+    loop {
+        let piece = file.read_at(offset, PIECE_BYTES)?;
+        if piece.is_empty() {
+            return Ok(end);
+        }
+        // Comparing whole blocks is much faster than looking at each byte.
+        if piece.chunks(BLOCK_BYTES).any(|block| *block != zeros[..block.len()]) {
+            end = offset + piece.iter().rposition(|byte| *byte != 0).map_or(0, |at| at as u64 + 1);
+        }
+        offset += piece.len() as u64;
+    }
+}
+
+/// Returns the end of the last write in `bytes` that another write followed.
+///
+/// `bytes` begin at a frame. `before` is the last hard state before them.
+fn end_of_finished_write(bytes: &Bytes, before: HardState) -> Option<usize> {
+    (0..bytes.len()).step_by(LENGTH_BYTES).rev().find_map(|at| {
+        let (entry, next) = frame(bytes, at)?;
+        let crc = crc_of_entry(&entry)?;
+        let (record, end) = frame(bytes, next)?;
+        // The length of a frame of the next write.
+        bytes.get(end..)?.iter().take(LENGTH_BYTES).find(|byte| **byte != 0)?;
+        let state = hard_state(record, crc)?;
+        // A value may contain a copy of an older log.
+        (state.term >= before.term && state.commit >= before.commit).then_some(end)
+    })
+}
+
+/// Returns the record in the frame at an offset, and the end of that frame.
+fn frame(bytes: &Bytes, at: usize) -> Option<(Bytes, usize)> {
+    let (length, rest) = bytes.get(at..)?.split_first_chunk()?;
+    let lengths = Lengths::decode(*length)?;
+    let body = usize::try_from(lengths.body()).ok().filter(|body| *body <= rest.len())?;
+    let (start, padding) = (at + LENGTH_BYTES, usize::from(lengths.padding));
+    Some((bytes.slice(start..start + body - padding), start + body))
+}
+
+/// Returns the stored CRC if `record` begins like an entry. Its data may be damaged.
+fn crc_of_entry(record: &[u8]) -> Option<u32> {
+    let head = record.get(..KIND_AND_CRC_BYTES_MAX)?;
+    let varint_bytes = head.strip_prefix(&ENTRY_BEGIN)?.iter().position(|byte| *byte < 0x80)? + 1;
+    RecordFields::decode(head.get(..ENTRY_BEGIN.len() + varint_bytes)?).ok()?.crc
+}
+
+/// Returns the hard state in `record`, if that continues the running `crc`.
+fn hard_state(record: Bytes, crc: u32) -> Option<HardState> {
+    let fields =
+        (record.len() <= HARD_STATE_BYTES_MAX).then(|| RecordFields::decode(record))?.ok()?;
+    let data =
+        fields.data.as_ref().filter(|_| RecordKind(fields.kind()) == RecordKind::HARD_STATE)?;
+    (crc32c::crc32c_append(crc, data) == fields.crc()).then(|| HardState::decode(data))?.ok()
+}
