@@ -23,6 +23,11 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
                 .to_owned();
         }
         Some(ErrorKind::InvalidData) => match is_alone {
+            Some(true) if is_in_log(error) => {
+                "This is the only member: keep the directory, and restore a backup into a new one \
+                (`etcdutl snapshot restore`). Without a backup, give that command the file \
+                member/snap/db and --skip-hash-check. The last writes may then be lost"
+            }
             Some(true) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
                 (`etcdutl snapshot restore`)"
@@ -47,6 +52,10 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
         }
     };
     format!("{error}. {advice}")
+}
+
+const fn is_in_log(error: &NodeError) -> bool {
+    matches!(error, NodeError::Wal(_) | NodeError::EntriesLost { .. })
 }
 
 /// Returns the kind of a fault of the data directory. `InvalidData` is lost or damaged data.

@@ -13,6 +13,7 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_bolt::Snapshot;
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::OsDisk;
+use raftwire_storage::wal::{self, SnapshotRecord, WITNESS_NAME};
 use raftwire_v2::Store;
 use rustix::fs::{Access, access};
 use std::fmt::Display;
@@ -69,14 +70,18 @@ impl Report {
         }
         let mut dir = DataDir::new(config, OsDisk::inspecting());
         let is_held = files(&dir.wal).any(|path| is_locked(&path));
+        dir.is_held = is_held;
         if is_held {
             line("in use", "another process holds the directory. Stop it before the member starts");
         }
         let checked = format_0::refuse(&config.data_dir()).and_then(|()| {
-            // The pages of a running member may change during the read.
-            let contents = dir.check().and_then(|contents| match contents {
-                Some(_) if !is_held => check_pages(&dir.snap.join("db")).map(|()| contents),
-                _ => Ok(contents),
+            // The files of a running member may change during the read.
+            let contents = dir.check().and_then(|contents| {
+                if let Some(contents) = contents.as_ref().filter(|_| !is_held) {
+                    check_pages(&dir.snap.join("db"))?;
+                    check_entries(&dir.wal, &contents.from)?;
+                }
+                Ok(contents)
             });
             contents.map_err(|error| match (with_advice(&error, dir.is_alone), is_held) {
                 (_, true) => format!(
@@ -120,6 +125,16 @@ fn check_pages(path: &Path) -> Result<(), NodeError> {
     checked.map_err(|error| NodeError::OpenState(io_error(path, &error.into())))
 }
 
+/// Replays the log from a snapshot on, as a start does.
+fn check_entries(dir: &Path, from: &SnapshotRecord) -> Result<(), NodeError> {
+    let replay = wal::dry_run(&OsDisk::inspecting(), dir, from)?;
+    let last = replay.entries.last().map_or(from.index, |entry| entry.index);
+    match replay.hard_state.commit {
+        commit if commit > last => Err(NodeError::EntriesLost { first: last + 1, last: commit }),
+        _ => Ok(()),
+    }
+}
+
 fn describe(config: &Config, contents: &Contents) {
     let Contents { owner, last, version, has_joint_change, v2_dump, has_v2_entry, .. } = contents;
     let (dir, member, cluster) =
@@ -130,6 +145,9 @@ fn describe(config: &Config, contents: &Contents) {
     );
     if config.founding.force_new_cluster {
         line("warning", "--force-new-cluster would remove all other members");
+    }
+    if let Some(loss) = &contents.loss {
+        line("warning", format_args!("--force-new-cluster would accept this: {loss}"));
     }
     let chosen = config.service.versions.minor().map(ClusterVersion::of_minor);
     if version.is_some() && chosen > *version {
@@ -189,7 +207,8 @@ fn writable(dir: &DataDir) -> Result<(), String> {
     };
     let folders: [PathBuf; 2] = [nearest(&dir.snap), nearest(&dir.wal)];
     let database = Some(dir.snap.join("db")).filter(|path| path.exists());
-    let segments = files(&dir.wal).filter(|path| path.extension().is_some_and(|it| it == "wal"));
+    let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "wal");
+    let segments = files(&dir.wal).filter(|path| is_segment(path) || path.ends_with(WITNESS_NAME));
     folders.into_iter().chain(database).chain(segments).try_for_each(|path| {
         access(&path, Access::READ_OK | Access::WRITE_OK)
             .map_err(|error| format!("this user cannot write {path:?}: {error}"))

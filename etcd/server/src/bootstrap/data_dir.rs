@@ -4,6 +4,7 @@
 
 use super::stored_log::Log;
 use crate::config::Config;
+use crate::peer::Unapplied;
 use crate::state::unsupported::{Unsupported, value};
 use crate::state::{ClusterVersion, check_database, cluster_id, io_error};
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_storage::snap;
-use raftwire_storage::wal::{self, Metadata, SnapshotRecord};
+use raftwire_storage::wal::{self, Metadata, SnapshotRecord, WalError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -31,12 +32,19 @@ pub(super) struct DataDir {
     founds_alone: bool,
     /// Whether the cluster has no other voter, if that is known.
     pub(super) is_alone: Option<bool>,
+    /// Whether another process may write the log during the check. The log then seems to lose records.
+    pub(super) is_held: bool,
+    pub(super) unapplied: Unapplied,
 }
 
 /// What a directory with a log has.
 #[derive(Debug)]
 pub(super) struct Contents {
     pub(super) owner: Metadata,
+    /// The snapshot at which a start opens the log.
+    pub(super) from: SnapshotRecord,
+    /// The loss of durable records that `--force-new-cluster` accepts.
+    pub(super) loss: Option<WalError>,
     /// The index of the last entry.
     pub(super) last: u64,
     /// The version of etcd that the data needs.
@@ -69,7 +77,8 @@ impl DataDir {
         let dir = config.data_dir();
         let (wal, snap) = (wal_dir(config), dir.join("member/snap"));
         let (is_forced, founds_alone) = (config.founding.force_new_cluster, config.founds_alone());
-        Self { disk, wal, snap, dir, is_forced, founds_alone, is_alone: None }
+        let (is_alone, is_held, unapplied) = (None, false, Unapplied::default());
+        Self { disk, wal, snap, dir, is_forced, founds_alone, is_alone, is_held, unapplied }
     }
 
     /// Fails if the directory is in use, is damaged, or has something that the member cannot honour.
@@ -89,7 +98,13 @@ impl DataDir {
             return self.check_new(index).map(|()| None);
         }
 
-        let log = Log::read(self.disk, &self.wal, index)?;
+        let mut log = Log::read(self.disk, &self.wal, index)?;
+        self.unapplied = std::mem::take(&mut log.unapplied);
+        // The lost records may have added members, so only the database can tell `is_alone`.
+        let loss = match log.loss.take().filter(|_| !self.is_held) {
+            Some(loss) if !self.is_forced => return Err(loss.into()),
+            loss => loss,
+        };
         let snapshot = log.snapshots.iter().rev().find_map(|record| self.read_snapshot(record));
         let snapshot = snapshot.unwrap_or_default();
         let from = snapshot.metadata.index;
@@ -139,6 +154,12 @@ impl DataDir {
             Some((index, why)) => Err(refuse(why, format!("entry {index} of the log"))),
             None => Ok(Some(Contents {
                 owner: log.owner,
+                from: SnapshotRecord {
+                    index: from,
+                    term: snapshot.metadata.term,
+                    conf_state: None,
+                },
+                loss,
                 last,
                 is_from_etcd: database.as_ref().is_some_and(|database| database.is_from_etcd),
                 version: database.and_then(|database| database.version),
@@ -167,13 +188,15 @@ impl DataDir {
         }
         if index == 0 {
             // A new log is created by renaming a temporary folder over the folder for the log.
-            let mut names = self.disk.list(&self.wal).unwrap_or_default().into_iter();
-            return match names.find(|name| self.wal != usual && !name.ends_with(".tmp")) {
-                Some(name) => refuse(format!(
+            let mut names = self.disk.list(&self.wal).unwrap_or_default();
+            let foreign = names.iter().find(|name| self.wal != usual && !name.ends_with(".tmp"));
+            if let Some(name) = foreign {
+                return refuse(format!(
                     "--wal-dir names {wal}, which has {name:?} and no log. Name a new folder in it"
-                )),
-                None => Ok(()),
-            };
+                ));
+            }
+            let removed = |found| WalError::SegmentsRemoved { dir: self.wal.clone(), found };
+            return names.pop().map_or(Ok(()), |found| Err(removed(found).into()));
         }
         Err(lost(format!(
             "the member has already been bootstrapped, but {wal} has no log. Check --wal-dir: it \

@@ -9,7 +9,7 @@ use super::threads::ClientThreads;
 use super::{defrag, format_0, founders, log, systemd};
 use crate::config::{Config, ConfigError, Settings};
 use crate::member::{Member, Release};
-use crate::peer::{PeerHandler, learn_patch};
+use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again, v2};
 use raftwire_consensus::{NodeError, StartOptions};
@@ -138,7 +138,7 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     }
     defrag::at_start(&dir.snap, founding.defrag_threshold_mib);
     let ports = Ports::open(config)?;
-    let handler = PeerHandler::default();
+    let handler = ListingHandler::new(PeerHandler::default(), dir.unapplied.clone());
     let mut options = StartOptions::default();
     let found = cluster::find(config, &ports, &mut options.founder_names);
     let mut node = threads.handle.block_on(found)?;

@@ -1,5 +1,7 @@
 //! Reads what the check of a data directory must know about its log. Changes no byte.
 
+use crate::peer::Unapplied;
+use crate::state::Operation;
 use crate::state::entry::{self, Meaning};
 use crate::state::unsupported::Unsupported;
 use raftwire::MemberId;
@@ -26,6 +28,9 @@ pub(super) struct Log {
     pub(super) snapshots: Vec<SnapshotRecord>,
     /// The entries that the member cannot apply, with their indexes.
     pub(super) refused: Vec<(u64, Unsupported)>,
+    pub(super) unapplied: Unapplied,
+    /// Which durable records are lost, if any.
+    pub(super) loss: Option<WalError>,
     /// The changes of members, with their indexes.
     changes: Vec<(u64, ConfChange)>,
 }
@@ -65,6 +70,10 @@ impl Log {
                 }
             }
         }
+        log.loss = reader.loss(&disk, dir)?;
+        let changes = log.changes.iter().map(|(index, _)| *index);
+        let mut changes = changes.filter(|index| *index > applied && *index <= commit);
+        log.unapplied.last_change = changes.next_back().unwrap_or(0);
         log.snapshots.retain(|snapshot| snapshot.index <= commit);
         log.snapshots.sort_by_key(|snapshot| (snapshot.term, snapshot.index));
         Ok(log)
@@ -92,8 +101,12 @@ impl Log {
         if entry.entry_type != EntryType::NORMAL {
             return;
         }
-        if matches!(entry::read_for_v2(data), Some(Meaning::V2(request)) if request.may_create()) {
-            self.v2_entry = index;
+        match entry::read_for_v2(data) {
+            Some(Meaning::V2(request)) if request.may_create() => self.v2_entry = index,
+            Some(Meaning::Operation(_, Operation::MemberAttributes(set))) if index > applied => {
+                self.unapplied.started.extend(set.attributes.map(|it| (set.member_id, it)));
+            }
+            _ => {}
         }
         let checked =
             if index <= applied { entry::check_applied(data) } else { entry::check(data) };

@@ -28,6 +28,7 @@ mod promotion;
 mod protocol;
 mod renewal_queue;
 mod renewals;
+mod starts;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -39,4 +40,5 @@ pub(crate) use leader::LeaderClient;
 pub(crate) use others::Others;
 pub(crate) use patches::learn_patch;
 pub(crate) use renewals::Renewer;
+pub(crate) use starts::{ListingHandler, Unapplied};
 pub(crate) use versions::Claim;

@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::member::{self, Member};
+use crate::messages::ClusterMember;
 use crate::peer::{Claim, Others};
 use crate::state::{
     ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, v2_request,
@@ -52,9 +53,16 @@ pub(crate) async fn publish(
         Some(version) => Form::of(version),
         None => Form::for_members(&others.claims().await),
     };
+    let is_known = |it: &ClusterMember| it.id == member.id.0 && !it.client_urls.is_empty();
+    let is_first_start =
+        !attributes.client_urls.is_empty() && !member.cluster().members().iter().any(is_known);
     let request =
         ClusterMemberAttrSetRequest { member_id: member.id.0, attributes: Some(attributes) };
-    propose(member, Operation::MemberAttributes(request), form).await.map(|()| form)
+    propose(member, Operation::MemberAttributes(request), form).await?;
+    if is_first_start {
+        others.await_listed().await;
+    }
+    Ok(form)
 }
 
 /// Publishes the attributes again if the cluster gets the version 3.4, whose members have skipped the `form`.

@@ -5,6 +5,8 @@
 mod advice;
 mod data;
 mod entries;
+mod founders;
+mod log;
 mod protection;
 mod settings;
 mod transactions;

@@ -1,0 +1,69 @@
+//! A founder that has lost its directory does not start again, also just after the founding.
+
+use crate::support::site::{Program, Site};
+use crate::support::until;
+use raftwire::raftpb::HardState;
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::wal::{Wal, WalOptions};
+use rustix::process::Signal;
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+
+fn put(site: &Site) {
+    site.ask::<()>("KV/Put", &PutRequest { key: "key".into(), ..Default::default() });
+}
+
+/// Leaves what a member has if it is killed before its first commit of the database, and before
+/// a later entry takes the commit index to the disk.
+fn forget_commits(site: &Site, founders: u64) {
+    let (disk, dir) = (Arc::new(OsDisk::new()), site.data_dir().join("member/wal"));
+    let options = WalOptions { segment_bytes: 64 << 10, ..WalOptions::default() };
+    let (_, log) = Wal::open(disk.clone(), &dir, &Default::default(), options).unwrap();
+    fs::remove_dir_all(&dir).unwrap();
+    fs::remove_file(site.data_dir().join("member/snap/db")).unwrap();
+    let state = HardState { commit: founders, ..log.hard_state };
+    Wal::create_with(disk, &dir, log.metadata, options, &log.entries, state).unwrap();
+}
+
+#[test]
+fn a_killed_member_remembers_who_has_started() {
+    let [mut a, mut b, mut c] = Site::founders(["a", "b", "c"], &[]);
+    [&mut a, &mut b, &mut c].into_iter().for_each(|site| site.start(Program::Raftwire));
+    // b applies its put after the start of c.
+    put(&c);
+    put(&b);
+    for site in [&mut b, &mut a, &mut c] {
+        site.end(Signal::KILL);
+    }
+    forget_commits(&b, 3);
+    fs::remove_dir_all(c.data_dir()).unwrap();
+    [&mut c, &mut b].into_iter().for_each(|site| site.start(Program::Raftwire));
+    let status = until("c ends", || {
+        assert!(!c.data_dir().join("member/wal").exists(), "c has founded the cluster again");
+        c.exit_status()
+    });
+    assert!(status.code() == Some(1) && c.log().contains("has already been bootstrapped"));
+}
+
+#[test]
+fn a_new_member_asks_whether_the_others_know_of_its_start() {
+    let [mut a, b, mut c] = Site::founders(["a", "b", "c"], &[]);
+    let slow = TcpListener::bind(&b.peer_address).unwrap();
+    slow.set_nonblocking(true).unwrap();
+    [&mut a, &mut c].into_iter().for_each(|site| site.start(Program::Raftwire));
+    until("a member with a log asks b", || {
+        let has_logs = [&a, &c].iter().all(|site| site.data_dir().join("member/wal").exists());
+        let mut connections = slow.incoming().map_while(Result::ok);
+        let is_asked = connections.any(|socket| {
+            let first = BufReader::new(&socket).lines().next().and_then(Result::ok);
+            let _ = (&socket).write_all(b"HTTP/1.1 503 Starting\r\nContent-Length: 0\r\n\r\n");
+            first.is_some_and(|line| line.starts_with("GET /members "))
+        });
+        (has_logs && is_asked).then_some(())
+    });
+    // The others do not wait for ever.
+    put(&c);
+}

@@ -1,0 +1,152 @@
+//! A member whose log has lost durable records does not start, and `check` says the same.
+
+use crate::support::site::{Program, Site};
+use crate::support::until;
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_storage::disk::OsDisk;
+use raftwire_storage::wal::{RecordKind, WITNESS_NAME, WalReader};
+use rustix::process::Signal;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+fn put(site: &Site, count: usize) {
+    let put = PutRequest { key: "key".into(), value: vec![7; 1500].into(), ..Default::default() };
+    (0..count).for_each(|_| site.ask("KV/Put", &put));
+}
+
+/// The only segment of a member that has ended.
+struct Segment {
+    path: PathBuf,
+    file: File,
+    /// The bytes of its records.
+    bytes: Vec<u8>,
+    /// The offset of the last hard state.
+    hard_state: u64,
+}
+
+impl Segment {
+    fn of(site: &Site) -> Self {
+        let dir = site.data_dir().join("member/wal");
+        let mut reader = WalReader::open(&OsDisk::new(), &dir).unwrap();
+        let records = std::iter::from_fn(|| reader.next_record().unwrap());
+        let hard_state = records.filter(|it| it.kind == RecordKind::HARD_STATE).last().unwrap();
+        let tail = reader.tail().unwrap();
+        let file = File::options().read(true).write(true).open(&tail.path).unwrap();
+        let mut bytes = vec![0; tail.offset.try_into().unwrap()];
+        file.read_exact_at(&mut bytes, 0).unwrap();
+        Self { path: tail.path.clone(), file, bytes, hard_state: hard_state.offset }
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) {
+        self.file.write_all_at(bytes, offset).unwrap();
+    }
+
+    fn end(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+}
+
+/// Returns whether `check` passes, and what it prints.
+fn check(site: &Site, flags: &[&str]) -> (bool, String) {
+    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let check = check.env_clear().args(["check", "--data-dir"]).arg(site.data_dir()).args(flags);
+    let output = check.output().unwrap();
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+/// Asserts that the start and `check` both fail with all these texts.
+#[track_caller]
+fn assert_refused(site: &mut Site, texts: &[&str]) {
+    let logged = site.log().len();
+    site.start(Program::Raftwire);
+    let status = until("the member ends", || {
+        assert!(!site.log()[logged..].contains("ready to serve"), "it has started");
+        site.exit_status()
+    });
+    let (log, (has_passed, report)) = (site.log().split_off(logged), check(site, &[]));
+    assert!(status.code() == Some(1) && !has_passed, "{report}");
+    for text in texts {
+        assert!(log.contains(text) && report.contains(text), "{text}: {report}");
+    }
+}
+
+#[test]
+fn the_only_member_tells_lost_records_from_a_torn_write() {
+    let [mut site] = Site::founders(["a"], &[]);
+    site.start(Program::Raftwire);
+    // After that entry, the member writes only the puts.
+    site.wait_for_version("3.7");
+    put(&site, 10);
+    site.end(Signal::KILL);
+    // Without a database, nothing but the log shows the loss.
+    fs::remove_file(site.data_dir().join("member/snap/db")).unwrap();
+    let segment = Segment::of(&site);
+    let damages: [(&dyn Fn(), _); 4] = [
+        (&|| segment.write(4096, &[0; 512]), "has lost entries"),
+        (&|| segment.write(segment.end() - 512, &[0; 512]), "has lost entries"),
+        (&|| segment.file.set_len(segment.hard_state).unwrap(), "has lost entries"),
+        (&|| segment.write(segment.hard_state + 9, &[2]), "malformed"),
+    ];
+    for (damage, reason) in damages {
+        damage();
+        assert_refused(&mut site, &[reason, "estore a backup"]);
+        segment.write(0, &segment.bytes);
+    }
+
+    // Only the first sector of a further write has reached the disk.
+    segment.write(segment.end(), &[0, 8, 0, 0, 0, 0, 0, 0, 0x08, 0x02, 0x10]);
+    assert!(check(&site, &[]).0);
+    site.start(Program::Raftwire);
+    put(&site, 1);
+    assert!(site.status().header.unwrap().revision >= 12);
+    site.end(Signal::TERM);
+    Segment::of(&site).write(4096, &[0; 512]);
+    assert_refused(&mut site, &["has lost entries", "--skip-hash-check"]);
+}
+
+#[test]
+fn a_forced_cluster_accepts_the_loss() {
+    let [mut site] = Site::founders(["a"], &[]);
+    site.start(Program::Raftwire);
+    put(&site, 10);
+    site.end(Signal::KILL);
+    fs::remove_file(site.data_dir().join("member/snap/db")).unwrap();
+    let segment = Segment::of(&site);
+    segment.write(8192, &[0; 512]);
+    let (has_passed, report) = check(&site, &["--force-new-cluster"]);
+    assert!(has_passed && report.contains("would accept"), "{report}");
+    site.flags.push("--force-new-cluster".into());
+    for _ in 0..2 {
+        site.start(Program::Raftwire);
+        put(&site, 1);
+        site.end(Signal::TERM);
+        site.flags.retain(|flag| flag != "--force-new-cluster");
+    }
+    assert!(site.log().contains("with what is left of the log"));
+    assert!(segment.path.with_extension("wal.broken").exists());
+}
+
+#[test]
+fn a_member_with_a_hole_in_its_log_must_be_replaced() {
+    let [mut a, mut b] = Site::founders(["a", "b"], &[]);
+    [&mut a, &mut b].into_iter().for_each(|site| site.start(Program::Raftwire));
+    put(&b, 10);
+    b.end(Signal::TERM);
+    // A directory of etcd has no witness.
+    let _ = fs::remove_file(b.data_dir().join("member/wal").join(WITNESS_NAME));
+    Segment::of(&b).write(4096, &[0; 512]);
+    assert_refused(&mut b, &["has lost entries", "remove this member from the cluster"]);
+}
+
+#[test]
+fn a_log_without_any_segment_is_not_a_new_one() {
+    let [mut site] = Site::founders(["a"], &[]);
+    site.start(Program::Raftwire);
+    put(&site, 1);
+    site.end(Signal::KILL);
+    fs::remove_file(site.data_dir().join("member/snap/db")).unwrap();
+    fs::remove_file(Segment::of(&site).path).unwrap();
+    assert_refused(&mut site, &["has no log segments"]);
+}
