@@ -15,7 +15,7 @@ use crate::tasks::{InitialCheckError, publish, publish_again, v2};
 use raftwire_consensus::{NodeError, StartOptions};
 use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::io;
+use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,8 @@ enum StartError {
     InitialCheck(#[from] InitialCheckError),
     #[error("{0}")]
     Ports(#[from] PortsError),
+    #[error("{0}")]
+    Log(String),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     #[error("cannot create a file in the folder `member` of the data directory: {0}")]
@@ -56,17 +58,20 @@ impl Settings {
     /// Runs a member until it ends or gets a signal.
     #[must_use]
     pub fn run(&self) -> ExitCode {
-        if let Err(error) = log::start(self) {
-            error!("the member ends: {error}");
-            return ExitCode::FAILURE;
-        }
-        match Config::new(self).map_err(StartError::from).and_then(|config| run(&config)) {
-            Ok(()) => ExitCode::SUCCESS,
+        let (log, opened) = match log::start(self) {
+            Ok(started) => started,
             Err(error) => {
-                error!("the member ends: {error}");
-                ExitCode::FAILURE
+                // No other place is left to report this error.
+                let _ = writeln!(io::stderr(), "the member ends: {}", StartError::Thread(error));
+                return ExitCode::FAILURE;
             }
+        };
+        let ended = opened.map_err(StartError::Log).and_then(|()| run(&Config::new(self)?));
+        if let Err(error) = &ended {
+            error!("the member ends: {error}");
         }
+        log.flush();
+        if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 

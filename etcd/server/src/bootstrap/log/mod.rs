@@ -6,6 +6,7 @@
 //! file     a log file, and its rotation
 //! backups  names, compresses and removes full log files
 //! output   the places that lines go to
+//! queue    the thread that writes to them
 //! ```
 
 mod backups;
@@ -13,6 +14,7 @@ mod file;
 mod line;
 mod output;
 mod peers;
+mod queue;
 
 use crate::config::Settings;
 use crate::config::values::log::LogFormat;
@@ -20,23 +22,26 @@ use crate::state::Cluster;
 use line::{Fields, Line};
 use output::Outputs;
 use peers::Peers;
-use std::sync::{Arc, Mutex, PoisonError};
+use queue::Queue;
+use std::io;
+use std::sync::{Mutex, PoisonError};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// Logs as the settings say from now on, and begins with the warnings about the settings.
 ///
-/// If an output cannot be opened, the lines go to standard error, so that the caller can log the error.
-pub(super) fn start(settings: &Settings) -> Result<(), String> {
+/// If an output cannot be opened, the lines go to standard error, so that the caller can log the error. Flush
+/// the queue before the program exits.
+pub(super) fn start(settings: &Settings) -> io::Result<(Queue, Result<(), String>)> {
     let config = &settings.values.log;
     let opened = config.rotation().and_then(|it| Outputs::open(&config.log_outputs, it));
-    let (outputs, result) = match opened {
+    let (mut outputs, result) = match opened {
         Ok(outputs) => (outputs, Ok(())),
         Err(error) => (Outputs::stderr(), Err(error)),
     };
-    let (format, outputs) = (config.log_format, Arc::new(Mutex::new(outputs)));
-    let from = |level| Log::subscriber(level, format, outputs.clone());
+    let queue = Queue::start(move |line| outputs.write(line))?;
+    let from = |level| Log::subscriber(level, config.log_format, queue.clone());
     // The warnings about ignored settings appear at every log level.
     tracing::subscriber::with_default(from(Level::WARN), || {
         settings.all_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -45,7 +50,7 @@ pub(super) fn start(settings: &Settings) -> Result<(), String> {
     // This fails if the process has a subscriber already, which then gets the events.
     let _ = tracing::subscriber::set_global_default(from(level));
     settings.notes().iter().for_each(|note| tracing::info!("{note}"));
-    result
+    Ok((queue, result))
 }
 
 /// Returns an error if `start` could not open an output. Creates and writes nothing.
@@ -57,19 +62,15 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
 struct Log {
     level: Level,
     format: LogFormat,
-    outputs: Arc<Mutex<Outputs>>,
+    queue: Queue,
     peers: Mutex<Peers>,
 }
 
 impl Log {
-    fn subscriber(
-        level: Level,
-        format: LogFormat,
-        outputs: Arc<Mutex<Outputs>>,
-    ) -> impl Subscriber + Send + Sync {
+    fn subscriber(level: Level, format: LogFormat, queue: Queue) -> impl Subscriber + Send + Sync {
         // The lines that announce members have the level `info`.
         let filter = LevelFilter::from(level.max(Level::INFO));
-        let log = Self { level, format, outputs, peers: Mutex::default() };
+        let log = Self { level, format, queue, peers: Mutex::default() };
         tracing_subscriber::registry().with(filter).with(log)
     }
 }
@@ -85,8 +86,7 @@ impl<S: Subscriber> Layer<S> for Log {
         if *metadata.level() <= Level::WARN {
             peers().describe(&mut fields);
         }
-        let line = Line::new(metadata, fields, self.format);
-        self.outputs.lock().unwrap_or_else(PoisonError::into_inner).write(&line);
+        self.queue.write(Line::new(metadata, fields, self.format));
     }
 }
 
