@@ -38,7 +38,7 @@ const PERSIST: &str = "LeaseCheckpointPersist";
 /// The gates without an effect, with what the member does.
 const IGNORED: &[(&str, &str)] = &[
     ("AllBeta", "has no use for etcd's beta features"),
-    ("FastLeaseKeepAlive", "always renews a known lease without waiting for the log"),
+    ("FastLeaseKeepAlive", "always renews a known lease without an entry in the log"),
     ("PriorityRequest", "has its own order for requests under overload"),
     ("SetMemberLocalAddr", "lets the system choose the address from which it connects"),
     ("StopGRPCServiceOnDefrag", "serves clients during a defragmentation"),
