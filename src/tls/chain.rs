@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio_rustls::rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use tokio_rustls::rustls::pki_types::{SignatureVerificationAlgorithm, UnixTime};
 use tokio_rustls::rustls::{CertificateError, OtherError};
 
 /// How many issuers are tried for one handshake, as in Go.
@@ -25,10 +25,13 @@ pub(super) struct Roots {
 }
 
 impl Roots {
-    pub(super) fn new(certificates: &[CertificateDer<'_>]) -> Self {
+    /// `None` stands for a broken block of PEM.
+    pub(super) fn new(certificates: &[Option<Vec<u8>>]) -> Self {
         let (mut roots, mut seen) = (Self::default(), HashSet::new());
-        for (place, der) in (1..).zip(certificates).filter(|(_, der)| seen.insert(&der[..])) {
-            match Parsed::new(der) {
+        for (place, der) in
+            (1..).zip(certificates).filter(|(_, der)| der.is_none() || seen.insert(*der))
+        {
+            match der.as_deref().map_or(Err(Flaw("is a broken block of PEM")), Parsed::new) {
                 Ok(parsed) => roots.entries.push((place, parsed)),
                 Err(flaw) => roots.flawed.push((place, flaw)),
             }
@@ -69,7 +72,7 @@ struct Search<'a> {
     /// The other side's certificate, and the issuers that were found so far.
     chain: Vec<&'a Parsed>,
     tried: usize,
-    /// Why the first real issuer was no help.
+    /// Why the first matching issuer was refused.
     reason: Option<CertificateError>,
     has_seen_name: bool,
 }
@@ -95,7 +98,7 @@ impl<'a> Check<'a> {
         } else if let Some(fault) = own_fault(own, self.now, self.revoked) {
             return Err(refusal(format!("{} {fault}", name(own))));
         }
-        // Any entry of the file stands for itself, also one that is no CA.
+        // A certificate in the CA file needs no issuer.
         if self.roots.iter().any(|root| root.der == own.der) {
             return self.check_whole(&[own]);
         }
@@ -139,7 +142,9 @@ impl<'a> Check<'a> {
         false
     }
 
-    /// Checks that `issuer` has signed `child` and was allowed to. `below` is the number of CAs under `issuer`.
+    /// Checks that `issuer` has signed `child` and was allowed to.
+    ///
+    /// `below` is the number of CAs under `issuer`.
     fn check_link(
         &self,
         child: &Parsed,
@@ -148,8 +153,8 @@ impl<'a> Check<'a> {
         below: usize,
     ) -> Result<(), CertificateError> {
         let algorithms =
-            self.algorithms.iter().filter(|it| *it.signature_alg_id() == *child.algorithm);
-        if algorithms.clone().next().is_none() {
+            self.algorithms.iter().filter(|it| Some(it.signature_alg_id()) == child.algorithm);
+        if child.algorithm.is_none() {
             let text = "its signature is weak or unknown, such as one with SHA-1. Issue it again with SHA-256";
             return Err(refusal(text.into()));
         }
@@ -166,7 +171,9 @@ impl<'a> Check<'a> {
         fault.map_or(Ok(()), |fault| Err(refusal(format!("the issuer {} {fault}", name(issuer)))))
     }
 
-    /// Checks what depends on the whole chain. Its last certificate is an entry of the CA file.
+    /// Checks what depends on the whole chain.
+    ///
+    /// Its last certificate is an entry of the CA file.
     fn check_whole(&self, chain: &[&Parsed]) -> Result<(), CertificateError> {
         let mut below: Vec<&Extensions> = Vec::new();
         for it in chain {
@@ -193,7 +200,9 @@ impl<'a> Check<'a> {
     }
 }
 
-/// Returns those of the `pool` that have the name of the issuer. One with the right key id comes first.
+/// Returns the certificates in `pool` that have the name of `child`'s issuer.
+///
+/// Those with the right key id come first.
 fn candidates<'a>(
     child: &Parsed,
     pool: impl Iterator<Item = &'a Parsed>,
@@ -211,7 +220,7 @@ fn is_same_entity(a: &Parsed, b: &Parsed) -> bool {
     a.subject == b.subject && a.key.der == b.key.der && a.extensions.names == b.extensions.names
 }
 
-/// Returns why a certificate can stand nowhere in a chain.
+/// Returns why a certificate is invalid at any place in a chain.
 fn own_fault(it: &Parsed, now: UnixTime, revoked: &Serials) -> Option<String> {
     let date =
         |seconds: u64| Timestamp::from_second(seconds.cast_signed()).unwrap_or(Timestamp::MAX);
@@ -230,16 +239,20 @@ fn own_fault(it: &Parsed, now: UnixTime, revoked: &Serials) -> Option<String> {
     })
 }
 
-/// Returns why a certificate may not sign others. Before version 3, a root cannot say that it is a CA.
+/// Returns why a certificate may not sign others.
 fn issuer_fault(it: &Parsed) -> Option<String> {
-    if it.is_version_3 && it.extensions.is_ca != Some(true) {
+    // Before version 3, a certificate cannot say that it is a CA. Go then takes even a client's for one.
+    let is_old_root = !it.is_version_3 && it.subject == it.issuer;
+    if it.extensions.is_ca != Some(true) && !is_old_root {
         Some("is no CA: it lacks CA:TRUE".to_owned())
     } else {
         it.extensions.must_not_sign.then(|| "lacks the key usage keyCertSign".to_owned())
     }
 }
 
-/// Returns the common name in quotes. Anybody can choose it, so it is shortened and escaped.
+/// Returns the common name in quotes.
+///
+/// Anybody can choose it, so it is shortened and escaped.
 fn name(it: &Parsed) -> String {
     format!("{:?}", it.common_name.chars().take(NAME_CHARS_MAX).collect::<String>())
 }

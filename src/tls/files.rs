@@ -1,9 +1,10 @@
 //! Reads the files of a [`TlsConfig`], and makes rustls's configurations of them.
 
 use super::chain::Roots;
+use super::pem::{Pem, joined};
 use super::revoked::Revoked;
 use super::verify::Verifier;
-use super::x509::Outline;
+use super::x509::{Outline, is_signed};
 use super::{KeyPairFiles, TlsConfig, TlsError, TlsVersion};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -26,7 +27,9 @@ pub(super) const RELOAD_PERIOD: Duration = Duration::from_secs(1);
 /// The longest file that is read. Lists of revoked certificates may have megabytes.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// The files that a [`TlsConfig`] names, and their contents. The list of revoked certificates is not among them.
+/// The files that a [`TlsConfig`] names, and their contents.
+///
+/// The list of revoked certificates is not among them.
 #[derive(PartialEq, Eq)]
 pub(super) struct Files(BTreeMap<PathBuf, Vec<u8>>);
 
@@ -55,8 +58,12 @@ impl Files {
         Ok(Self(files.collect::<Result<_, _>>()?))
     }
 
+    fn contents(&self, path: &Path) -> &[u8] {
+        self.0.get(path).map_or(&[], Vec::as_slice)
+    }
+
     fn pem(&self, path: &Path) -> Vec<u8> {
-        pem(self.0.get(path).map_or(&[], Vec::as_slice))
+        joined(self.contents(path)).into_bytes()
     }
 
     pub(super) fn parse(
@@ -73,7 +80,7 @@ impl Files {
                 .collect();
         let protocols: Vec<_> =
             config.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-        let roots = config.ca.as_ref().map(|path| self.whole_roots(path)).transpose()?;
+        let roots = config.ca.as_ref().map(|path| self.roots(path)).transpose()?;
         let verifier = |roots| {
             let algorithms = provider.signature_verification_algorithms;
             Arc::new(Verifier::new(roots, revoked.clone(), config.allowed.clone(), algorithms))
@@ -145,20 +152,19 @@ impl Files {
         Ok(Arc::new(CertifiedKey::new(chain, key).into()))
     }
 
-    /// Like [`roots`](Self::roots), but fails if an entry is no certificate at all, because the file is then damaged.
-    fn whole_roots(&self, path: &Path) -> Result<Arc<Roots>, TlsError> {
-        match self.certificates(path)?.iter().position(|it| Outline::new(it).is_none()) {
-            None => self.roots(path),
-            Some(at) => Err(TlsError::rejected(
-                path,
-                format!("entry {} is damaged. Remove or replace it", at + 1),
-            )),
-        }
-    }
-
     /// Returns the entries of a CA file. Some may be unreadable, as in the file of a system.
     fn roots(&self, path: &Path) -> Result<Arc<Roots>, TlsError> {
-        let roots = Roots::new(&self.certificates(path)?);
+        let mut entries = Vec::new();
+        for (label, bytes) in Pem::new(self.contents(path)).blocks {
+            if label == "CERTIFICATE" && bytes.as_ref().is_some_and(|der| !is_signed(der)) {
+                let reason =
+                    format!("entry {} is damaged. Remove or replace it", entries.len() + 1);
+                return Err(TlsError::rejected(path, reason));
+            }
+            // OpenSSL also writes `X509 CERTIFICATE` and `TRUSTED CERTIFICATE`.
+            entries.extend(label.ends_with("CERTIFICATE").then_some(bytes));
+        }
+        let roots = Roots::new(&entries);
         match roots.iter().count() {
             0 => Err(TlsError::Content(path.to_owned(), "valid certificate")),
             _ => Ok(Arc::new(roots)),
@@ -166,20 +172,12 @@ impl Files {
     }
 }
 
-/// Prepares a file in PEM. The parser would skip a block that follows a byte order mark, or the
-/// end of another block on the same line. Both happen when files are joined.
-pub(super) fn pem(contents: &[u8]) -> Vec<u8> {
-    let text = String::from_utf8_lossy(contents).replace('\u{feff}', "");
-    text.replace("----------BEGIN", "-----\n-----BEGIN").into_bytes()
-}
-
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut contents = Vec::new();
-    let length = File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents)?;
-    match length as u64 > FILE_BYTES_MAX {
-        true => Err(io::ErrorKind::FileTooLarge.into()),
-        false => Ok(contents),
-    }
+    let (file, mut contents) = (File::open(path)?, Vec::new());
+    // A pipe or a device has no length, so the limit also applies to the read.
+    let is_too_large = file.metadata()?.len() > FILE_BYTES_MAX
+        || file.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents)? as u64 > FILE_BYTES_MAX;
+    if is_too_large { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(contents) }
 }
 
 /// Returns the cryptography, with the cipher suites that the settings allow.

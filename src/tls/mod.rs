@@ -37,6 +37,7 @@ mod config;
 mod error;
 mod files;
 mod handshake;
+mod pem;
 mod revoked;
 mod self_signed;
 mod verify;

@@ -6,17 +6,13 @@
 use super::TlsError;
 use super::files::{self, RELOAD_PERIOD};
 use super::handshake::lock;
+use super::pem::Pem;
 use super::x509::{Serials, read_list};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 use tokio::time::Instant;
-use tokio_rustls::rustls::pki_types::CertificateRevocationListDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-
-/// The first byte of a list in DER.
-const SEQUENCE: u8 = 0x30;
 
 /// The serial numbers that are revoked.
 #[derive(Debug)]
@@ -30,9 +26,31 @@ pub(super) struct Revoked {
 
 struct LastRead {
     at: Instant,
-    /// The length of the file, and when it was changed.
-    stamp: (u64, Option<SystemTime>),
+    stamp: Stamp,
     contents: Vec<u8>,
+}
+
+/// What shows cheaply that a file has changed.
+#[derive(Debug, PartialEq)]
+struct Stamp {
+    length: u64,
+    modified: Option<SystemTime>,
+    /// The number of the inode, and when it last changed. A copy cannot keep these.
+    #[cfg(unix)]
+    inode: (u64, i64, i64),
+}
+
+impl Stamp {
+    fn new(file: &fs::Metadata) -> Self {
+        #[cfg(unix)]
+        use std::os::unix::fs::MetadataExt;
+        Self {
+            length: file.len(),
+            modified: file.modified().ok(),
+            #[cfg(unix)]
+            inode: (file.ino(), file.ctime(), file.ctime_nsec()),
+        }
+    }
 }
 
 impl std::fmt::Debug for LastRead {
@@ -67,9 +85,8 @@ impl Revoked {
 
     fn read(&self, path: &Path, now: Instant, last: &mut Option<LastRead>) -> Result<(), TlsError> {
         let failed = |error| TlsError::File(path.to_owned(), error);
-        let metadata = fs::metadata(path).map_err(failed)?;
-        let stamp = (metadata.len(), metadata.modified().ok());
-        // A copy may keep the length and the time, so the stamp alone is not enough.
+        let stamp = Stamp::new(&fs::metadata(path).map_err(failed)?);
+        // Two writes within one tick of the clock may leave the same stamp.
         let is_recent = |it: &LastRead| now.duration_since(it.at) < RELOAD_PERIOD;
         if last.as_ref().is_some_and(|it| it.stamp == stamp && is_recent(it)) {
             return Ok(());
@@ -84,7 +101,9 @@ impl Revoked {
     }
 }
 
-/// Reads lists that follow each other. Like etcd, it ignores other bytes at the end, such as a line break.
+/// Reads lists that follow each other.
+///
+/// Only white space may be between and after them. Anything else could be the rest of a list.
 fn from_der(mut rest: &[u8]) -> Option<Serials> {
     let mut serials = Serials::new();
     loop {
@@ -92,17 +111,17 @@ fn from_der(mut rest: &[u8]) -> Option<Serials> {
         (list, rest) = asn1::strip_tlv(rest).ok()?;
         read_list(list.full_data(), &mut serials)?;
         rest = rest.trim_ascii_start();
-        if rest.first() != Some(&SEQUENCE) {
+        if rest.is_empty() {
             return Some(serials);
         }
     }
 }
 
+/// Reads all lists. The file may also have certificates and plain text.
 fn from_pem(contents: &[u8]) -> Option<Serials> {
-    let lists = CertificateRevocationListDer::pem_slice_iter(&files::pem(contents)).collect();
-    let (lists, mut serials): (Result<Vec<_>, _>, _) = (lists, Serials::new());
-    for list in lists.ok().filter(|lists| !lists.is_empty())? {
-        read_list(&list, &mut serials)?;
-    }
+    let (Pem { blocks, has_debris }, mut serials) = (Pem::new(contents), Serials::new());
+    let mut lists = blocks.into_iter().filter(|(label, _)| label != "CERTIFICATE").peekable();
+    lists.peek().filter(|_| !has_debris)?;
+    lists.try_for_each(|(_, list)| read_list(&list?, &mut serials))?;
     Some(serials)
 }

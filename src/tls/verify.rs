@@ -18,6 +18,9 @@ use tokio_rustls::rustls::{
     SignatureScheme,
 };
 
+/// TLS has room for 64 KiB of names of CAs. Beyond this size, clients get none.
+const HINT_BYTES_MAX: usize = 60_000;
+
 /// Checks the chain of a client or a server, and then its names.
 #[derive(Debug)]
 pub(super) struct Verifier {
@@ -37,8 +40,10 @@ impl Verifier {
         allowed: AllowedNames,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Self {
-        let hints = roots.iter().flat_map(|it| it.iter()).map(|it| it.subject.clone().into());
-        Self { hints: hints.collect(), roots, revoked, allowed, algorithms }
+        let names: Vec<_> = roots.iter().flat_map(|it| it.iter()).map(|it| &it.subject).collect();
+        let fit = names.iter().map(|name| 2 + name.len()).sum::<usize>() <= HINT_BYTES_MAX;
+        let hints = names.into_iter().filter(|_| fit).map(|name| name.clone().into()).collect();
+        Self { roots, hints, revoked, allowed, algorithms }
     }
 
     /// Checks a client, or the server that was dialed by this name.

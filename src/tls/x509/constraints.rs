@@ -6,7 +6,7 @@
 use super::names::{ADDRESS, AltNames, HOST, MAILBOX, URI, address, ascii, has_only, is_domain};
 use super::schema::{self, Any, Subtree};
 use asn1::parse_single;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 #[derive(Debug)]
 pub(super) struct NameConstraints {
@@ -40,12 +40,14 @@ impl NameConstraints {
         (!is_empty).then_some(Self { permitted, excluded })
     }
 
-    /// Returns whether it constrains a kind of name that Go does not check, such as that of the subject.
+    /// Returns whether it constrains a kind of name that Go does not check.
     pub(super) const fn has_unknown_kind(&self) -> bool {
         self.permitted.has_unknown_kind || self.excluded.has_unknown_kind
     }
 
-    /// Returns whether each name is permitted, and none is excluded. A malformed name of any kind is never allowed.
+    /// Returns whether each name is permitted, and none is excluded.
+    ///
+    /// A malformed name of any kind is never allowed.
     pub(super) fn allow(&self, names: &AltNames) -> bool {
         let Self { permitted, excluded } = self;
         let allows = |name: &str, permitted: &[String], excluded: &[String]| {
@@ -85,6 +87,10 @@ impl NameConstraints {
         let counts = |it: &&Network| {
             !is_mapped(it.base) && (is_alone || bits(it.base).trailing_zeros() >= it.host_bits)
         };
+        // Go also misses networks if one of them touches the mapped addresses.
+        if address.is_ipv6() && !is_alone && permitted.iter().any(Network::touches_mapped) {
+            return false;
+        }
         if is_mapped(address) {
             return permitted.is_empty() && excluded.is_empty();
         }
@@ -96,7 +102,7 @@ impl NameConstraints {
 impl Subtrees {
     fn new<'a>(subtrees: impl Iterator<Item = Subtree<'a>>) -> Option<Self> {
         let mut all = Self::default();
-        for Any { tag, data } in subtrees.map(|it| it.base) {
+        for Any { tag, data, .. } in subtrees.map(|it| it.base) {
             let domain = || {
                 let is_valid =
                     |it: &&str| *it != "." && is_domain(it.strip_prefix('.').unwrap_or(it));
@@ -126,6 +132,12 @@ impl Network {
         (mask.count_ones() + host_bits == width).then_some(Self { base, host_bits })
     }
 
+    /// Returns whether its first or last address is one of IPv4 in the form of IPv6.
+    fn touches_mapped(&self) -> bool {
+        let last = bits(self.base) | u128::MAX.checked_shr(128 - self.host_bits).unwrap_or(0);
+        [bits(self.base), last].iter().any(|it| Ipv6Addr::from_bits(*it).to_ipv4_mapped().is_some())
+    }
+
     fn contains(&self, address: IpAddr) -> bool {
         let differing = (bits(self.base) ^ bits(address)).checked_shr(self.host_bits);
         self.base.is_ipv4() == address.is_ipv4() && differing.unwrap_or(0) == 0
@@ -139,7 +151,9 @@ fn bits(address: IpAddr) -> u128 {
     }
 }
 
-/// Returns whether `name` is `domain` or below it. With a dot at the start of `domain`, it must be below it.
+/// Returns whether `name` is `domain` or below it.
+///
+/// With a dot at the start of `domain`, it must be below it.
 fn is_within(name: &str, domain: &str) -> bool {
     let parts = name.len().checked_sub(domain.len()).and_then(|at| name.split_at_checked(at));
     parts.is_some_and(|(start, end)| {
@@ -155,7 +169,9 @@ fn may_be_within(name: &str, domain: &str) -> bool {
         || (name.starts_with('*') && parents.is_some_and(|(a, b)| a.1.eq_ignore_ascii_case(b.1)))
 }
 
-/// Splits a mail address into the user and the domain. Returns `None` if it is malformed or has quotes.
+/// Splits a mail address into the user and the domain.
+///
+/// Returns `None` if it is malformed or has quotes.
 fn mailbox(text: &str) -> Option<(&str, &str)> {
     let (user, domain) = text.split_once('@')?;
     let is_word = |it: &str| !it.is_empty() && has_only(it, "!#$%&'*+-/=?^_`{|}~");

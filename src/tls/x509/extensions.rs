@@ -37,7 +37,7 @@ pub(in crate::tls) struct Extensions {
     /// The ids of the own key, and of that of the issuer. They may be empty.
     pub(in crate::tls) key_id: Vec<u8>,
     pub(in crate::tls) issuer_key_id: Vec<u8>,
-    /// The extended key usages. None allows all.
+    /// The extended key usages. An empty list allows all.
     purposes: Vec<ObjectIdentifier>,
     constraints: Option<NameConstraints>,
     policies: HashSet<ObjectIdentifier>,
@@ -111,7 +111,9 @@ impl Extensions {
         Some(true)
     }
 
-    /// Returns whether the extended key usages allow this purpose. Those of a CA limit all certificates below it.
+    /// Returns whether the extended key usages allow this purpose.
+    ///
+    /// Those of a CA limit all certificates below it.
     pub(in crate::tls) fn allow_purpose(&self, purpose: Purpose) -> bool {
         let wanted = match purpose {
             Purpose::Server => oid!(1, 3, 6, 1, 5, 5, 7, 3, 1),

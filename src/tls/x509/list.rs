@@ -35,7 +35,9 @@ pub(in crate::tls) fn read_list(der: &[u8], serials: &mut Serials) -> Option<()>
     (matches!(body.version, None | Some(1)) && body.algorithm == signed.algorithm).then_some(())
 }
 
-/// Returns a number without its sign, and without zeros at its start. etcd compares serial numbers in this form.
+/// Returns a number without its sign, and without zeros at its start.
+///
+/// etcd compares serial numbers in this form.
 pub(super) fn magnitude(number: &BigInt<'_>) -> Vec<u8> {
     let mut bytes = number.as_bytes().to_vec();
     if number.is_negative() {

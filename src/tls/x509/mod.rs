@@ -1,10 +1,13 @@
-//! Reads certificates and lists of revoked ones. It refuses all that Go's `crypto/x509` refuses.
+//! Reads certificates, and lists of revoked ones.
+//!
+//! It refuses each certificate that Go's `crypto/x509` cannot parse.
 //!
 //! webpki cannot stand in for Go. It keeps only the name and the key of a trusted CA, and ignores key usages. It also
 //! refuses certificates that etcd's users have: those in version 1, and those with `CA:TRUE` for a client.
 
 #![allow(clippy::result_large_err, reason = "the error is that of the crate asn1")]
 
+mod algorithm;
 mod constraints;
 mod extensions;
 mod key;
@@ -18,8 +21,9 @@ pub(super) use list::{Serials, read_list};
 pub(super) use names::AltNames;
 
 use asn1::{ParseError, parse_single};
-use schema::{Algorithm, CertificateBody, Signed};
+use schema::{CertificateBody, Signed};
 use std::ops::Range;
+use tokio_rustls::rustls::pki_types::AlgorithmIdentifier;
 
 /// A certificate, which is not verified.
 #[derive(Debug)]
@@ -39,11 +43,14 @@ pub(super) struct Parsed {
     pub(super) extensions: Extensions,
     /// The bytes that the issuer has signed.
     pub(super) body: Vec<u8>,
-    pub(super) algorithm: Vec<u8>,
+    /// The algorithm of the signature. It is `None` if it is weak or unknown.
+    pub(super) algorithm: Option<AlgorithmIdentifier>,
     pub(super) signature: Vec<u8>,
 }
 
-/// Why a certificate cannot be read. The text continues a sentence that begins with the certificate.
+/// Why a certificate cannot be read.
+///
+/// The text continues a sentence that begins with the certificate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flaw(pub(super) &'static str);
 
@@ -64,7 +71,6 @@ impl Parsed {
         if !matches!((body.version, &body.extensions), (Some(2), _) | (None | Some(0 | 1), None)) {
             return Err(Flaw("has the wrong version of X.509"));
         }
-        body.algorithm.parse::<Algorithm<'_>>()?;
         if body.algorithm != signed.algorithm || signed.signature.padding_bits() != 0 {
             return Err(Flaw("has a malformed signature"));
         }
@@ -80,10 +86,15 @@ impl Parsed {
             is_version_3: body.version == Some(2),
             extensions: Extensions::new(body.extensions.into_iter().flatten())?,
             body: signed.body.full_data().to_vec(),
-            algorithm: signed.algorithm.data().to_vec(),
+            algorithm: algorithm::signature_algorithm(&body.algorithm)?,
             signature: signed.signature.as_bytes().to_vec(),
         })
     }
+}
+
+/// Returns whether the bytes have the outer form of a certificate.
+pub(super) fn is_signed(der: &[u8]) -> bool {
+    parse_single::<Signed<'_>>(der).is_ok()
 }
 
 /// The dates and the key of a certificate. Even one with a [`Flaw`] usually has them.

@@ -34,7 +34,7 @@ pub(super) fn common_name(name: &Tlv<'_>) -> Result<String, Flaw> {
 }
 
 /// Decodes a string of one of the six types that Go reads.
-fn text(&Any { tag, data }: &Any<'_>) -> Option<String> {
+fn text(&Any { tag, data, .. }: &Any<'_>) -> Option<String> {
     let latin_1 = |is_valid: fn(&u8) -> bool| {
         data.iter().map(|byte| is_valid(byte).then_some(char::from(*byte))).collect()
     };
@@ -70,7 +70,7 @@ pub(in crate::tls) struct AltNames {
 impl AltNames {
     pub(super) fn new(der: &[u8]) -> Option<Self> {
         let mut names = Self::default();
-        for Any { tag, data } in parse_single::<SequenceOf<'_, Any<'_>>>(der).ok()? {
+        for Any { tag, data, .. } in parse_single::<SequenceOf<'_, Any<'_>>>(der).ok()? {
             match tag {
                 MAILBOX => names.mailboxes.push(ascii(data)?.to_owned()),
                 HOST => names.hosts.push(ascii(data)?.to_owned()),
@@ -125,7 +125,9 @@ pub(super) fn is_domain(name: &str) -> bool {
     name.is_empty() || name.split('.').all(is_label)
 }
 
-/// Returns the host of a URI, or an empty string. Returns `None` for all that Go's `url.Parse` refuses.
+/// Returns the host of a URI, or an empty string.
+///
+/// Returns `None` for each URI that Go's `url.Parse` refuses.
 fn uri_host(uri: &str) -> Option<&str> {
     let is_escape = |it: &str| it.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if uri.contains(|it: char| it.is_ascii_control()) || !uri.split('%').skip(1).all(is_escape) {

@@ -66,6 +66,24 @@ pub(super) struct Algorithm<'a> {
 }
 
 #[derive(Asn1Read)]
+pub(super) struct PssParameters<'a> {
+    #[explicit(0, required)]
+    pub(super) hash: Algorithm<'a>,
+    #[explicit(1, required)]
+    pub(super) mask: Mask<'a>,
+    #[explicit(2, required)]
+    pub(super) salt_bytes: u32,
+    #[explicit(3)]
+    pub(super) trailer: Option<u32>,
+}
+
+#[derive(Asn1Read)]
+pub(super) struct Mask<'a> {
+    pub(super) id: Oid,
+    pub(super) hash: Algorithm<'a>,
+}
+
+#[derive(Asn1Read)]
 pub(super) struct Validity {
     pub(super) not_before: Time,
     pub(super) not_after: Time,
@@ -110,7 +128,7 @@ pub(super) struct RsaKey<'a> {
     pub(super) exponent: i32,
 }
 
-/// DER leaves out a `false`. Many programs write it all the same, and Go reads it.
+/// DER leaves out a `false`. Many programs write it anyway, and Go reads it.
 #[derive(Asn1Read)]
 pub(super) struct Extension<'a> {
     pub(super) id: Oid,
@@ -208,12 +226,18 @@ impl SimpleAsn1Readable<'_> for Oid {
 pub(super) struct Any<'a> {
     pub(super) tag: u8,
     pub(super) data: &'a [u8],
+    /// The tag, the length and the data.
+    pub(super) whole: &'a [u8],
 }
 
 impl<'a> Asn1Readable<'a> for Any<'a> {
     fn parse(parser: &mut Parser<'a>) -> ParseResult<Self> {
         let value: Tlv<'a> = parser.read_element()?;
-        Ok(Self { tag: value.tag().as_u8().ok_or(INVALID)?, data: value.data() })
+        Ok(Self {
+            tag: value.tag().as_u8().ok_or(INVALID)?,
+            data: value.data(),
+            whole: value.full_data(),
+        })
     }
 
     fn can_parse(_: Tag) -> bool {

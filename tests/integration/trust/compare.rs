@@ -63,6 +63,7 @@ fn explains(kind: &str, reason: &str, is_by_list: bool) -> bool {
     let signs: &[_] = match kind {
         stricter::KEY => &["no valid key"],
         stricter::ODD_NAME => &["name constraints"],
+        stricter::OLD_CA => &["is no CA"],
         stricter::POLICY => &["policy"],
         stricter::UNSENT | stricter::SERVER => return is_by_list,
         // The last two happen if the malformed certificate is in the CA file.

@@ -31,8 +31,9 @@ fn three() -> [Draft; 3] {
 #[tokio::test]
 async fn an_entry_that_is_no_ca_stands_only_for_itself() {
     let [_, _, app] = three();
-    for app in [app.clone(), app.without(BASIC)] {
-        check(&[&app], &[&app], None, "").await;
+    check(&[&app], &[&app], None, "").await;
+    let old = Draft { version: 1, extensions: Vec::new(), ..app.clone() };
+    for app in [app.clone(), app.without(BASIC), old] {
         let forged = Draft::leaf("root", 6).by(&app);
         check(&[&forged], &[&app], None, "\"app\" is no CA").await;
         check(&[&forged, &app], &[&app], None, "\"app\" is no CA").await;
@@ -113,6 +114,8 @@ async fn no_state_of_the_files_lets_a_revoked_client_in() {
         .map(|(version, has_number)| list(&root, &[&[5]], version, has_number));
     let in_pem = |der| pem("X509 CRL", der);
     let joined = format!("{}\u{feff}{}", in_pem(&empty).trim(), in_pem(&whole)).into_bytes();
+    let after_empty = |second: &[u8]| Some([in_pem(&empty).as_bytes(), second].concat());
+    let second = in_pem(&whole);
     // Each list, and whether it can be read. `None` removes the file.
     for (contents, is_valid) in [
         (Some(first), true),
@@ -121,6 +124,13 @@ async fn no_state_of_the_files_lets_a_revoked_client_in() {
         (Some(joined.clone()), true),
         (Some(joined[..joined.len() - 40].to_vec()), false),
         (Some(whole[..whole.len() - 10].to_vec()), false),
+        (after_empty(format!("Issuer: CN = xn--a\n\tmore\n{second}").as_bytes()), true),
+        (after_empty(format!("  {second}").as_bytes()), false),
+        (after_empty(&second.as_bytes()[1..]), false),
+        (after_empty(&second.as_bytes()[..3]), false),
+        (after_empty(&whole), false),
+        (after_empty(&[0; 100]), false),
+        (Some([&empty, second.as_bytes()].concat()), false),
         (Some(Vec::new()), false),
         (None, false),
     ] {
@@ -142,6 +152,38 @@ async fn no_state_of_the_files_lets_a_revoked_client_in() {
     assert!(other.verdict_of(&member).await.unwrap_err().contains("private key"));
     assert!(revoked.verdict_of(&member).await.unwrap_err().contains("Revoked"));
     assert!(other.verdict_of(&member).await.is_ok());
+}
+
+#[tokio::test]
+async fn reads_the_blocks_of_a_ca_file_as_go_does() {
+    let [root, middle, _] = three();
+    let other = pem("CERTIFICATE", &Draft::ca("other", 6).sign());
+    let (block, end) = (pem("CERTIFICATE", &root.sign()), "-----END CERTIFICATE-----");
+    for (text, is_trusted) in [
+        (block.replace("CERTIFICATE", "X509 CERTIFICATE"), true),
+        (block.replacen("-----\r\n", "-----\nComment: ours\n\n", 1), true),
+        (format!("{}\n{block}", &other[..100]), true),
+        (format!("{}\u{feff}{block}", other.trim()), true),
+        (block.replace(end, &format!("{end} disabled")), false),
+        (format!("# -----{block}"), false),
+        (block.replacen("\nMII", "\n#MII", 1), false),
+    ] {
+        let ca_file = format!("{other}{text}");
+        let verdict = Case { ca_file, ..Case::new(Role::Client, &[&middle], &[]) }.verdict().await;
+        assert_eq!(
+            verdict.map_err(|it| it.contains("UnknownIssuer")),
+            if is_trusted { Ok("middle".into()) } else { Err(true) },
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_ca_file_may_have_more_names_than_a_handshake() {
+    let [root, middle, leaf] = three();
+    let others: Vec<_> = (0..70).map(|it| Draft::ca(&format!("{it:1000}"), 6)).collect();
+    let ca_file: Vec<_> = others.iter().chain([&root]).collect();
+    check(&[&leaf, &middle], &ca_file, None, "").await;
 }
 
 #[test]

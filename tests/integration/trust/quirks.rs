@@ -14,7 +14,8 @@ pub(super) mod stricter {
     pub(crate) const POLICY: &str = "a required policy";
     pub(crate) const UNSENT: &str = "a listed CA that the client does not send";
     pub(crate) const SERVER: &str = "a listed server";
-    pub(crate) const ALL: [&str; 6] = [MALFORMED, KEY, ODD_NAME, POLICY, UNSENT, SERVER];
+    pub(crate) const OLD_CA: &str = "an issuer in version 1";
+    pub(crate) const ALL: [&str; 7] = [OLD_CA, MALFORMED, KEY, ODD_NAME, POLICY, UNSENT, SERVER];
 }
 
 /// The random numbers of one case, and what they have chosen.
@@ -95,7 +96,7 @@ pub(super) fn alt_names(dice: &mut Dice, has_hosts: bool) -> Vec<u8> {
         6 => der(0x88, &[&[0x2a, 3]]),
         _ => {
             let usual: [&[u8]; 5] =
-                [&[127, 0, 0, 1], &[127, 0, 0, 2], &[10, 0, 0, 1], &[0; 16], &[1, 2, 3]];
+                [&[127, 0, 0, 1], &[127, 0, 0, 2], &[10, 0, 0, 1], &[0x20; 16], &[1, 2, 3]];
             der(0x87, &[dice.pick_or(&usual, stricter::ODD_NAME, &[&MAPPED])])
         }
     });
@@ -113,6 +114,7 @@ pub(super) fn name_constraints(dice: &mut Dice) -> Vec<u8> {
         &[0; 32],
         &[127, 0, 0, 0, 255, 0, 255, 0],
     ];
+    let first_80_bits = [&[0; 16][..], &[255; 10], &[0; 6]].concat();
     let mut subtrees = |tag| {
         let all = dice.several(3, |dice| {
             sequence(&[&match dice.rng.u8(..12) {
@@ -130,7 +132,7 @@ pub(super) fn name_constraints(dice: &mut Dice) -> Vec<u8> {
                     &[dice.pick_or(
                         &networks,
                         stricter::ODD_NAME,
-                        &[&[127, 0, 0, 9, 255, 0, 0, 0]],
+                        &[&[127, 0, 0, 9, 255, 0, 0, 0], &first_80_bits],
                     )],
                 ),
             }])
@@ -212,6 +214,7 @@ pub(super) fn change(draft: &mut Draft, dice: &mut Dice) -> &'static str {
             if !dice.one_in(5) {
                 draft.extensions.clear();
             }
+            dice.stricter.push(stricter::OLD_CA);
             "version"
         }
         14 => {
@@ -248,9 +251,15 @@ pub(super) fn change(draft: &mut Draft, dice: &mut Dice) -> &'static str {
             "another signer"
         }
         19 => {
-            // ECDSA with SHA-1, and with SHA-512.
-            let id = dice.pick(&[&[4, 1][..], &[4, 3, 4]]);
-            draft.algorithm = Some(sequence(&[&der(6, &[&[0x2a, 0x86, 0x48, 0xce, 0x3d], id])]));
+            // ECDSA with SHA-1, SHA-256 and SHA-512.
+            let id = der(
+                6,
+                &[
+                    &[0x2a, 0x86, 0x48, 0xce, 0x3d],
+                    dice.pick(&[&[4, 1][..], &[4, 3, 2], &[4, 3, 4]]),
+                ],
+            );
+            draft.algorithm = Some(sequence(&[&id, if is_critical { &[5, 0] } else { &[] }]));
             "another algorithm"
         }
         20 => {

@@ -34,7 +34,11 @@ impl Findings {
         }
         let (mut findings, now) = (Self::default(), SystemTime::from(Timestamp::now()));
         for (path, has_cas) in files {
-            let all = Certificate::read_all(path)?;
+            let all = match Certificate::read_all(path) {
+                // A CA file may have unreadable entries. They get their warnings below.
+                Err(_) if has_cas => continue,
+                all => all?,
+            };
             // The first one is that of the member. Of the CAs, the one that lives longest counts.
             let last = all.iter().max_by_key(|it| it.validity().end());
             let Some(certificate) = last.filter(|_| has_cas).or_else(|| all.first()) else {
