@@ -45,6 +45,9 @@ impl fmt::Display for TlsError {
             Self::Rejected(path, rustls::Error::General(text)) => {
                 write!(f, "cannot use {}: {text}", path.display())
             }
+            Self::Rejected(path, rustls::Error::InconsistentKeys(_)) => {
+                write!(f, "cannot use {}: it is not the key of its certificate", path.display())
+            }
             Self::Rejected(path, error) => write!(f, "cannot use {}: {error}", path.display()),
             Self::CipherSuite(name) => write!(f, "unknown or insecure cipher suite: {name}"),
             Self::NoCipherSuite => {

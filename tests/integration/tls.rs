@@ -332,7 +332,11 @@ fn names_the_invalid_file() {
     for (error, file, what) in [
         (change(&|config| config.certificate.key = "missing".into()), "missing", "No such file"),
         (change(&|config| config.certificate.key = ca.clone()), "ca.crt", "private key"),
-        (change(&|config| config.certificate.key = other.certificate.key.clone()), "other.key", ""),
+        (
+            change(&|config| config.certificate.key = other.certificate.key.clone()),
+            "other.key",
+            "not the key of",
+        ),
         (change(&|config| config.ca = Some(member.certificate.key.clone())), "member.key", ""),
         (change(&|config| config.crl = Some(member.certificate.key.clone())), "member.key", ""),
     ] {

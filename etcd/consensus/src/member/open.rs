@@ -104,7 +104,6 @@ impl<S: StateMachine> Member<S> {
             true => restart(&config, options, &machine, disk, &wal_dir, &snapshot_dir)?,
             false => found(&config, options, disk, &wal_dir)?,
         };
-        initial.wal.keep_witness()?;
         let durable_index = machine.durable_index().map_err(NodeError::OpenState)?;
         let (snapshot, learners_max) = (initial.stored.compacted, options.learners_max);
         if options.is_only_founder && !config.join && durable_index <= 1 {
@@ -120,6 +119,8 @@ impl<S: StateMachine> Member<S> {
         if has_log && options.force_new_cluster {
             force_new_cluster(&config, &mut wal, &mut stored, &members, &referee)?;
         }
+        // Until now the witness has shown an accepted loss. A forced start that fails must leave it so.
+        wal.keep_witness()?;
         let mut raft = Raft::new(raft_config(&config), stored)?;
         // The state may not know the term of its last entry. That term is at least the last term in the log.
         let last = raft.log().last();

@@ -26,7 +26,8 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
             Some(true) if is_in_log(error) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
                 (`etcdutl snapshot restore`). Without a backup, give that command the file \
-                member/snap/db and --skip-hash-check. The last writes may then be lost"
+                member/snap/db and --skip-hash-check, with --name, --initial-cluster and \
+                --initial-advertise-peer-urls. The last writes may then be lost. See docs/damage.md"
             }
             Some(true) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
@@ -34,7 +35,7 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
             }
             Some(false) => {
                 "If the other members have a quorum, remove this member from the cluster, and add a new \
-                one with an empty data directory. Otherwise restore a backup"
+                one with an empty data directory. Otherwise restore a backup, or see docs/damage.md"
             }
             None => {
                 "Restore a backup (`etcdutl snapshot restore`). But if other members have a quorum, \

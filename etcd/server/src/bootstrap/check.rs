@@ -1,7 +1,7 @@
 //! `raftwire-etcd check`: tells whether a member would start. It creates, changes and locks nothing.
 
 use super::advice::with_advice;
-use super::data_dir::{Contents, DataDir};
+use super::data_dir::{Contents, DataDir, SHORT_COPY};
 use super::founders::{self, Founders};
 use super::start::check_version;
 use super::{format_0, log, ports};
@@ -41,7 +41,7 @@ impl Settings {
             report.check(&config);
         }
         match report.has_failed {
-            true => line("result", "the member would not start"),
+            true => line("result", "the member would not start, or would be refused"),
             false => line("result", "the member can start"),
         }
         ExitCode::from(u8::from(report.has_failed))
@@ -145,6 +145,9 @@ fn describe(config: &Config, contents: &Contents) {
     );
     if config.founding.force_new_cluster {
         line("warning", "--force-new-cluster would remove all other members");
+    }
+    if contents.is_short_copy {
+        line("warning", SHORT_COPY);
     }
     if let Some(loss) = &contents.loss {
         line("warning", format_args!("--force-new-cluster would accept this: {loss}"));

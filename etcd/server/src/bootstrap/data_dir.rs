@@ -20,6 +20,10 @@ use std::path::{Path, PathBuf};
 /// How many members of a database are read.
 const MEMBERS_MAX: usize = 1024;
 
+/// The warning for [`Contents::is_short_copy`].
+pub(super) const SHORT_COPY: &str = "the data directory is a copy that lacks the last writes of its \
+    member. Use `etcdctl snapshot save` for backups";
+
 /// A data directory, and what the check has found out about it.
 #[derive(Debug)]
 pub(super) struct DataDir {
@@ -45,6 +49,8 @@ pub(super) struct Contents {
     pub(super) from: SnapshotRecord,
     /// The loss of durable records that `--force-new-cluster` accepts.
     pub(super) loss: Option<WalError>,
+    /// Whether it is a copy of the only member that lacks its last writes. Nobody counts on those.
+    pub(super) is_short_copy: bool,
     /// The index of the last entry.
     pub(super) last: u64,
     /// The version of etcd that the data needs.
@@ -101,7 +107,8 @@ impl DataDir {
         let mut log = Log::read(self.disk, &self.wal, index)?;
         self.unapplied = std::mem::take(&mut log.unapplied);
         // The lost records may have added members, so only the database can tell `is_alone`.
-        let loss = match log.loss.take().filter(|_| !self.is_held) {
+        let is_short_copy = log.is_short_copy && self.is_alone == Some(true) && !self.is_held;
+        let loss = match log.loss.take().filter(|_| !self.is_held && !is_short_copy) {
             Some(loss) if !self.is_forced => return Err(loss.into()),
             loss => loss,
         };
@@ -160,6 +167,7 @@ impl DataDir {
                     conf_state: None,
                 },
                 loss,
+                is_short_copy,
                 last,
                 is_from_etcd: database.as_ref().is_some_and(|database| database.is_from_etcd),
                 version: database.and_then(|database| database.version),

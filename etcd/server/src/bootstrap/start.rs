@@ -2,7 +2,7 @@
 
 use super::advice::with_advice;
 use super::cluster::{self, ClusterError};
-use super::data_dir::{DataDir, wal_dir};
+use super::data_dir::{DataDir, SHORT_COPY, wal_dir};
 use super::parts::Parts;
 use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
@@ -13,7 +13,8 @@ use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again, v2};
 use raftwire_consensus::{NodeError, StartOptions};
-use raftwire_storage::disk::OsDisk;
+use raftwire_storage::disk::{Disk, OsDisk};
+use raftwire_storage::wal::WITNESS_NAME;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -131,7 +132,13 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let checked = dir.check();
     let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
     let founding = &config.founding;
-    match checked.map_err(failed)? {
+    let contents = checked.map_err(failed)?;
+    if contents.as_ref().is_some_and(|it| it.is_short_copy) {
+        warn!("{SHORT_COPY}");
+        let removed = OsDisk::new().remove_if_exists(&dir.wal.join(WITNESS_NAME));
+        removed.map_err(|error| failed(NodeError::Wal(error.into())))?;
+    }
+    match contents {
         None if founding.force_new_cluster => {
             warn!("ignored --force-new-cluster: the data directory has no log");
         }
@@ -204,6 +211,7 @@ pub(super) fn check_version(
 }
 
 async fn stop(parts: &Parts) -> Result<(), StartError> {
+    info!("received a signal, and stops when the open requests have ended");
     systemd::notify(systemd::STOPPING);
     if parts.stop().await.is_err() {
         // Dropping the member would wait for its thread.

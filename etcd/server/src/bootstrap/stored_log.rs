@@ -31,6 +31,8 @@ pub(super) struct Log {
     pub(super) unapplied: Unapplied,
     /// Which durable records are lost, if any.
     pub(super) loss: Option<WalError>,
+    /// Whether the lost records may be those that a running member wrote while it was copied.
+    pub(super) is_short_copy: bool,
     /// The changes of members, with their indexes.
     changes: Vec<(u64, ConfChange)>,
 }
@@ -71,6 +73,7 @@ impl Log {
             }
         }
         log.loss = reader.loss(&disk, dir)?;
+        log.is_short_copy = log.loss.is_some() && reader.is_short_copy(&disk, dir)?;
         let changes = log.changes.iter().map(|(index, _)| *index);
         let mut changes = changes.filter(|index| *index > applied && *index <= commit);
         log.unapplied.last_change = changes.next_back().unwrap_or(0);

@@ -8,7 +8,7 @@ use crate::member::Member;
 use raftwire_mvcc::Borrower;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tracing::warn;
+use tracing::{info, warn};
 
 /// A commit moves at least so much of the file, if it can move anything.
 const MOVED_BYTES_MIN: u64 = 32 << 10;
@@ -51,9 +51,11 @@ async fn wait_for_copies(borrowers: impl Fn() -> Vec<Borrower>) -> Result<(), Er
     loop {
         let since = |new: &Borrower| seen.iter().find(|(_, old)| old == new).map(|(at, _)| *at);
         let with_time = |new| (since(&new).unwrap_or_else(Instant::now), new);
+        let is_first = seen.is_empty();
         seen = borrowers().into_iter().map(with_time).collect();
-        if seen.is_empty() {
-            return Ok(());
+        let Some((_, first)) = seen.first() else { return Ok(()) };
+        if is_first {
+            info!("defragmenting waits for {}", first.name);
         }
         if let Some((_, stalled)) = seen.iter().find(|(since, _)| since.elapsed() >= STALL_TIME) {
             let error = Error::CopyStalled { reader: stalled.name.clone() };

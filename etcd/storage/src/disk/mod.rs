@@ -2,7 +2,7 @@
 //!
 //! [`OsDisk`] uses the files of the system. Tests use a disk that simulates crashes.
 //!
-//! Callers rely only on what POSIX promises. The bytes and the length of a file are durable after
+//! Callers rely only on what POSIX guarantees. The bytes and the length of a file are durable after
 //! [`sync`](File::sync). Its name is durable after [`sync_dir`](Disk::sync_dir) on its directory.
 
 mod aligned;
@@ -181,6 +181,12 @@ pub trait File: Send + fmt::Debug {
     /// Returns true if the file was removed, and has no other hard link. The default is false.
     fn has_no_name(&self) -> bool {
         false
+    }
+
+    /// Returns when the file was created, in nanoseconds since 1970. It is 0 if that is unknown.
+    #[doc(hidden)]
+    fn birth(&self) -> u64 {
+        0
     }
 
     /// Begins to watch whether any process opens the file. Returns false if the file cannot tell.

@@ -273,6 +273,12 @@ impl File for OsFile {
         self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
+    fn birth(&self) -> u64 {
+        let created = self.file.metadata().and_then(|metadata| metadata.created()).ok();
+        let since = created.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+        since.and_then(|since| since.as_nanos().try_into().ok()).unwrap_or(0)
+    }
+
     fn watch_opens(&mut self) -> bool {
         self.watch = None;
         if is_known(&self.file) {

@@ -36,8 +36,8 @@ const HARD_STATE_BYTES_MAX: usize = 48;
 pub(super) struct Rest {
     /// Whether the last segment has only zeros there.
     pub(super) is_zero: bool,
-    /// Which durable bytes are lost, if any.
-    pub(super) loss: Option<WalError>,
+    /// Which durable bytes are lost, if any, and how far the log went.
+    pub(super) loss: Option<(WalError, Place)>,
 }
 
 impl WalReader {
@@ -50,30 +50,43 @@ impl WalReader {
     /// [`WalError::Disk`].
     #[doc(hidden)]
     pub fn loss(&self, disk: &dyn Disk, dir: &Path) -> Result<Option<WalError>, WalError> {
-        Ok(self.rest(disk, dir)?.loss)
+        Ok(self.rest(disk, dir)?.loss.map(|(error, _)| error))
+    }
+
+    /// Returns whether the log is a copy, and only its witness shows a loss.
+    ///
+    /// That happens if the witness of a running member was copied after its segments.
+    ///
+    /// # Errors
+    ///
+    /// [`WalError::Disk`].
+    #[doc(hidden)]
+    pub fn is_short_copy(&self, disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
+        Ok(witness::is_copy(disk, dir) && self.rest_up_to(dir, None)?.loss.is_none())
     }
 
     pub(super) fn rest(&self, disk: &dyn Disk, dir: &Path) -> Result<Rest, DiskError> {
-        let ((last, offset), seen) = (self.position(), self.seen());
+        self.rest_up_to(dir, witness::read(disk, dir, &self.seen().metadata)?)
+    }
+
+    /// `durable` is what the witness says.
+    fn rest_up_to(&self, dir: &Path, durable: Option<Place>) -> Result<Rest, DiskError> {
+        let (last, offset) = self.position();
         let written = end_of_data(&*last.file, offset)?;
         let end = Place { sequence: last.name.sequence, offset };
-        let durable = witness::read(disk, dir, &seen.metadata)?.filter(|durable| *durable > end);
-        let loss = match (durable, &seen.empty_segment) {
-            (Some(Place { sequence, .. }), _) if sequence > end.sequence => {
-                Some(lost(dir, &format!("the segment {sequence:016x}-*.wal is missing")))
-            }
-            (Some(Place { offset: durable, .. }), _) => Some(cut_short(last, offset, durable)),
-            (None, Some(path)) => Some(lost(path, "the segment does not begin with a record")),
-            (None, None) => {
-                let count = (written - offset).min(SEARCHED_BYTES_MAX);
-                let count = usize::try_from(count).unwrap_or(0);
-                let bytes = last.file.read_at(offset, count)?.into();
-                let before = HardState::decode(&seen.hard_state).unwrap_or_default();
-                let durable = end_of_finished_write(&bytes, before);
-                durable.map(|durable| cut_short(last, offset, offset + durable as u64))
-            }
+        let mut durable = durable.filter(|durable| *durable > end);
+        if durable.is_none() {
+            let count = usize::try_from((written - offset).min(SEARCHED_BYTES_MAX)).unwrap_or(0);
+            let bytes = last.file.read_at(offset, count)?.into();
+            let before = HardState::decode(&self.seen().hard_state).unwrap_or_default();
+            let found = end_of_finished_write(&bytes, before);
+            durable = found.map(|bytes| Place { offset: offset + bytes as u64, ..end });
+        }
+        let error = |Place { sequence, offset: durable }| match sequence > end.sequence {
+            true => lost(dir, &format!("the segment {sequence:016x}-*.wal is missing")),
+            false => cut_short(last, offset, durable),
         };
-        Ok(Rest { is_zero: written == offset, loss })
+        Ok(Rest { is_zero: written == offset, loss: durable.map(|it| (error(it), it)) })
     }
 }
 
@@ -82,7 +95,7 @@ fn cut_short(segment: &Segment, end: u64, durable: u64) -> WalError {
     lost(&segment.path, &what)
 }
 
-fn lost(path: &Path, what: &str) -> WalError {
+pub(super) fn lost(path: &Path, what: &str) -> WalError {
     let text = format!("{what}. The log has lost entries or votes that were on disk");
     DiskError::new(DiskOperation::Read, path, io::Error::new(ErrorKind::InvalidData, text)).into()
 }

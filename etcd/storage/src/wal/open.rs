@@ -3,14 +3,15 @@
 use super::batch::Batch;
 use super::directory;
 use super::error::WalError;
-use super::loss::Rest;
+use super::loss::{Rest, lost};
 use super::reader::WalReader;
 use super::record::{EncodedFields, Metadata, RecordKind, SnapshotRecord};
 use super::replay::{Replay, ReplayBuilder};
 use super::segment::{Segment, SegmentName};
 use super::spare;
+use super::witness::Witness;
 use super::writer::Wal;
-use super::{WalOptions, exists, repair, witness};
+use super::{WalOptions, exists, repair};
 use crate::disk::Disk;
 use bytes::Bytes;
 use raftwire::raftpb::{Entry, HardState, Message, RaftMessage};
@@ -121,7 +122,8 @@ impl Wal {
 
     /// Opens a log like [`open`](Self::open). If it has lost durable records, `on_loss` decides.
     ///
-    /// If that returns `Ok`, the log ends before the first lost record, and the rest is cut off.
+    /// If that returns `Ok`, the log ends before the first lost record, and the rest is cut off. The
+    /// witness shows the loss until [`keep_witness`](Self::keep_witness) is called.
     ///
     /// # Errors
     ///
@@ -142,9 +144,13 @@ impl Wal {
         let mut reader = WalReader::new(directory::open(&*disk, dir, names)?)?;
         let (builder, metadata, metadata_bytes) = replay(&mut reader, dir, from)?;
         let Rest { is_zero, loss } = reader.rest(&*disk, dir)?;
-        let has_loss = loss.map(on_loss).transpose()?.is_some();
-        if has_loss {
-            witness::remove(&*disk, dir)?;
+        let has_loss = loss.is_some();
+        if let Some((error, durable)) = loss {
+            on_loss(error)?;
+            // The repair may erase the proof. The caller can still fail before it is safe to go on.
+            let mut witness = Witness::open(&*disk, dir, &metadata_bytes)?;
+            witness.note(durable)?;
+            witness.sync()?;
         }
 
         let (tail, crc) = (reader.tail().cloned(), reader.crc());
@@ -192,9 +198,11 @@ fn replay<'a>(
     if !builder.has_snapshot {
         return Err(WalError::NoSnapshot { dir: dir.to_owned(), index: from.index });
     }
-    match builder.metadata.take() {
-        Some((metadata, bytes)) => Ok((builder, metadata, bytes)),
-        None => Err(WalError::NoMetadata { dir: dir.to_owned() }),
+    match (builder.metadata.take(), &reader.seen().empty_segment) {
+        (None, _) => Err(WalError::NoMetadata { dir: dir.to_owned() }),
+        // New records in such a segment would not continue the chain of CRCs.
+        (_, Some(path)) => Err(lost(path, "the segment lacks its first records")),
+        (Some((metadata, bytes)), None) => Ok((builder, metadata, bytes)),
     }
 }
 

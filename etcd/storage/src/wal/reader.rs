@@ -52,7 +52,9 @@ pub(super) struct Seen {
     /// The data of the last record of each of these kinds.
     pub(super) metadata: Bytes,
     pub(super) hard_state: Bytes,
-    /// The first segment without a record.
+    /// The position of the last segment with metadata. Each segment begins with them.
+    with_metadata: Option<usize>,
+    /// The first segment that ends before its metadata.
     pub(super) empty_segment: Option<PathBuf>,
 }
 
@@ -92,7 +94,9 @@ impl WalReader {
     pub fn next_record(&mut self) -> Result<Option<Record>, WalError> {
         while self.tail.is_none() {
             let next = self.frame()?;
-            if self.offset == 0 && self.seen.empty_segment.is_none() {
+            let is_empty = !matches!(next, NextFrame::Record(_))
+                && self.seen.with_metadata != Some(self.current);
+            if is_empty && self.seen.empty_segment.is_none() {
                 self.seen.empty_segment = Some(self.path().to_owned());
             }
             match next {
@@ -219,7 +223,9 @@ impl WalReader {
             self.crc = computed;
         }
         match kind {
-            RecordKind::METADATA => self.seen.metadata = data.clone(),
+            RecordKind::METADATA => {
+                (self.seen.metadata, self.seen.with_metadata) = (data.clone(), Some(self.current));
+            }
             RecordKind::HARD_STATE => self.seen.hard_state = data.clone(),
             _ => {}
         }

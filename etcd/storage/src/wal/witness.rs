@@ -1,8 +1,10 @@
 //! The witness: a small file that says how far the log was durable.
 //!
 //! ```text
-//! sequence of the segment: u64 | offset: u64 | CRC-32C of the log's metadata and of these: u32
+//! sequence of the segment: u64 | offset: u64 | CRC-32C of the log's metadata and of these: u32 | birth: u64
 //! ```
+//!
+//! `birth` is when the file itself was created, or 0 if that is unknown. A copy of the file has another one.
 //!
 //! The log writes it after each batch is durable, and does not wait for the disk. So the witness
 //! may be behind the log, also after etcd has continued the log. It is never ahead of an intact log.
@@ -18,6 +20,7 @@ use std::path::Path;
 /// the segments, so that rsync copies the witness of a running member first.
 pub const WITNESS_NAME: &str = "0-raftwire-durable.tmp";
 
+/// The size of a note, which ends with its CRC.
 const WITNESS_BYTES: usize = 20;
 
 /// A place in the log.
@@ -39,7 +42,7 @@ impl Witness {
     /// Opens or creates the witness of the log with this `metadata`.
     pub(super) fn open(disk: &dyn Disk, dir: &Path, metadata: &[u8]) -> Result<Self, DiskError> {
         let path = dir.join(WITNESS_NAME);
-        let file = match disk.open(&path) {
+        let mut file = match disk.open(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let file = disk.create(&path)?;
                 disk.sync_dir(dir)?;
@@ -47,6 +50,7 @@ impl Witness {
             }
             opened => opened?,
         };
+        file.write_at(&file.birth().to_le_bytes(), WITNESS_BYTES as u64)?;
         Ok(Self { file, owner: crc32c::crc32c(metadata) })
     }
 
@@ -73,10 +77,12 @@ pub(super) fn read(
     }
 }
 
-/// Removes the witness durably.
-pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
-    disk.remove_if_exists(&dir.join(WITNESS_NAME))?;
-    disk.sync_dir(dir)
+/// Returns whether the witness is known to be a copy of the file that the log has written.
+pub(super) fn is_copy(disk: &dyn Disk, dir: &Path) -> bool {
+    let Ok(file) = disk.open_to_read(&dir.join(WITNESS_NAME)) else { return false };
+    let noted = file.read_at(WITNESS_BYTES as u64, 8).unwrap_or_default();
+    let noted = noted.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    noted != 0 && ![0, noted].contains(&file.birth())
 }
 
 fn encode(owner: u32, end: Place) -> [u8; WITNESS_BYTES] {

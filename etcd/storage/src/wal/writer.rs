@@ -106,7 +106,9 @@ impl Wal {
     #[doc(hidden)]
     pub fn keep_witness(&mut self) -> Result<(), WalError> {
         self.witness = Some(Witness::open(&*self.disk, &self.dir, &self.metadata)?);
-        Ok(self.note_end()?)
+        self.note_end()?;
+        // After an accepted loss, a crash must not bring the older note back.
+        Ok(self.sync_witness()?)
     }
 
     /// Adds an entry to the batch.

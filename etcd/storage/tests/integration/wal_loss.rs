@@ -168,6 +168,12 @@ fn a_segment_without_records_is_refused_without_the_witness() {
     for path in log.keys() {
         open(&changed(&log, path, Vec::clear), "empty").unwrap_err();
         open(&changed(&log, path, |bytes| bytes.fill(0)), "zeros").unwrap_err();
+        // Even a caller that accepts a loss cannot continue such a segment. Its CRC record has 16 bytes at most.
+        for length in [0, 16] {
+            let disk = disk_with(&changed(&log, path, |bytes| bytes.truncate(length)));
+            let (dir, options) = (Path::new(DIR), options(SEGMENT_BYTES));
+            Wal::open_with(shared(&disk), dir, &origin(), options, &mut |_| Ok(())).unwrap_err();
+        }
     }
 }
 
@@ -266,14 +272,18 @@ fn an_accepted_loss_leaves_a_copy_and_a_log_that_opens() {
     wal.close().unwrap();
     let (log, dir) = (files(&disk), Path::new(DIR));
     let path = log.keys().next_back().unwrap();
-    let log = changed(&log, path, |bytes| bytes[1536..2048].fill(0));
+    let mut log = changed(&log, path, |bytes| bytes[1536..2048].fill(0));
+    log.remove(&witness());
     let (disk, mut losses) = (disk_with(&log), 0);
     let on_loss = &mut |_| {
         losses += 1;
         Ok(())
     };
-    let (wal, replay) =
+    let (mut wal, replay) =
         Wal::open_with(shared(&disk), dir, &origin(), options(SEGMENT_BYTES), on_loss).unwrap();
+    // The caller may fail here, so the loss must still show. This log has no witness at first.
+    open(&files(&disk), "before the caller is done").unwrap_err();
+    wal.keep_witness().unwrap();
     drop(wal);
     assert_eq!((losses, replay.entries.len()), (1, 1));
     let after = disk.crash();

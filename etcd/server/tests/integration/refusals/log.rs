@@ -129,6 +129,33 @@ fn a_forced_cluster_accepts_the_loss() {
 }
 
 #[test]
+fn a_copy_of_the_only_member_may_lack_its_last_writes() {
+    let [mut site] = Site::founders(["a"], &[]);
+    site.start(Program::Raftwire);
+    put(&site, 3);
+    site.end(Signal::TERM);
+    let [member, copy] = ["member", "copy"].map(|name| site.data_dir().join(name));
+    assert!(Command::new("cp").arg("-r").args([&member, &copy]).status().unwrap().success());
+    site.start(Program::Raftwire);
+    put(&site, 3);
+    site.end(Signal::KILL);
+    // A program that copies a running member may reach the witness last.
+    let witness = |dir: &PathBuf| dir.join("wal").join(WITNESS_NAME);
+    fs::copy(witness(&member), witness(&copy)).unwrap();
+    let knows_copies = fs::metadata(witness(&copy)).unwrap().created().is_ok();
+    fs::remove_dir_all(&member).unwrap();
+    fs::rename(&copy, &member).unwrap();
+    if !knows_copies {
+        return assert_refused(&mut site, &["has lost entries"]);
+    }
+    let (has_passed, report) = check(&site, &[]);
+    assert!(has_passed && report.contains("is a copy"), "{report}");
+    site.start(Program::Raftwire);
+    put(&site, 1);
+    assert!(site.log().contains("is a copy"));
+}
+
+#[test]
 fn a_member_with_a_hole_in_its_log_must_be_replaced() {
     let [mut a, mut b] = Site::founders(["a", "b"], &[]);
     [&mut a, &mut b].into_iter().for_each(|site| site.start(Program::Raftwire));

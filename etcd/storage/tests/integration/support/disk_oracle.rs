@@ -50,7 +50,7 @@ pub(crate) fn verdict(segments: &[Vec<u8>]) -> Verdict {
     };
     for (number, segment) in segments.iter().enumerate() {
         let is_last = number + 1 == segments.len();
-        let mut at = 0;
+        let (mut at, mut has_metadata) = (0, false);
         loop {
             let refused = Verdict::Refused(Some((number, at)));
             match find(segment, at, log.crc, is_last) {
@@ -59,12 +59,12 @@ pub(crate) fn verdict(segments: &[Vec<u8>]) -> Verdict {
                     if log.take(kind, crc, data).is_break() {
                         return refused;
                     }
-                    at = next;
+                    (at, has_metadata) = (next, has_metadata || kind == 1);
                     continue;
                 }
                 Found::Nothing if !is_last => break,
                 end @ (Found::Nothing | Found::Torn) => {
-                    let has_lost = at == 0 || goes_on(segment, at);
+                    let has_lost = !has_metadata || goes_on(segment, at);
                     if !log.met || log.metadata.is_none() || has_lost {
                         return Verdict::Refused(None);
                     }
