@@ -38,6 +38,8 @@ pub struct Budget {
     further: Arc<Semaphore>,
     unreserved: Arc<AtomicUsize>,
     unsent: Arc<AtomicUsize>,
+    /// The bytes of responses whose clients have stalled.
+    stalled: Arc<AtomicUsize>,
     /// How many connections have more calls than they may begin in a turn.
     pub(crate) busy_connections: Arc<AtomicUsize>,
 }
@@ -46,6 +48,21 @@ pub struct Budget {
 #[derive(Debug)]
 pub struct Reserved {
     _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// The bytes of responses that a stalled client holds. They count until it is dropped.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Stalled {
+    bytes: usize,
+    all: Arc<AtomicUsize>,
+}
+
+impl Drop for Stalled {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 impl Default for Budget {
@@ -60,8 +77,16 @@ impl Budget {
     pub fn new(part_bytes: usize) -> Self {
         let part_bytes = part_bytes.clamp(PART_BYTES_MIN, PART_BYTES_MAX);
         let half = || Arc::new(Semaphore::new(part_bytes / 2));
-        let (unreserved, unsent, busy_connections) = Default::default();
-        Self { part_bytes, first: half(), further: half(), unreserved, unsent, busy_connections }
+        let (unreserved, unsent, stalled, busy_connections) = Default::default();
+        Self {
+            part_bytes,
+            first: half(),
+            further: half(),
+            unreserved,
+            unsent,
+            stalled,
+            busy_connections,
+        }
     }
 
     /// Waits for the memory of a long request that the caller collects itself.
@@ -88,6 +113,16 @@ impl Budget {
         self.first.available_permits() == 0
             || self.further.available_permits() == 0
             || self.unreserved.load(Ordering::Relaxed) > self.part_bytes / 2
+    }
+
+    /// Counts the responses of a client that has stalled. Returns `None` if such clients hold too much already.
+    ///
+    /// Nothing else counts the first bytes of each connection, and there may be a million connections.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stall(&self, bytes: usize) -> Option<Stalled> {
+        let before = self.stalled.fetch_add(bytes, Ordering::Relaxed);
+        Some(Stalled { bytes, all: self.stalled.clone() }).filter(|_| before < self.part_bytes)
     }
 
     /// Returns how many bytes a connection may reserve, and how many bytes of responses it may hold.
@@ -124,6 +159,7 @@ pub(crate) struct Account {
     pub(crate) unreserved: Tally,
     /// The bytes of responses that wait for the client.
     pub(crate) unsent: Tally,
+    stalled: Option<Stalled>,
 }
 
 impl Account {
@@ -134,7 +170,18 @@ impl Account {
             has_first: false,
             unreserved: Tally::new(&budget.unreserved, OWN_REQUEST_BYTES),
             unsent: Tally::new(&budget.unsent, OWN_RESPONSE_BYTES),
+            stalled: None,
         }
+    }
+
+    /// Records whether the client has stalled with a response. Returns false if it has, and may not go on so.
+    pub(crate) fn may_stall(&mut self, is_stalled: bool) -> bool {
+        let bytes = self.unsent.bytes.min(OWN_RESPONSE_BYTES);
+        self.stalled.take_if(|it| !is_stalled || it.bytes != bytes);
+        if is_stalled && self.stalled.is_none() {
+            self.stalled = self.budget.stall(bytes);
+        }
+        !is_stalled || self.stalled.is_some()
     }
 
     /// Returns whether the connection may ask for a further reservation.

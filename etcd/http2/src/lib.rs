@@ -27,6 +27,8 @@ mod request;
 mod stream;
 
 pub use body::{BodyError, RequestBody};
+#[doc(hidden)]
+pub use budget::Stalled;
 pub use budget::{Budget, Reserved};
 pub use connection::{serve, serve_within};
 pub use frame::Reason;

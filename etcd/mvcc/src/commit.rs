@@ -122,6 +122,13 @@ impl Store {
         self.shared.loans.set_quota(quota_bytes);
     }
 
+    /// Returns how often another file has replaced the store's own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replacements(&self) -> u64 {
+        self.shared.read().replacements
+    }
+
     /// Returns the readers of frozen states that keep the file from reusing their pages.
     #[doc(hidden)]
     #[must_use]

@@ -60,7 +60,8 @@
 //!
 //! No reader locks the store while it reads the file. A transaction that writes does, if it also
 //! needs stored pairs: for a single key, a previous pair, or a value or lease to keep. It reads a range
-//! under the lock only if it changes keys of that range both before and after it.
+//! under the lock only if it changes keys of that range both before and after it, or if it has
+//! more than 1024 requests.
 
 // The layers, from the top. No module imports one of a higher layer.
 //

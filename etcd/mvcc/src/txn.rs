@@ -12,7 +12,7 @@ use crate::messages::{
 };
 use crate::read::{self, Content, Source, check_revision, decode, find, find_one};
 use crate::state::State;
-use crate::txn_reads::TxnReads;
+use crate::txn_reads::{self, TxnReads};
 use crate::write::Changes;
 use bytes::Bytes;
 use std::cell::Cell;
@@ -90,7 +90,8 @@ impl Branch {
             return Ok(None);
         }
         self.visit(txn, &mut |request| requests.push(request));
-        TxnReads::begin(source, &requests).map(Some)
+        let is_short = requests.len() <= txn_reads::REQUESTS_MAX;
+        is_short.then(|| TxnReads::begin(source, &requests)).transpose()
     }
 
     /// Passes the requests of all levels to `visit`, in the order of their execution.

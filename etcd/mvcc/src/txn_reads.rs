@@ -11,6 +11,9 @@ use crate::messages::{
 };
 use crate::read::{self, Source};
 
+/// The ranges of a branch with more requests are read under the lock. Each range is compared with each change.
+pub(crate) const REQUESTS_MAX: usize = 1024;
+
 /// How each range of a branch is read, in the order of execution.
 pub(crate) struct TxnReads<'a>(Vec<Read<'a>>);
 

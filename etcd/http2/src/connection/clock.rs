@@ -225,7 +225,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let is_blocked = !self.may_collect() || !self.may_answer_calls();
         let mut are_calls_stalled = self.pace.tick(is_blocked, CONNECTION_BYTES_MIN);
         let lacks_memory = !self.account.has_room_for_response();
-        let lacks_responses = lacks_memory || self.handler.is_scarce(Resource::Responses);
+        let has_stalled = |it: &Stream<H>| !it.data.is_empty() && it.pace.ticks >= TICKS;
+        let may_stall = self.account.may_stall(self.streams.values().any(has_stalled));
+        let lacks_responses =
+            lacks_memory || !may_stall || self.handler.is_scarce(Resource::Responses);
         let lacks_requests = !self.waiting_for_memory.is_empty()
             || self.account.lacks_room_for_requests()
             || self.handler.is_scarce(Resource::Requests);

@@ -115,7 +115,7 @@ mod tests {
         let settings = Settings::parse(["etcd".into(), mistyped.into()].into_iter()).unwrap();
         assert!(settings.all_warnings().concat().contains("tll"));
         for (options, reason) in [
-            ("sign-method=none", "sign-method must be"),
+            ("sign-method=none", "It must be"),
             ("sign-method=RS256", "is missing"),
             ("sign-method=RS256,priv-key=DIR/missing", "cannot read"),
             ("sign-method=ES256,priv-key=DIR/key", "has no key for ES256"),

@@ -81,6 +81,11 @@ impl Http {
         self.session.get().map(|session| &session.connection)
     }
 
+    /// Returns whether this connection uses the gateway, and the gateway can begin no further call.
+    pub(super) fn lacks_gateway_calls(&self) -> bool {
+        self.session.get().is_some_and(|session| session.lacks_calls())
+    }
+
     pub(super) async fn answer(self: Arc<Self>, request: Request<Chunks>) -> Response<Body> {
         let (head, body) = request.into_parts();
         if self.serves == Serves::Metrics {

@@ -108,6 +108,7 @@ impl Handler for Http2 {
                 let mut own =
                     std::iter::once(&self.connection).chain(self.http.gateway_connection());
                 budgets.lack_room_for_responses()
+                    || self.http.lacks_gateway_calls()
                     || own.any(|it| it.caller(None).share.responses.is_used_up())
             }
             // The gateway and the v2 API end their stalled requests themselves.

@@ -67,17 +67,19 @@ impl Clients {
         let (dispatcher, acceptor) = (Arc::new(dispatcher), Acceptor::default());
         let (member, places) = (dispatcher.member.clone(), acceptor.places.clone());
         let has_v2 = member.config.enable_v2;
-        let pressure = Pressure { member, memory: limits.budget.clone(), places: places.clone() };
+        let pressure =
+            Pressure::new(member, limits.budget.clone(), places.clone(), config.streams_max);
         let on_downloads = pressure.clone();
         let http1 = Http1 {
             // Scripts for the v2 API look for header fields with their capitals.
             capitalizes: has_v2,
             is_scarce: Arc::new(move || on_downloads.is_on_downloads()),
+            memory: limits.budget.clone(),
             ..Http1::new(places)
         };
         let gateway = config.has_gateway.then(|| {
             let calls = http1.calls.clone();
-            Arc::new(Gateway::new(dispatcher.clone(), calls, pressure.clone(), config.streams_max))
+            Arc::new(Gateway::new(dispatcher.clone(), calls, pressure.clone()))
         });
         let access = Access::new(config);
         let v2 = has_v2.then(|| v2::Port::new(dispatcher.clone(), pressure));

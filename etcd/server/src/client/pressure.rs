@@ -7,6 +7,7 @@ use crate::member::Member;
 use raftwire_http2::Budget;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// A client has stalled if it moves less than [`STALL_BYTES`] of a message within this time, as in HTTP/2.
@@ -22,9 +23,29 @@ pub(super) struct Pressure {
     pub(super) member: Arc<Member>,
     pub(super) memory: Budget,
     pub(super) places: Arc<Places>,
+    /// A permit for each call of the gateway that may be open.
+    pub(super) gateway_calls: Arc<Semaphore>,
 }
 
 impl Pressure {
+    pub(super) fn new(
+        member: Arc<Member>,
+        memory: Budget,
+        places: Arc<Places>,
+        streams_max: u32,
+    ) -> Self {
+        // etcd's gateway sends all calls over one gRPC connection. So --max-concurrent-streams limits all clients of
+        // the gateway together.
+        let calls_max = if streams_max == 0 { usize::MAX } else { streams_max as usize };
+        let gateway_calls = Arc::new(Semaphore::new(calls_max.min(Semaphore::MAX_PERMITS)));
+        Self { member, memory, places, gateway_calls }
+    }
+
+    /// Returns whether a new call of the gateway would have to wait.
+    pub(super) fn is_on_gateway(&self) -> bool {
+        self.gateway_calls.available_permits() == 0
+    }
+
     /// Returns whether others lack what an incomplete request holds.
     pub(super) fn is_on_requests(&self) -> bool {
         self.places.are_scarce() || self.memory.lacks_room_for_requests()
@@ -32,7 +53,9 @@ impl Pressure {
 
     /// Returns whether others lack what an unread response of HTTP/1.1 holds.
     pub(super) fn is_on_downloads(&self) -> bool {
-        self.places.are_scarce() || self.member.budgets.lack_room_for_responses()
+        self.places.are_scarce()
+            || self.is_on_gateway()
+            || self.member.budgets.lack_room_for_responses()
     }
 }
 

@@ -99,6 +99,10 @@ impl Settings {
         warnings.extend(self.values.service.upkeep.warnings());
         warnings.extend(self.values.log.warnings());
         warnings.extend(self.values.service.auth.warnings());
+        if let Some(why) = super::urls::refused_for_clients(&self.values.advertise_client_urls) {
+            let origin = origin(&self.given, "advertise-client-urls");
+            warnings.push(format!("etcd would refuse {origin}, which has {why}"));
+        }
         if self.values.discovery.is_some() {
             let origin = origin(&self.given, "discovery");
             warnings.push(format!("ignored {origin}: this member has no v2 discovery"));

@@ -3,6 +3,7 @@
 //! Source: etcd `client/pkg/types/urls.go`, and Go's `net/url`.
 
 use super::listen_url::ListenUrl;
+use super::secrets::shown;
 use raftwire::transport::PeerUrl;
 
 const FORM: &str = "Write each one as http://HOST:PORT or https://HOST:PORT";
@@ -21,7 +22,7 @@ pub(super) fn plain(flag: &str, item: &str) -> Result<String, String> {
         "initial-advertise-peer-urls" => {
             url.parse::<PeerUrl>().map(drop).map_err(|error| error.to_string())
         }
-        "advertise-client-urls" => check_for_clients(&url).map_err(str::to_owned),
+        "advertise-client-urls" => Ok(()),
         _ if flag.starts_with("listen-") => {
             let url = url.parse::<ListenUrl>().map_err(|why| format!("{why}. {FORM}"))?;
             return Ok(url.to_string());
@@ -74,6 +75,15 @@ fn escaped(text: &str) -> String {
         }
     }
     escaped
+}
+
+/// Returns the first address for clients that etcd refuses, with the reason.
+pub(super) fn refused_for_clients(urls: &[String]) -> Option<String> {
+    let (url, why) = urls.iter().find_map(|url| Some((url, check_for_clients(url).err()?)))?;
+    // A comma in a password splits it over several items.
+    let has_password = urls.iter().any(|url| url.contains('@'));
+    let url = if has_password { "a URL".to_owned() } else { shown(url) };
+    Some(format!("{url}, but {why}. {FORM}"))
 }
 
 /// Accepts what etcd does. The member never dials these addresses.

@@ -57,6 +57,8 @@ pub(crate) enum ConfigError {
         --initial-cluster, --discovery-srv or --discovery-endpoints"
     )]
     V2Discovery(String),
+    #[error("{0} has {1}")]
+    ClientUrl(String, String),
 }
 
 /// The settings of a member, and where they came from.
@@ -100,8 +102,15 @@ impl Config {
             return Err(ConfigError::ClusterVersion(shown(&config.service.versions.text())));
         }
         // Old unit files keep this flag, which has no effect once the cluster is founded.
-        if config.discovery.is_some() && !config.data_dir().join("member/snap/db").exists() {
+        let is_new = || !config.data_dir().join("member/snap/db").exists();
+        if config.discovery.is_some() && is_new() {
             return Err(ConfigError::V2Discovery(config.origin("discovery")));
+        }
+        // A member with data must keep starting, so it gets only a warning.
+        if let Some(why) =
+            urls::refused_for_clients(&config.advertise_client_urls).filter(|_| is_new())
+        {
+            return Err(ConfigError::ClientUrl(config.origin("advertise-client-urls"), why));
         }
         if config.max_request_bytes
             <= config.name.len() + config.advertise_client_urls.concat().len()

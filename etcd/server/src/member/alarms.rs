@@ -53,19 +53,24 @@ async fn raise_no_space(member: &Member) {
 
 /// Raises NOSPACE when the clients of other members have filled the database. It never returns.
 ///
-/// It also does so when the file grows past the quota although the data fits. That happens if a backup holds the other
-/// pages, or if the gaps are too small for new values. A large file that does not grow has room, and gets no alarm.
+/// It also does so when the file grows past the quota although the data fits. That happens if the gaps are too
+/// small for new values. A large file that does not grow has room, and gets no alarm.
 pub(crate) async fn watch_quota(member: &Member) {
     let (store, quota) = (member.store(), member.config.quota_bytes);
     store.set_quota(quota);
     let puts = || store.written_keys().put;
+    let has_copy = || !store.borrowers().is_empty();
     let mut size_before = store.file_size().0;
     loop {
         let (puts_before, had_alarm) = (puts(), member.cluster().alarms.has(AlarmType::NoSpace));
+        let (had_copy, replacements) = (has_copy(), store.replacements());
         sleep(QUOTA_PERIOD).await;
         let size = store.file_size().0;
-        // The deletions that make room may grow the file too.
-        size_before = if had_alarm { size } else { size_before.min(size) };
+        // The deletions that make room may grow the file too. The store limits what a copy holds.
+        // A file from the leader may be large already.
+        let is_excused =
+            had_alarm || had_copy || has_copy() || store.replacements() != replacements;
+        size_before = if is_excused { size } else { size_before.min(size) };
         // Without new puts the alarm stays disarmed, as in etcd.
         if puts() == puts_before {
             continue;

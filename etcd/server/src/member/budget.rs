@@ -96,7 +96,7 @@ impl Budgets {
         refused.is_some_and(|at| at.elapsed() < REFUSAL_TIME)
             || [&self.range_mib, &self.ranges_in_parts]
                 .iter()
-                .any(|budget| budget.free.available_permits() < budget.size as usize / 8)
+                .any(|budget| budget.free.available_permits() < budget.size as usize / 4)
     }
 
     /// Returns whether large writes or transactions wait for room.

@@ -142,7 +142,7 @@ impl State {
     }
 
     /// Returns the [`rules`](Self::rules) for users and alarms, which differ between patch releases.
-    fn exact_rules(&self) -> ClusterVersion {
+    pub(super) fn exact_rules(&self) -> ClusterVersion {
         self.rules().with_patch(self.patch())
     }
 

@@ -21,7 +21,7 @@ impl State {
         operation: &Operation,
         user: Option<&User>,
     ) -> Result<(), Refusal> {
-        if !self.may_refuse() || !self.rules().may_overlook_refusals() {
+        if !self.may_refuse() || !self.exact_rules().may_overlook_refusals() {
             return Ok(());
         }
         let user = user.map_or((&[][..], 0), |it| (it.name.as_bytes(), it.auth_revision));

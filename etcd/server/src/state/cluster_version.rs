@@ -175,7 +175,7 @@ impl ClusterVersion {
     ///
     /// The member must not propose such a write.
     pub(super) fn may_overlook_refusals(self) -> bool {
-        self < Self::of_minor(7)
+        self < Self::of_minor(7) || !self.counts_nested_puts()
     }
 
     /// Returns whether a user needs the rights for nested transactions.

@@ -99,7 +99,7 @@ fn the_variable_pins_and_raises_the_version_and_a_downgrade_lowers_it() {
     site.wait_for_version("3.6");
 
     site.end(Signal::TERM);
-    for (release, error) in [("3.5", "has the higher version 3.6"), ("4", "must be 3.4")] {
+    for (release, error) in [("3.5", "has the higher version 3.6"), ("4", "Write 3.4")] {
         choose(&mut site, release);
         site.start(Raftwire);
         assert_eq!(until("a refusal", || site.exit_status()).code(), Some(1));

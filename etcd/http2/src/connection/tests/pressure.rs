@@ -41,6 +41,19 @@ async fn a_paused_response_goes_on_until_responses_lack_memory() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn paused_responses_of_all_connections_have_a_limit() {
+    let (server, mut clients) = (relaxed(), Vec::new());
+    let _taken = server.limits.budget.stall(256 * MIB - 1);
+    for _ in 0..3 {
+        let mut client = Client::new(&server);
+        client.call("/large", message(0));
+        client.wait(100).await;
+        clients.push(client);
+    }
+    assert_eq!(clients.iter().map(|it| it.resets.len()).collect::<Vec<_>>(), [0, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_paused_request_goes_on_until_another_one_waits_for_its_memory() {
     let (server, mut message) = (relaxed(), message(2 * MIB));
     let (whole, prefix) = (message.clone(), message.split_to(5));

@@ -45,7 +45,7 @@ fn finds_the_faults_of_certificates() {
     let server = |it: &mut CertificateParams| {
         it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     };
-    assert!(!expect(both, server, "client authentication"));
+    assert!(!expect(both, server, "usage clientAuth"));
     std::fs::copy(Authority::new().path("ca.crt"), authority.path("ca.crt")).unwrap();
     assert!(!expect(both, |_| {}, "members would refuse the certificate of https://a:1"));
 }

@@ -52,7 +52,8 @@ impl Responses {
         let length = body::length(&head.headers);
         let mut requests = Requests::new(session.clone(), descriptor.input(), chunks, length);
         requests.check_length(kind == Kind::Bidirectional)?;
-        let open = until(deadline, gateway.open_calls.clone().acquire_owned()).await?.ok();
+        let open =
+            until(deadline, gateway.pressure.gateway_calls.clone().acquire_owned()).await?.ok();
 
         let (mut metadata, _, token) = read_fields(metadata(&head.headers));
         metadata.address = session.address;

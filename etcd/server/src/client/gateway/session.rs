@@ -35,9 +35,7 @@ pub(in crate::client) struct Gateway {
     pub(super) dispatcher: Arc<Dispatcher>,
     /// Counts the calls on WebSockets that have an end. A member that stops waits for them.
     pub(super) calls: TaskTracker,
-    /// A permit for each call that may be open.
-    pub(super) open_calls: Arc<Semaphore>,
-    pressure: Pressure,
+    pub(super) pressure: Pressure,
     /// Most members never get a request in JSON, and never decode the descriptors.
     descriptors: OnceLock<Option<DescriptorPool>>,
 }
@@ -47,13 +45,8 @@ impl Gateway {
         dispatcher: Arc<Dispatcher>,
         calls: TaskTracker,
         pressure: Pressure,
-        streams_max: u32,
     ) -> Self {
-        // etcd's gateway sends all calls over one gRPC connection. So --max-concurrent-streams limits all clients of
-        // the gateway together.
-        let calls_max = if streams_max == 0 { usize::MAX } else { streams_max as usize };
-        let open_calls = Arc::new(Semaphore::new(calls_max.min(Semaphore::MAX_PERMITS)));
-        Self { dispatcher, calls, open_calls, pressure, descriptors: OnceLock::new() }
+        Self { dispatcher, calls, pressure, descriptors: OnceLock::new() }
     }
 
     pub(super) fn descriptor(&self, method: MethodId) -> Result<MethodDescriptor, Error> {
@@ -95,6 +88,11 @@ pub(in crate::client) struct Session {
 }
 
 impl Session {
+    /// Returns whether a new call of any client would have to wait.
+    pub(in crate::client) fn lacks_calls(&self) -> bool {
+        self.gateway.pressure.is_on_gateway()
+    }
+
     pub(in crate::client) fn new(gateway: Arc<Gateway>, address: Option<SocketAddr>) -> Self {
         Self {
             // Any web page can make a browser send its certificate. So a certificate names no user here.
@@ -127,11 +125,9 @@ impl Session {
 
     /// Returns whether others lack what an incomplete request holds. `has_room` tells whether it is long.
     pub(super) fn is_request_in_the_way(&self, has_room: bool) -> bool {
-        let Gateway { open_calls, pressure, .. } = &*self.gateway;
+        let pressure = &self.gateway.pressure;
         let lacks_memory = pressure.is_on_requests() || self.request_bytes.available_permits() == 0;
-        (has_room && lacks_memory)
-            || pressure.places.are_scarce()
-            || open_calls.available_permits() == 0
+        (has_room && lacks_memory) || pressure.places.are_scarce() || pressure.is_on_gateway()
     }
 
     /// Polls `response` only while the connection may hold one more response. Returns the permit for that, too.

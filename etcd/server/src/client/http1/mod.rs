@@ -19,7 +19,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use raftwire::transport::BoxSocket;
-use raftwire_http2::{Download, Subscription};
+use raftwire_http2::{Budget, Download, Subscription};
 use socket::Socket;
 use std::convert::Infallible;
 use std::error::Error;
@@ -51,6 +51,8 @@ pub(super) struct Http1 {
     /// Whether the names of header fields are written as by Go, such as `X-Etcd-Index`.
     pub(super) capitalizes: bool,
     pub(super) is_scarce: IsScarce,
+    /// Limits what stalled downloads hold together.
+    pub(super) memory: Budget,
     pub(super) places: Arc<Places>,
     /// Tells each connection to close after its current request.
     pub(super) stopping: CancellationToken,
@@ -61,8 +63,8 @@ pub(super) struct Http1 {
 impl Http1 {
     /// Returns the settings for a port whose connections are limited only in their number.
     pub(super) fn new(places: Arc<Places>) -> Self {
-        let (stopping, calls) = Default::default();
-        Self { capitalizes: false, is_scarce: Arc::new(|| false), places, stopping, calls }
+        let (memory, stopping, calls) = Default::default();
+        Self { capitalizes: false, is_scarce: Arc::new(|| false), memory, places, stopping, calls }
     }
 
     /// Answers the requests of a connection. `received` has the first bytes of the client.
@@ -76,8 +78,13 @@ impl Http1 {
         answer: impl Fn(Request<Incoming>, &dyn Fn(Incoming) -> RequestBody) -> F,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let exchange = Exchange::default();
-        let socket =
-            Socket::new(socket, received.freeze(), exchange.clone(), self.is_scarce.clone());
+        let socket = Socket::new(
+            socket,
+            received.freeze(),
+            exchange.clone(),
+            self.is_scarce.clone(),
+            self.memory.clone(),
+        );
         let service = service_fn(|request| {
             exchange.begin(self.calls.token());
             let answer = answer(request, &|body| exchange.request_body(body));

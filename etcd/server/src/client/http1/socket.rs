@@ -4,6 +4,7 @@ use super::IsScarce;
 use super::exchange::Exchange;
 use crate::client::pressure::{CHECK_PERIOD, STALL_BYTES, STALL_TIME};
 use bytes::Bytes;
+use raftwire_http2::{Budget, Stalled};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -17,21 +18,38 @@ use tokio::time::{Instant, Sleep, sleep};
 /// whole request would then miss the refusal.
 const LINGER_TIME: Duration = Duration::from_secs(5);
 
+/// How much a stalled download counts. Longer responses have a budget of their own.
+const STALLED_BYTES: usize = 4 << 20;
+
 pub(super) struct Socket<S> {
     socket: S,
     /// The bytes that were read from the socket earlier. They are returned first.
     received: Bytes,
     exchange: Exchange,
     is_scarce: IsScarce,
-    /// When the client counts as stalled, and how many more bytes it must read before that.
-    due: Option<(Pin<Box<Sleep>>, usize)>,
+    memory: Budget,
+    due: Option<Due>,
     /// Is set once the member's half of the connection is closed.
     lingering: Option<Pin<Box<Sleep>>>,
 }
 
+/// A download whose socket is full.
+struct Due {
+    /// When the client counts as stalled, and how many more bytes it must read before that.
+    timer: Pin<Box<Sleep>>,
+    bytes: usize,
+    stalled: Option<Stalled>,
+}
+
 impl<S> Socket<S> {
-    pub(super) fn new(socket: S, received: Bytes, exchange: Exchange, is_scarce: IsScarce) -> Self {
-        Self { socket, received, exchange, is_scarce, due: None, lingering: None }
+    pub(super) fn new(
+        socket: S,
+        received: Bytes,
+        exchange: Exchange,
+        is_scarce: IsScarce,
+        memory: Budget,
+    ) -> Self {
+        Self { socket, received, exchange, is_scarce, memory, due: None, lingering: None }
     }
 
     /// Returns the error for a socket that is full, once it has been so for long and the download is in the way.
@@ -40,10 +58,12 @@ impl<S> Socket<S> {
             self.due = None;
             return Poll::Pending;
         }
-        let (timer, _) = self.due.get_or_insert_with(|| (Box::pin(sleep(STALL_TIME)), STALL_BYTES));
+        let new = || Due { timer: Box::pin(sleep(STALL_TIME)), bytes: STALL_BYTES, stalled: None };
+        let Due { timer, stalled, .. } = self.due.get_or_insert_with(new);
         loop {
             ready!(timer.as_mut().poll(cx));
-            if (self.is_scarce)() {
+            *stalled = stalled.take().or_else(|| self.memory.stall(STALLED_BYTES));
+            if stalled.is_none() || (self.is_scarce)() {
                 let text =
                     "the client has stopped reading, and others need its memory or its place";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
@@ -88,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Socket<S> {
         else {
             return self.poll_stall(cx);
         };
-        self.due.take_if(|(_, bytes)| {
+        self.due.take_if(|Due { bytes, .. }| {
             *bytes = bytes.saturating_sub(written);
             *bytes == 0
         });
@@ -133,6 +153,20 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
     #[tokio::test(start_paused = true)]
+    async fn stalled_downloads_have_a_limit_together() {
+        let (memory, mut writers) = (Budget::new(8 * STALLED_BYTES), tokio::task::JoinSet::new());
+        for _ in 0..10 {
+            let ((client, server), exchange) = (duplex(1), Exchange::default());
+            exchange.state().is_download = true;
+            let mut writer =
+                Socket::new(server, Bytes::new(), exchange, Arc::new(|| false), memory.clone());
+            writers.spawn(async move { (writer.write_all(&[0; 2]).await, client) });
+        }
+        sleep(10 * STALL_TIME).await;
+        assert_eq!(std::iter::from_fn(|| writers.try_join_next()).count(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn only_a_download_under_pressure_must_keep_its_pace() {
         for (is_download, is_scarce, bytes_per_10_s, is_cut) in [
             (true, true, 8 << 10, false),
@@ -148,8 +182,13 @@ mod tests {
             });
             let exchange = Exchange::default();
             exchange.state().is_download = is_download;
-            let mut writer =
-                Socket::new(server, Bytes::new(), exchange, Arc::new(move || is_scarce));
+            let mut writer = Socket::new(
+                server,
+                Bytes::new(),
+                exchange,
+                Arc::new(move || is_scarce),
+                Budget::default(),
+            );
             assert_eq!(writer.write_all(&vec![0; 100 << 10]).await.is_err(), is_cut);
         }
     }

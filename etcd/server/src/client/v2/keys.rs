@@ -56,6 +56,8 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
         let body = StreamBody::new(lines.map(|line| Ok::<_, Infallible>(Frame::data(line))));
         let mut response = response::new(200, Some(JSON), Body::new(body));
         response.extensions_mut().insert(Subscription);
+        // An event that waits for a stalled watcher has left the budget of the store.
+        response.extensions_mut().insert(Download);
         (response, index)
     } else {
         let Answer { json, is_created, is_long, index } = v2.keys(request, omits_nodes).await?;

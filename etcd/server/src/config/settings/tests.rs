@@ -204,9 +204,6 @@ fn an_invalid_value_is_named_with_what_to_write() {
         ("initial-cluster", "a=http://a:1,http://b:1", "item 2: write each member as NAME=URL"),
         ("initial-cluster", "a=http://a", "http://HOST:PORT"),
         ("listen-client-urls", "0.0.0.0:2379", "http://HOST:PORT"),
-        ("advertise-client-urls", "a:2379", "must begin with http://"),
-        ("advertise-client-urls", "http://a", "needs a port"),
-        ("advertise-client-urls", "http://a:1/v3", "nothing may follow the port"),
     ] {
         let origins = [format!("--{flag}"), variables::name(flag), format!("{flag} in line 1")];
         for (values, origin) in in_each_source(flag, value).into_iter().zip(origins) {
@@ -492,4 +489,28 @@ fn no_error_and_no_warning_has_a_secret() {
     }
     let settings = parse(&["--discovery-password=SECRET"]).unwrap();
     assert!(!format!("{settings:?}").contains("SECRET"));
+}
+
+#[test]
+fn only_a_member_with_data_may_advertise_what_etcd_refuses() {
+    let [new, old] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    std::fs::create_dir_all(old.path().join("member/snap/db")).unwrap();
+    for (url, advice) in [
+        ("a:2379", "must begin with http://"),
+        ("http://u:secret@a", "needs a port"),
+        ("http://a:1/v3", "nothing may follow the port"),
+    ] {
+        let [new, old] = [&new, &old].map(|dir| {
+            let flags =
+                format!("etcd --advertise-client-urls={url} --data-dir={}", dir.path().display());
+            Settings::parse(flags.split(' ').map(Into::into)).unwrap()
+        });
+        crate::config::Config::new(&old).unwrap();
+        for text in
+            [crate::config::Config::new(&new).unwrap_err().to_string(), old.all_warnings().concat()]
+        {
+            assert!(text.contains(advice) && text.contains("--advertise-client-urls"), "{text}");
+            assert!(!text.contains("secret"), "{text}");
+        }
+    }
 }

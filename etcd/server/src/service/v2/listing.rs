@@ -105,9 +105,10 @@ impl V2 {
             return Ok(json.into());
         }
         let permit = self.member.budgets.range_mib.try_take(json.len().div_ceil(1 << 20));
-        Ok(Bytes::from_owner(Counted {
-            json,
-            _permit: Some(permit.ok_or(Error::TooManyRequests)?),
-        }))
+        if permit.is_none() {
+            self.member.budgets.note_refused_range();
+            return Err(Error::TooManyRequests.into());
+        }
+        Ok(Bytes::from_owner(Counted { json, _permit: permit }))
     }
 }

@@ -97,6 +97,20 @@ fn a_stalled_backup_ends_only_when_it_would_fill_the_quota() {
 }
 
 #[test]
+fn a_stalled_backup_of_a_nearly_full_database_raises_no_alarm() {
+    let cluster = Cluster::start(Options::new().members(1).flag("quota-backend-bytes", 32 * MIB));
+    fill(&cluster, 0..58, MIB / 2);
+    let _backup = begin_backup(&cluster);
+    for key in 0..12 {
+        // Each put waits for its compaction, so the data always fits.
+        put_key(&cluster, key, MIB / 2).unwrap();
+        compact(&cluster);
+    }
+    await_line(&cluster, 1, "ended a slow copy");
+    assert_eq!(alarm(&cluster, AlarmAction::Get, AlarmMember::default()), []);
+}
+
+#[test]
 fn a_file_that_grows_past_the_quota_raises_the_alarm_although_the_data_fits() {
     let cluster = Cluster::start(Options::new().members(1).flag("quota-backend-bytes", 16 * MIB));
     fill(&cluster, 0..75, 200_000);
