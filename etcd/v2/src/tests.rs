@@ -146,6 +146,7 @@ fn a_slow_stream_ends_without_a_gap_and_others_go_on() {
             assert_eq!(received(&fast), (vec![index], false));
         }
         assert_eq!((received(&slow), store.watchers.count()), ((vec![], true), 1));
+        assert!(slow.has_fallen_behind() && !fast.has_fallen_behind());
         assert!(store.history.events.iter().map(|it| it.bytes).sum::<usize>() <= 64 << 20);
         store.unwatch(&fast);
         assert_eq!(store.watchers.count(), 0);

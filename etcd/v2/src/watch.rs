@@ -28,13 +28,14 @@ struct Inbox {
     waker: Option<Waker>,
     /// Whether no further event will arrive.
     is_closed: bool,
+    has_fallen_behind: bool,
 }
 
 impl Watcher {
     /// Returns a watcher that gets only an event of the history. As in etcd, a stream then stays silent.
     pub(crate) fn of_past(event: Arc<Event>, is_stream: bool, start_index: u64) -> Self {
         let path = event.node.path.clone();
-        let inbox = Inbox { events: [event].into(), waker: None, is_closed: !is_stream };
+        let inbox = Inbox { events: [event].into(), is_closed: !is_stream, ..Inbox::default() };
         Self { path, start_index, inbox: Arc::new(Mutex::new(inbox)) }
     }
 
@@ -42,6 +43,13 @@ impl Watcher {
     #[must_use]
     pub const fn start_index(&self) -> u64 {
         self.start_index
+    }
+
+    /// Returns whether the store has ended the stream, because its events were not taken.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_fallen_behind(&self) -> bool {
+        lock(&self.inbox).has_fallen_behind
     }
 
     /// Takes the next event. No event is ever skipped.
@@ -73,7 +81,7 @@ impl Subscriber {
     fn send(&self, event: &Arc<Event>) -> bool {
         let mut inbox = lock(&self.inbox);
         if inbox.events.len() >= EVENTS_MAX {
-            inbox.events = VecDeque::new();
+            (inbox.events, inbox.has_fallen_behind) = (VecDeque::new(), true);
             return false;
         }
         inbox.events.push_back(event.clone());
@@ -87,7 +95,7 @@ impl Subscriber {
         let mut inbox = lock(&self.inbox);
         let has_passed = inbox.events.front().is_none_or(|event| event.index > index);
         if !has_passed {
-            inbox.events = VecDeque::new();
+            (inbox.events, inbox.has_fallen_behind) = (VecDeque::new(), true);
         }
         has_passed
     }

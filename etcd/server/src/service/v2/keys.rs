@@ -11,6 +11,7 @@ use raftwire_v2::{Code, Event, Request, Watcher};
 use std::sync::Arc;
 use std::task::Poll;
 use tokio::task::JoinSet;
+use tracing::warn;
 
 /// A longer response takes memory of the budget, and is written on another thread.
 pub(super) const SHORT_BYTES_MAX: usize = 256 << 10;
@@ -39,6 +40,9 @@ struct Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.member.state().v2.lock().unwatch(&self.watcher);
+        if self.watcher.has_fallen_behind() {
+            warn!("a watcher of the v2 API has fallen behind, so its stream has ended");
+        }
     }
 }
 
