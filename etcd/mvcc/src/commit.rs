@@ -152,7 +152,7 @@ impl Frozen {
         self.loan.snapshot().map_err(raftwire_bolt::Error::Io)?.ok_or(Error::Replaced)
     }
 
-    /// Commits, and returns a reader of a file with this state, and the length of that file.
+    /// Commits this state. Returns a reader of it as a database file, and the file's length.
     ///
     /// Unlike a [snapshot](Self::snapshot), a slow reader cannot hold pages without a limit. It fails with the kind
     /// `QuotaExceeded` once the store has given up the state. Warnings call the reader by `name`.

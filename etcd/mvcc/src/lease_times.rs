@@ -135,7 +135,7 @@ impl Store {
     }
 }
 
-/// Returns the clock if it runs in `term`, or in any term for `None`.
+/// Returns the clock of the leases if it runs in `term`. `None` matches any term.
 fn in_term(clock: &mut Option<LeaseClock>, term: Option<u64>) -> Result<&mut LeaseClock, Error> {
     let is_in_term = |clock: &&mut LeaseClock| term.is_none_or(|term| term == clock.term);
     clock.as_mut().filter(is_in_term).ok_or(Error::NotPrimary)

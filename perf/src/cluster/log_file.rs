@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// A file of this size gets the ending `.old`, and replaces the file before it.
+/// At this size the file is renamed to end in `.old`. That replaces an earlier `.old` file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// An open log. It continues after the lines of earlier runs.

@@ -27,7 +27,7 @@ pub(super) fn is_key_material(text: &str) -> bool {
         || text.split(|it: char| !it.is_ascii_alphanumeric() && !"+/".contains(it)).any(is_random)
 }
 
-/// Returns a value as an error may repeat it: in quotes, and without secrets.
+/// Formats a value for an error message: in quotes, and without secrets.
 ///
 /// Pass a whole list, because a password may have a comma.
 pub(crate) fn shown(value: &str) -> String {

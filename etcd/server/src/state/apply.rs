@@ -152,7 +152,7 @@ impl State {
             let ((name, revision), cluster) = (entry::user(request), self.cluster());
             cluster.auth.access(name, revision).is_none_or(|access| access.check_root().is_ok())
         };
-        // Each key of a lease takes time when the lease is revoked, and when a user needs the rights for it.
+        // Revoking a lease visits each of its keys. So does checking a user's rights for the lease.
         let revokes_many = || self.store.has_large_lease();
         let checks_many = || self.auth_revision().is_some() && revokes_many() && !is_root();
         is_slow_with(request, revokes_many, checks_many)

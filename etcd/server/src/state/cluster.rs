@@ -55,7 +55,7 @@ impl Cluster {
     /// The target of the lines of [`announce`](Self::announce).
     pub(crate) const ANNOUNCEMENTS: &str = "raftwire_etcd::members";
 
-    /// Logs who a member is. The log of the program adds this to each warning with its id.
+    /// Logs a member's name and URLs. The logger adds them to later warnings about that member.
     pub(crate) fn announce(id: MemberId, name: &str, urls: &[impl ToString]) {
         info!(
             target: Cluster::ANNOUNCEMENTS,
