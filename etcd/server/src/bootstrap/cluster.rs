@@ -136,7 +136,8 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
             match answer {
                 // This does not go away by itself, so the first warning does not wait.
                 Ok(answer)
-                    if answer.cluster != cluster && (strangers.insert(*member) || is_due) =>
+                    if answer.cluster != cluster
+                        && (answer.is_complete() && strangers.insert(*member) || is_due) =>
                 {
                     let error = answer.difference(&members, &founders::shown_token(config));
                     warn!(%member, error, "a founder belongs to another cluster");

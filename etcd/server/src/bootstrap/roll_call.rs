@@ -1,9 +1,10 @@
 //! Asks another member for its cluster, and says why an answer is missing or of no use.
 
 use crate::peer::PeerClient;
+use crate::state::cluster_id;
 use hyper::header::HeaderName;
-use raftwire::ClusterId;
 use raftwire::transport::PeerUrl;
+use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::Founder;
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -52,13 +53,22 @@ impl Answer {
         shown(self.members.iter().flat_map(ListedMember::urls))
     }
 
+    /// Returns false while the member lists only some founders, because it has not applied its first entries yet.
+    pub(super) fn is_complete(&self) -> bool {
+        self.members.iter().any(ListedMember::has_started)
+            || cluster_id(self.members.iter().map(|member| MemberId(member.id))) == self.cluster
+    }
+
     /// Says which flag gives this cluster other ids than the `founders` have, and what to write.
     ///
     /// `token` tells the token of this member, and the setting that has it.
     pub(super) fn difference(&self, founders: &[Founder], token: &str) -> String {
         let own: BTreeSet<_> = founders.iter().flat_map(|it| it.urls.clone()).collect();
         let other: BTreeSet<_> = self.members.iter().flat_map(ListedMember::urls).collect();
-        let cause = if own == other {
+        let cause = if !self.is_complete() {
+            "it does not list all its members yet. Compare --initial-cluster and the token"
+                .to_owned()
+        } else if own == other {
             format!(
                 "it has the same members, but another token. Here {token}. Give all founders the same one"
             )
@@ -115,4 +125,27 @@ async fn ask_at(url: &PeerUrl, client: &PeerClient) -> Result<Answer, String> {
             "it answers {status}, and lists no members. Check that this is its port for members"
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_that_lacks_founders_does_not_blame_the_initial_cluster() {
+        let url = |id: u64| format!("http://127.0.0.1:{id}");
+        let founders = [1, 2, 3].map(|id| Founder {
+            id: MemberId(id + 10),
+            urls: vec![url(id).parse().unwrap()],
+            is_learner: false,
+        });
+        for applied in 0..=3 {
+            let listed = |id| serde_json::json!({ "id": id, "peerURLs": [url(id)] });
+            let members = serde_json::from_value((1..=applied).map(listed).collect()).unwrap();
+            let answer = Answer { cluster: cluster_id([1, 2, 3].map(MemberId)), members };
+            assert_eq!(answer.is_complete(), applied == 3);
+            let cause = if applied == 3 { "another token" } else { "not list all" };
+            assert!(answer.difference(&founders, "").contains(cause));
+        }
+    }
 }

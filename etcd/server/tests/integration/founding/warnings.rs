@@ -37,6 +37,13 @@ fn warned(member: &Running, count: usize, message: &str, name: &str) -> Value {
     until(message, || warnings(member).into_iter().filter(fits).nth(count - 1))
 }
 
+/// Waits until a founder says why `b` belongs to another cluster.
+fn difference(founder: &Running) -> String {
+    let lines = (1..).map(|count| warned(founder, count, "belongs to another cluster", "b"));
+    let mut errors = lines.map(|line| line["error"].as_str().unwrap().to_owned());
+    errors.find(|error| !error.contains("does not list all its members yet")).unwrap()
+}
+
 #[track_caller]
 fn assert_has(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| text.contains(part)), "{parts:?}: {text}");
@@ -76,8 +83,7 @@ fn a_founder_with_another_token_says_so_and_writes_no_log() {
     let a = founder(&hosts, 0, &["--initial-cluster-token=typo"]);
     let a = a.logs("waiting until most members");
     let [b, _c] = [1, 2].map(|at| founder(&hosts, at, &[])).map(Running::ready);
-    let line = warned(&a, 1, "belongs to another cluster", "b");
-    assert_has(line["error"].as_str().unwrap(), &[r#"--initial-cluster-token is "typo""#]);
+    assert_has(&difference(&a), &[r#"--initial-cluster-token is "typo""#]);
     // This warning is one of the transport, which knows only ids.
     let line = warned(&b, 1, "cannot open a stream", "a");
     assert_eq!(line["peer-urls"], hosts[0].url());
@@ -86,8 +92,7 @@ fn a_founder_with_another_token_says_so_and_writes_no_log() {
 
     let fewer = initial_cluster(&hosts[..2]);
     let a = founder(&hosts, 0, &[&fewer]);
-    let line = warned(&a, 1, "belongs to another cluster", "b");
-    assert_has(line["error"].as_str().unwrap(), &[&hosts[2].url(), "same --initial-cluster"]);
+    assert_has(&difference(&a), &[&hosts[2].url(), "same --initial-cluster"]);
     drop(a);
     let _a = founder(&hosts, 0, &[]).ready();
 }
