@@ -63,7 +63,9 @@ fn comparable(mut chunk: Value) -> Value {
 }
 
 /// Uses each kind of stream. Returns the status and the chunks of each, except for those of the snapshot.
-fn talk(port: &Port) -> Vec<(u16, Vec<Value>)> {
+///
+/// One body has `requests` watches, and another one as many renewals.
+fn talk(port: &Port, requests: usize) -> Vec<(u16, Vec<Value>)> {
     let mut streams = Vec::new();
     let mut record = |route: &str, body: &str, count: usize| {
         let (status, chunks) = port.open(&format!("POST /v3/{route}"), body);
@@ -81,10 +83,12 @@ fn talk(port: &Port) -> Vec<(u16, Vec<Value>)> {
     let long = json!({ "key": "Yg==", "value": "QUJD".repeat(450_000) });
     (0..2).for_each(|_| _ = port.post("kv/put", &long));
     record("watch", &watch("Yg==", 4), 2);
-    record("watch", &watch("Yw==", 0).repeat(50), 50);
+    record("watch", &watch("Yw==", 0).repeat(requests), requests);
 
     port.post("lease/grant", &json!({ "ID": 7, "TTL": 600 }));
-    record("lease/keepalive", &r#"{"ID":7}{"ID":8}"#.repeat(100), usize::MAX);
+    for id in [7, 8] {
+        record("lease/keepalive", &json!({ "ID": id }).to_string().repeat(requests), usize::MAX);
+    }
 
     let leader =
         port.post("election/campaign", &json!({ "name": "ZQ==", "lease": 7, "value": "YQ==" }));
@@ -122,12 +126,12 @@ fn talk(port: &Port) -> Vec<(u16, Vec<Value>)> {
 fn each_response_of_a_stream_is_one_chunk() {
     for authority in [None, Some(Authority::new())] {
         let streams =
-            talk(&Port::start(Program::Raftwire, authority.as_ref(), &["--bcrypt-cost=4"]));
+            talk(&Port::start(Program::Raftwire, authority.as_ref(), &["--bcrypt-cost=4"]), 50);
         let counts: Vec<_> =
             streams.iter().map(|(status, chunks)| (*status, chunks.len())).collect();
         assert_eq!(
             counts,
-            [(200, 2), (200, 2), (200, 50), (200, 200), (200, 2), (400, 1), (200, 3)]
+            [(200, 2), (200, 2), (200, 50), (200, 50), (200, 50), (200, 2), (400, 1), (200, 3)]
         );
         assert!(streams[1].1[1].to_string().len() > 3_600_000);
     }
@@ -137,8 +141,10 @@ fn each_response_of_a_stream_is_one_chunk() {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_sends_the_same_chunks() {
     for authority in [None, Some(Authority::new())] {
-        let [theirs, ours] = [Program::Etcd("3.7"), Program::Raftwire]
-            .map(|program| talk(&Port::start(program, authority.as_ref(), &["--bcrypt-cost=4"])));
+        // etcd may discard the rest of a body when it begins to answer. So each body has one request.
+        let [theirs, ours] = [Program::Etcd("3.7"), Program::Raftwire].map(|program| {
+            talk(&Port::start(program, authority.as_ref(), &["--bcrypt-cost=4"]), 1)
+        });
         for (theirs, ours) in theirs.iter().zip(&ours) {
             assert!(
                 theirs == ours,
