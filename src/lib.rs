@@ -85,7 +85,7 @@ pub mod fuzzing;
 pub mod http;
 mod id;
 pub mod raftpb;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub mod tls;
 #[cfg(feature = "net")]
 pub mod transport;

@@ -61,7 +61,7 @@ pub struct TransportConfig {
     ///
     /// With it, the transport speaks TLS on all connections from [`serve`](super::Transport::serve), and on those to
     /// peers whose URL begins with `https` or `unixs`.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub tls: Option<crate::tls::Tls>,
     /// Connects to peers. By default over TCP or a Unix socket, with the options in `socket`.
     pub dial: Option<Arc<dyn Dial>>,
@@ -99,7 +99,7 @@ impl TransportConfig {
             snapshot_limits: SnapshotLimits::default(),
             timeouts: Timeouts::default(),
             redial: Redial::default(),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: None,
             dial: None,
             socket: SocketOptions::default(),
@@ -111,9 +111,9 @@ impl TransportConfig {
     }
 
     pub(crate) const fn has_tls(&self) -> bool {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         return self.tls.is_some();
-        #[cfg(not(feature = "tls"))]
+        #[cfg(not(feature = "tls-no-provider"))]
         false
     }
 

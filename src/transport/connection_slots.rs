@@ -164,7 +164,7 @@ impl TakenSlots {
     }
 }
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 impl Slot {
     /// Records that the client has shown a valid certificate. Strangers can no longer take the slot.
     pub(crate) fn authenticated(&mut self) {
@@ -183,7 +183,7 @@ impl Drop for Slot {
     }
 }
 
-#[cfg(all(test, feature = "tls"))]
+#[cfg(all(test, feature = "tls-no-provider"))]
 mod tests {
     use super::*;
     use tokio::sync::oneshot::error::TryRecvError;

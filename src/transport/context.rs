@@ -52,7 +52,7 @@ pub(crate) struct TaskContext<M> {
     pub(crate) snapshots_begun: AtomicU64,
     pub(crate) starter: Starter,
     /// The time for TLS handshakes with unknown addresses.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub(crate) strangers_share: super::accept::CpuShare,
     #[cfg(feature = "tracing")]
     log: super::log::EventLog,
@@ -76,7 +76,7 @@ impl<M: 'static> TaskContext<M> {
     ) -> Self {
         let dial = config.dial.clone().unwrap_or_else(|| {
             let dial = TcpDial::new(config.socket, config.timeouts.connect);
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             let dial = dial.with_tls(config.tls.clone());
             Arc::new(dial)
         });
@@ -94,7 +94,7 @@ impl<M: 'static> TaskContext<M> {
             config,
             peers,
             handler,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             strangers_share: super::accept::CpuShare::new(),
             #[cfg(feature = "tracing")]
             log: super::log::EventLog::new(),

@@ -34,7 +34,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
     }
 
     fn carrier(&self) -> Option<&TcpStream> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         if let Some(stream) = (self as &dyn Any).downcast_ref::<crate::tls::TlsStream<BoxSocket>>()
         {
             return (**stream.get_ref().0).carrier();
@@ -47,7 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
 }
 
 /// Prepares a socket to carry TLS. Without a buffer, rustls reads only 4 KiB with each system call.
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub(crate) fn below_tls(socket: BoxSocket) -> BoxSocket {
     Box::new(BufReader::with_capacity(64 << 10, socket))
 }
@@ -184,7 +184,7 @@ impl SocketOptions {
 pub struct TcpDial {
     options: SocketOptions,
     timeout: Duration,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     tls: Option<crate::tls::Tls>,
 }
 
@@ -197,13 +197,13 @@ impl TcpDial {
         Self {
             options,
             timeout,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: None,
         }
     }
 
     /// Returns a dialer that also connects to URLs with `https`.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     #[must_use]
     pub fn with_tls(self, tls: Option<crate::tls::Tls>) -> Self {
         Self { tls, ..self }
@@ -238,7 +238,7 @@ impl Dial for TcpDial {
             if !url.is_tls() {
                 return dialer.connect(&url).await;
             }
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             if let Some(tls) = dialer.tls.clone() {
                 let socket = below_tls(dialer.connect(&url).await?);
                 return Ok(Box::new(tls.connect(socket, url.host()).await?) as BoxSocket);

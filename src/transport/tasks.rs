@@ -59,7 +59,10 @@ impl<M> Tasks<M> {
 
 impl<M: TransportMessage> Tasks<M> {
     /// Serves an accepted connection in a new task.
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs them"))]
+    #[cfg_attr(
+        not(feature = "tls-no-provider"),
+        expect(unused_variables, reason = "only TLS needs them")
+    )]
     pub(super) fn serve(
         &self,
         socket: BoxSocket,
@@ -70,10 +73,13 @@ impl<M: TransportMessage> Tasks<M> {
         self.state().spawn(|context| {
             let is_peer = is_unix || from.is_some_and(|from| context.peers.have_address(from.ip()));
             let is_reader = from.is_some_and(|from| context.peers.have_reader_at(from.ip()));
-            #[cfg_attr(not(feature = "tls"), expect(unused_mut, reason = "only TLS changes it"))]
+            #[cfg_attr(
+                not(feature = "tls-no-provider"),
+                expect(unused_mut, reason = "only TLS changes it")
+            )]
             let mut slot = context.slots.take(from, is_peer, is_reader);
             async move {
-                #[cfg(feature = "tls")]
+                #[cfg(feature = "tls-no-provider")]
                 let Some(socket) = context.secure(socket, &mut slot, adds_tls).await else {
                     return;
                 };

@@ -9,7 +9,7 @@
 
 mod body;
 mod connection;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod cpu_share;
 #[cfg(feature = "etcd-2")]
 mod etcd_2;
@@ -19,14 +19,14 @@ mod message_request;
 mod posted;
 mod response;
 mod route;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod secure;
 mod snapshot_parts;
 mod snapshot_reader;
 mod snapshot_request;
 
 pub(crate) use connection::serve_connection;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub(crate) use cpu_share::CpuShare;
 pub use listener::Listener;
 pub(crate) use listener::accept_connections;

@@ -34,7 +34,7 @@ impl HttpClient {
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
         let within = context.config.timeouts.connect;
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         let within = match context.config.tls.as_ref().filter(|_| url.is_tls()) {
             Some(tls) => within.saturating_add(tls.config().handshake_timeout),
             None => within,
