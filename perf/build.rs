@@ -46,7 +46,8 @@ fn main() -> io::Result<()> {
 }
 
 /// The crates of the other contenders, and the variables for their versions.
-const CONTENDERS: [(&str, &str); 6] = [
+const CONTENDERS: [(&str, &str); 7] = [
+    ("hyper", "RAFTWIRE_HYPER"),
     ("openraft", "RAFTWIRE_OPENRAFT"),
     ("prost", "RAFTWIRE_PROST"),
     ("raft", "RAFTWIRE_RAFT_RS"),

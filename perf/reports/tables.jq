@@ -4,6 +4,7 @@
 def figure($digits):
     if . == null then ""
     elif . == 0 then "0"
+    elif . < 0 then "-" + (-. | figure($digits))
     else ((log10 | floor) - $digits + 1) as $exponent
         | if $exponent > 0 then pow(10; $exponent) as $unit | (. / $unit | round) * $unit
             else pow(10; -$exponent) as $parts | (. * $parts | round) / $parts end | tostring
@@ -93,13 +94,27 @@ def measured: outcomes("met") + outcomes("not_met");
 # The tables of `bench embed`. Each of its reports has the rows of the groups, and those of the first one count.
 def embed:
     [., inputs] as $reports | [$reports[].rows[]] as $rows
-    | def of($contender; $metric): . as $row | first($rows[] | select(test_of == ($row | test_of) and .contender == $contender))
-        | .metrics[$metric].value | figure(3);
-    "Source: [\($report)](\($report)) and the reports beside it. Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
-    ($reports[] | "- `raftwire \(.run.command_line[1:] | join(" "))`"), "",
-    (["library", "load", "commits per second", "with tonic", "CPU µs", "with tonic", "without a network"] | header),
-    ($rows | map(select(.contender == "raftwire" and (.operation | startswith("commit")))) | sort_by(.operation)[]
-        | [(.operation | ltrimstr("commit with ")), .input, of("raftwire", "tonic"; "rate"), of("raftwire", "tonic", "bare raft"; "cpu")] | line),
+    | def value($contender; $metric): . as $row
+        | [$rows[] | select(test_of == ($row | test_of) and .contender == $contender)][0].metrics[$metric].value;
+    def of($contender; $metric): value($contender; $metric) | figure(3);
+    def share($contender): value($contender; "share_of_tonic") | figure(2);
+    def writes($contender): [value($contender; "leader_writes", "follower_writes") | values | figure(2)] | join(" + ");
+    [$rows[] | select(.contender == "raftwire" and (.operation | startswith("commit")))] as $loads
+    | def by_load($heads; cells): "", (["library", "load"] + $heads | header),
+        ($loads | sort_by(.operation)[] | [(.operation | ltrimstr("commit with ")), .input, cells] | line);
+    def within_goal($contender): [$loads[] | value($contender; "share_of_tonic") | values | select(. <= 0.5)] | length;
+    ["raftwire", "tonic", "JSON over HTTP", "bare socket"] as $networks
+    | if any($loads[]; value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
+    | "Source: [\($report)](\($report)) and the reports beside it. Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
+    ($reports[] | "- `raftwire \(.run.command_line[1:] | join(" "))`"),
+    ([$reports[].run.used_by_others] | max * 100 | round | select(. > 10)
+        | "", "**Not reliable:** other programs took up to \(.) % of the processors' time."),
+    "", "CPU time of a commit in µs. A share is the time above `bare raft`, divided by that of tonic. The goal is at most 0.5.",
+    "raftwire meets it in \(within_goal("raftwire")) of \($loads | length) rows, and the bare socket in \(within_goal("bare socket")).",
+    by_load($networks + ["bare raft", "raftwire's share", "the bare socket's share"];
+        of($networks[], "bare raft"; "cpu"), share("raftwire", "bare socket")),
+    "", "Commits per second:", by_load($networks; of($networks[]; "rate")),
+    "", "Writes to sockets for each commit, of the leader + of both followers:", by_load($networks; writes($networks[])),
     "", (["a message to", "CPU µs"] | header),
     (.rows[] | select(.operation == "send in groups")
         | [if .contender == "raftwire" then .input else .contender | ltrimstr("raftwire, ") end, (.metrics.cpu.value | figure(3))] | line);

@@ -101,7 +101,7 @@ enum PartArgs {
     Client(client::Options),
     /// Measures the database file, and the key-value store
     Database(database::Options),
-    /// Measures clusters of openraft and of raft-rs, on raftwire and on tonic, and many groups
+    /// Measures clusters of openraft and of raft-rs, on raftwire and on other networks, and many groups
     Embed(embed::Options),
 }
 

@@ -426,11 +426,24 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
         .collect();
     let mut expected = Vec::new();
     for operation in ["commit with openraft", "commit with raft-rs"] {
-        let contenders = ["raftwire", "tonic", "bare raft"];
+        let contenders = ["raftwire", "tonic", "JSON over HTTP", "bare socket", "bare raft"];
         expected.extend(contenders.map(|name| [operation, "4 proposers of 65536", name]));
     }
+    expected.retain(|row| (row[0], row[2]) != ("commit with raft-rs", "JSON over HTTP"));
     let contenders = ["raftwire", "raftwire, 1 group", "raftwire, no groups"];
     expected.extend(contenders.map(|name| ["send in groups", "50 groups", name]));
     assert_eq!(measured, expected);
     assert!(rows.iter().all(|row| expect(row, "rate") > 0.0), "{rows:?}");
+    for row in rows.iter().filter(|row| text(row, "operation").starts_with("commit")) {
+        if row["contender"] == "bare raft" {
+            assert_eq!([metric(row, "sent"), metric(row, "cpu_above_raft")], [None; 2]);
+            continue;
+        }
+        assert!(
+            expect(row, "leader_writes") > 0.0 && expect(row, "follower_writes") > 0.0,
+            "{row}"
+        );
+        assert!(expect(row, "sent") > 2.0 * 65_536.0, "each follower gets each value: {row}");
+        assert!(expect(row, "cpu_above_raft") < expect(row, "cpu"), "{row}");
+    }
 }

@@ -2,16 +2,16 @@
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use raftwire::raftpb::{Entry, Message, MessageType};
-use raftwire::transport::{GroupRouter, Transport, TransportConfig};
+use raftwire::transport::{GroupRouter, PeerStats, Transport, TransportConfig};
 use raftwire::{ClusterId, GroupId, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::node::{LEADER, Load, Node, Outcome};
+use super::node::{LEADER, Load, Node, Outcome, streams_open};
 
 /// The groups take their turns with this stride, so that neighbours in memory do not follow each other.
 const STRIDE: u64 = 1_000_003;
@@ -92,11 +92,8 @@ impl Node for End {
         Box::pin(async move {
             let Shared { transport, peer, .. } = &*self.0;
             transport.add_peer(*peer, &[urls[usize::from(peer.0 != LEADER)].parse()?])?;
-            let streams = || transport.peer(*peer).into_iter().flat_map(|peer| peer.streams);
-            while peer.0 != LEADER
-                && !streams().all(|it| it.is_incoming_open && it.is_outgoing_open)
-            {
-                tokio::time::sleep(Duration::from_millis(1)).await;
+            if peer.0 != LEADER {
+                streams_open(self).await;
             }
             Ok(())
         })
@@ -122,5 +119,9 @@ impl Node for End {
             shared.done.notified().await;
             Ok(shared.run().answered)
         })
+    }
+
+    fn peers(&self) -> Vec<PeerStats> {
+        self.0.transport.stats()
     }
 }

@@ -13,10 +13,10 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::StreamingService;
 use tonic::transport::Channel;
-use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, body};
 
 use super::node::Outcome;
+use super::socket;
 use crate::bench::stream::tonic::{BATCH_BYTES, MESSAGE_BYTES_MAX, tuned_server};
 
 pub(super) const ABOUT: &str = "Streams of gRPC, with the settings of the part stream. Messages that \
@@ -94,10 +94,8 @@ pub(super) fn serve<T: Coded, F>(listener: TcpListener, answer: F) -> Outcome<()
 where
     F: Fn(BoxStream<'static, T>) -> BoxStream<'static, T> + Clone + Send + Sync + 'static,
 {
-    listener.set_nonblocking(true)?;
-    let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?);
     let method = Method(answer, PhantomData);
-    tokio::spawn(tuned_server().serve_with_incoming(method, incoming.with_nodelay(Some(true))));
+    tokio::spawn(tuned_server().serve_with_incoming(method, socket::accept(listener)?));
     Ok(())
 }
 

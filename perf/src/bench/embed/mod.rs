@@ -1,21 +1,28 @@
 //! Measures raftwire as the network of other raft libraries, and with many groups.
 
+mod bare;
 mod groups;
 mod grpc;
 pub(super) mod node;
 mod openraft;
 mod raft_rs;
+mod socket;
 
 use std::time::Duration;
+
+use serde::de::DeserializeOwned;
 
 use super::error::BenchError;
 use super::process::{Consumed, Contender, Nothing, Process};
 use super::report::row::{
-    BARE_RAFT, IN_GROUPS, NO_GROUPS, ONE_GROUP, OPENRAFT, OURS, Part, RAFT_RS, Row, TONIC,
+    BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IN_GROUPS, JSON_HTTP,
+    LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OURS, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC,
+    TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::turn::{Plan, Settings, Turn, summarize, take_turns};
-use node::{Connect, Done, Kind, Load, Network, Start, Url};
+use node::{Connect, Done, Kind, Load, Network, Start, Url, VALUE_BYTES_MAX};
+use socket::Writes;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of embed")]
@@ -25,7 +32,7 @@ pub(crate) struct Options {
     proposers: Vec<u16>,
 
     /// The length of a value, in bytes
-    #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=i64::from(VALUE_BYTES_MAX)))]
     bytes: u32,
 
     /// How many groups share the connections
@@ -39,6 +46,14 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many appends of the groups are on their way at a time.
 const GROUPS_WINDOW: usize = 256;
 
+const NETWORKS: [(&str, Network); 5] = [
+    (OURS, Network::Raftwire),
+    (TONIC, Network::Tonic),
+    (JSON_HTTP, Network::Json),
+    (BARE_SOCKET, Network::BareSocket),
+    (BARE_RAFT, Network::None),
+];
+
 pub(crate) fn measure(
     settings: &Settings,
     options: &Options,
@@ -48,12 +63,11 @@ pub(crate) fn measure(
     let program = std::env::current_exe().map_err(|error| BenchError::io("this program", error))?;
     let about = About::new(OURS, env!("CARGO_PKG_VERSION"), "its adapters with their defaults");
     let contender = Contender { about, program, arguments: vec!["bench-embedded"] };
-    let networks = [(OURS, Network::Raftwire), (TONIC, Network::Tonic), (BARE_RAFT, Network::None)];
     let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
     for (operation, kind) in [(OPENRAFT, openraft), (RAFT_RS, &Kind::RaftRs)] {
-        let clusters =
-            networks.map(|(name, network)| Cluster::start(&contender, name, kind(network)));
-        let mut clusters = clusters.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let networks = NETWORKS.iter().filter(|it| it.0 != JSON_HTTP || operation == OPENRAFT);
+        let clusters = networks.map(|&(name, it)| Cluster::start(&contender, name, kind(it)));
+        let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
         for &proposers in &options.proposers {
             let input = format!("{proposers} proposer{}", if proposers == 1 { "" } else { "s" });
             let input =
@@ -71,13 +85,16 @@ pub(crate) fn measure(
     let version = |version: Option<&str>| version.unwrap_or("unknown").to_owned();
     let libraries = [option_env!("RAFTWIRE_OPENRAFT"), option_env!("RAFTWIRE_RAFT_RS")];
     let tonic = About::new(TONIC, &version(option_env!("RAFTWIRE_TONIC")), grpc::ABOUT);
+    let json =
+        About::new(JSON_HTTP, &version(option_env!("RAFTWIRE_HYPER")), openraft::json::ABOUT);
+    let bare = About::new(BARE_SOCKET, &version(option_env!("RAFTWIRE_TOKIO")), bare::ABOUT);
     Ok(PartRun {
         part: Part::Embed,
         elapsed_s: 0.0,
         repetitions: plan.repetitions,
         measurement_ms: plan.budget.as_secs_f64() * 1e3,
         conditions: [("openraft, raft-rs".to_owned(), libraries.map(version).join(", "))].into(),
-        contenders: vec![contender.about, tonic],
+        contenders: vec![contender.about, tonic, json, bare],
     })
 }
 
@@ -98,12 +115,43 @@ fn add_rows(
     // Warm up, so that buffers and logs reach their usual size.
     take_turns(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
     let turns = take_turns(count, plan.repetitions, |at| run(at, load))?;
+    let mut rows = Vec::new();
     for (cluster, turns) in clusters.iter().zip(turns) {
+        let (turns, writes): (Vec<_>, Vec<_>) = turns.into_iter().unzip();
         let mut row = Row::new(Part::Embed, operation, input, "loopback", cluster.name);
         summarize(&mut row, &turns);
-        report.rows.push(row);
+        if cluster.processes.len() > 1 {
+            set_writes(&mut row, &writes);
+        }
+        rows.push(row);
     }
+    set_shares(&mut rows);
+    report.rows.extend(rows);
     Ok(())
+}
+
+/// The writes of one turn: of the leader, and of all followers.
+type TurnWrites = [Writes; 2];
+
+/// Sets the means of all turns. Counts have no noise that a median would remove.
+fn set_writes(row: &mut Row, turns: &[TurnWrites]) {
+    let [leader, followers] = [0, 1].map(|at| turns.iter().map(|turn| turn[at]).sum::<Writes>());
+    let samples = row.samples as f64;
+    row.set(&LEADER_WRITES, [leader.calls as f64 / samples]);
+    row.set(&FOLLOWER_WRITES, [followers.calls as f64 / samples]);
+    row.set(&SENT, [(leader.bytes + followers.bytes) as f64 / samples]);
+}
+
+/// Sets what each network of one load adds to the CPU time of `bare raft`, also as a share of what tonic adds.
+fn set_shares(rows: &mut [Row]) {
+    let cpu = |name: &str| rows.iter().find(|row| row.contender == name)?.value(&CPU);
+    let Some((raft, tonic)) = cpu(BARE_RAFT).zip(cpu(TONIC)) else { return };
+    for row in rows.iter_mut().filter(|row| row.contender != BARE_RAFT) {
+        let above = row.value(&CPU).map(|cpu| cpu - raft);
+        row.set(&CPU_ABOVE_RAFT, above);
+        // In a very short run, noise can put tonic below `bare raft`.
+        row.set(&SHARE_OF_TONIC, above.filter(|_| tonic > raft).map(|it| it / (tonic - raft)));
+    }
 }
 
 /// The processes of one contender. The first one has the leader.
@@ -141,18 +189,21 @@ impl Cluster {
         Ok(processes)
     }
 
-    fn consumed(&mut self) -> Result<Vec<Consumed>, String> {
-        self.processes.iter_mut().map(|it| it.ask("usage", Nothing {}, ANSWER_TIME_MAX)).collect()
+    fn ask_all<T: DeserializeOwned>(&mut self, op: &str) -> Result<Vec<T>, String> {
+        self.processes.iter_mut().map(|it| it.ask(op, Nothing {}, ANSWER_TIME_MAX)).collect()
     }
 
-    fn run(&mut self, load: Load) -> Result<Turn, String> {
-        let before = self.consumed()?;
+    fn run(&mut self, load: Load) -> Result<(Turn, TurnWrites), String> {
+        let earlier: Vec<Writes> = self.ask_all("writes")?;
+        let before: Vec<Consumed> = self.ask_all("usage")?;
         let within = ANSWER_TIME_MAX + load.time;
         let Done { operations, seconds } = self.processes[0].ask("run", load, within)?;
-        let after = self.consumed()?;
+        let after: Vec<Consumed> = self.ask_all("usage")?;
+        let later: Vec<Writes> = self.ask_all("writes")?;
+        let mut writes = later.into_iter().zip(earlier).map(|(now, then)| now.since(then));
         let mut used =
             after.into_iter().zip(before).map(|(after, before)| (after - before) / operations);
-        Ok(Turn {
+        let turn = Turn {
             operations,
             seconds,
             latencies_us: Vec::new(),
@@ -160,6 +211,34 @@ impl Cluster {
             followers: used.fold(Consumed::default(), |sum, used| sum + used),
             peak_bytes: self.processes.iter().map(Process::peak_memory_bytes).collect(),
             fsyncs: None,
-        })
+        };
+        Ok((turn, [writes.next().unwrap_or_default(), writes.sum()]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::report::row::tests::row;
+
+    #[test]
+    fn the_goal_is_half_of_what_tonic_adds_to_bare_raft() {
+        let judge = |ours, tonic| {
+            let cpus = [(OURS, ours), (TONIC, tonic), (BARE_SOCKET, 12.0), (BARE_RAFT, 10.0)];
+            let mut rows =
+                cpus.map(|(name, cpu)| Row { part: Part::Embed, ..row(RAFT_RS, name, &CPU, cpu) });
+            set_shares(&mut rows);
+            let mut report = Report { rows: rows.to_vec(), ..Report::default() };
+            report.conclude();
+            let mut lines = report.verdicts.iter().map(|verdict| verdict.line(true));
+            let line = lines.find(|line| line.starts_with(RAFT_RS)).unwrap();
+            (
+                rows.map(|row| row.value(&SHARE_OF_TONIC)),
+                line.rsplit(": ").next().unwrap().to_owned(),
+            )
+        };
+        assert_eq!(judge(14.0, 18.0), ([Some(0.5), Some(1.0), Some(0.25), None], "met".to_owned()));
+        assert_eq!(judge(14.1, 18.0).1, "NOT MET");
+        assert_eq!(judge(14.0, 9.0), ([None; 4], "not decided".to_owned()));
     }
 }

@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use raftwire::transport::Driver;
+use raftwire::transport::{Driver, PeerStats};
 use serde::{Deserialize, Serialize};
 
+use super::socket::Writes;
 use super::{groups, openraft, raft_rs};
 use crate::bench::process::{Request, serve, write};
 
@@ -20,10 +21,17 @@ pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 /// The id of the node that leads, and proposes all values.
 pub(super) const LEADER: u64 = 1;
 
+/// Each byte of a value. It is a letter, so that JSON need not escape it.
+pub(super) const VALUE_BYTE: u8 = b'v';
+pub(super) const VALUE_BYTES_MAX: u32 = 65_536;
+
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Network {
     Raftwire,
     Tonic,
+    /// Only for openraft.
+    Json,
+    BareSocket,
     /// All nodes are in this process, and call each other.
     None,
 }
@@ -65,7 +73,7 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn value(self) -> Bytes {
-        vec![7; self.bytes as usize].into()
+        vec![VALUE_BYTE; self.bytes as usize].into()
     }
 }
 
@@ -81,6 +89,17 @@ pub(super) trait Node: Send + Sync {
 
     /// Runs a load on the leader. Returns the number of values once all nodes have them.
     fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>>;
+
+    /// Returns the statistics of raftwire. They are empty on any other network.
+    fn peers(&self) -> Vec<PeerStats>;
+}
+
+/// Waits until all streams of raftwire are open. Before that, each message would be a request of its own.
+pub(super) async fn streams_open(node: &dyn Node) {
+    let streams = || node.peers().into_iter().flat_map(|peer| peer.streams);
+    while !streams().all(|it| it.is_incoming_open && it.is_outgoing_open) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
 }
 
 /// Answers requests until there are no more.
@@ -102,6 +121,11 @@ fn answer(
     match request.op {
         "stop" => Ok(()),
         "usage" => Ok(write(reply, request.consumed)?),
+        "writes" => {
+            let streams = nodes.values().flat_map(|node| node.peers()).flat_map(|it| it.streams);
+            let ours = streams.map(|it| Writes { calls: it.write_calls, bytes: it.written_bytes });
+            Ok(write(reply, ours.chain([Writes::counted()]).sum::<Writes>())?)
+        }
         "start" => {
             let Start { id, kind } = request.body()?;
             let listener = TcpListener::bind("127.0.0.1:0")?;

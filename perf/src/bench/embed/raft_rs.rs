@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{BufMut, Bytes};
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use protobuf::Message as _;
-use raft::eraftpb::{Entry, Message};
+use protobuf::{Message as _, ProtobufEnum};
+use raft::eraftpb::{Entry, Message, MessageType};
 use raft::storage::MemStorage;
 use raft::{RawNode, StateRole};
-use raftwire::transport::Transport;
+use raftwire::transport::{PeerStats, Transport};
 use raftwire::{ClusterId, MemberId};
 use raftwire_raft_rs::{Inbox, Input};
 use tokio::runtime::Handle;
@@ -20,8 +21,10 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use tonic::codec::EncodeBuf;
 
+use super::bare::{self, Flat};
 use super::grpc::{self, Coded};
-use super::node::{LEADER, Load, Network, Node, Outcome};
+use super::node::{LEADER, Load, Network, Node, Outcome, streams_open};
+use super::socket::Connector;
 use crate::bench::stream::tonic::tuned_endpoint;
 
 /// How many entries a node applies between two compactions of its log.
@@ -57,16 +60,63 @@ impl Coded for Message {
     }
 }
 
+/// Has the fields that a cluster needs which elects one leader and loses no message.
+impl Flat for Message {
+    fn put(&self, head: &mut Vec<u8>) {
+        let Self { from, to, term, log_term, index, commit, reject, reject_hint, .. } = *self;
+        bare::put([self.msg_type as u64, from, to, term, log_term, index, commit], head);
+        bare::put([reject.into(), reject_hint, self.entries.len() as u64], head);
+        for entry in &self.entries {
+            bare::put([entry.term, entry.index, entry.data.len() as u64], head);
+        }
+    }
+
+    fn payloads(&self) -> impl Iterator<Item = &Bytes> {
+        self.entries.iter().map(|entry| &entry.data)
+    }
+
+    fn get(head: &mut &[u8]) -> Outcome<Self> {
+        let [msg_type, from, to, term, log_term, index, commit] = bare::get(head)?;
+        let [reject, reject_hint, count] = bare::get(head)?;
+        let mut entries = Vec::with_capacity(head.len().min(usize::try_from(count)?));
+        for _ in 0..count {
+            let [term, index, bytes] = bare::get(head)?;
+            entries.push(Entry { term, index, data: bare::payload(bytes)?, ..Entry::default() });
+        }
+        let msg_type = MessageType::from_i32(msg_type.try_into()?).ok_or("unknown message type")?;
+        let (reject, entries) = (reject == 1, entries.into());
+        let head = Self { msg_type, from, to, term, log_term, index, commit, ..Self::default() };
+        Ok(Self { reject, reject_hint, entries, ..head })
+    }
+}
+
 pub(super) struct RaftRs {
     id: u64,
     network: Network,
     transport: Option<Transport<Message>>,
     work: UnboundedSender<Work>,
+    /// What a follower sends back on the leader's bare socket.
+    answers: UnboundedSender<Message>,
+}
+
+/// Returns a queue of messages that wait for a connection.
+fn outgoing() -> (UnboundedSender<Message>, BoxStream<'static, Message>) {
+    let (sender, mut queued) = mpsc::unbounded_channel();
+    (sender, stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed())
+}
+
+/// Passes the messages of a connection to the node.
+fn deliver(messages: BoxStream<'static, Message>, work: UnboundedSender<Work>) {
+    tokio::spawn(messages.for_each(move |message| {
+        drop(work.send(Work::Input(Input::Message(message))));
+        std::future::ready(())
+    }));
 }
 
 pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome<RaftRs> {
     let (work, queued) = mpsc::unbounded_channel();
     let (sender, mut transport) = (work.clone(), None);
+    let (answers, unsent) = outgoing();
     match network {
         Network::Raftwire => {
             let config = raftwire_raft_rs::config(MemberId(id), ClusterId(1));
@@ -76,13 +126,17 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
             started.serve(listener)?;
         }
         Network::Tonic => grpc::serve(listener, move |messages| {
-            let sender = sender.clone();
-            tokio::spawn(messages.for_each(move |message| {
-                drop(sender.send(Work::Input(Input::Message(message))));
-                std::future::ready(())
-            }));
+            deliver(messages, sender.clone());
             stream::pending().boxed()
         })?,
+        Network::Json => return Err("JSON over HTTP is a network for openraft only".into()),
+        Network::BareSocket => {
+            let mut unsent = Some(unsent);
+            bare::serve(listener, move |messages| {
+                deliver(messages, sender.clone());
+                unsent.take().unwrap_or_else(|| stream::empty().boxed())
+            })?;
+        }
         Network::None => {
             drop(LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sender))
         }
@@ -102,16 +156,26 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
             eprintln!("raft-rs: {error}");
         }
     });
-    Ok(RaftRs { id, network, transport, work })
+    Ok(RaftRs { id, network, transport, work, answers })
 }
 
 impl RaftRs {
     async fn way_to(&self, id: u64, url: &str) -> Outcome<Way> {
         if let Network::Tonic = self.network {
-            let (sender, mut queued) = mpsc::unbounded_channel();
-            let messages = stream::poll_fn(move |cx| queued.poll_recv(cx));
-            let answers = grpc::call(tuned_endpoint(url)?.connect().await?, messages).await?;
-            tokio::spawn(answers.count());
+            let (sender, messages) = outgoing();
+            let channel = tuned_endpoint(url)?.connect_with_connector(Connector).await?;
+            tokio::spawn(grpc::call(channel, messages).await?.count());
+            return Ok(Box::new(move |message| drop(sender.send(message))));
+        }
+        if let Network::BareSocket = self.network {
+            // A follower sends only to the leader.
+            let sender = if self.id == LEADER && id != LEADER {
+                let (sender, messages) = outgoing();
+                deliver(bare::call(url, messages).await?, self.work.clone());
+                sender
+            } else {
+                self.answers.clone()
+            };
             return Ok(Box::new(move |message| drop(sender.send(message))));
         }
         let local = LOCAL.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
@@ -131,14 +195,8 @@ impl Node for RaftRs {
                     None => ways.push(self.way_to(id, url).await?),
                 }
             }
-            let peers = || self.transport.iter().flat_map(Transport::stats);
-            let is_open = || {
-                peers()
-                    .flat_map(|it| it.streams)
-                    .all(|it| it.is_incoming_open && it.is_outgoing_open)
-            };
-            while self.id == LEADER && !is_open() {
-                tokio::time::sleep(Duration::from_millis(1)).await;
+            if self.id == LEADER {
+                streams_open(self).await;
             }
             Ok(self.work.send(Work::Connect(ways)).map_err(|_| "the node has ended")?)
         })
@@ -148,6 +206,10 @@ impl Node for RaftRs {
         let (done, count) = oneshot::channel();
         drop(self.work.send(Work::Run(load, done)));
         Box::pin(async { Ok(count.await?) })
+    }
+
+    fn peers(&self) -> Vec<PeerStats> {
+        self.transport.iter().flat_map(Transport::stats).collect()
     }
 }
 
@@ -213,7 +275,7 @@ impl Loop {
         if room > 0 {
             run.proposed += room;
             let entry = |_| Entry { data: run.value.clone(), ..Entry::default() };
-            let msg_type = raft::eraftpb::MessageType::MsgPropose;
+            let msg_type = MessageType::MsgPropose;
             let entries = (0..room).map(entry).collect();
             self.raft.raft.step(Message {
                 msg_type,

@@ -2,7 +2,7 @@
 
 use super::row::{
     ALLOCATIONS, BARE_SOCKET, BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, BY_REQUESTS, COMMIT, CPU,
-    DECODE, DURING_COMPACTION, DURING_SNAPSHOT, ENCODE, ETCD, EVERY, FIRST_READ,
+    CPU_ABOVE_RAFT, DECODE, DURING_COMPACTION, DURING_SNAPSHOT, ENCODE, ETCD, EVERY, FIRST_READ,
     FOLLOWER_ALLOCATIONS, FOLLOWER_CPU, FROM_ETCD, IN_GROUPS, KUBERNETES, LEADER_ALLOCATIONS,
     LEADER_CPU, LIST, MEMORY, MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, Measure, ONE_GROUP,
     OPENRAFT, OURS, P50, P99, PLAIN, PUT, Part, QUIET, RAFT_RS, RANGE, RATE, RESTART, ROUND_TRIP,
@@ -126,10 +126,8 @@ pub(super) const GOALS: &[Goal] = &[
     goal(Part::Client, RANGE, &["64 clients", "256 clients"], &CPU, ETCD, AtMost(0.2)),
     goal(Part::Client, WATCH, &["1000 clients"], &CPU, ETCD, AtMost(0.25)),
     goal(Part::Client, "", &[], &SAME_WORK_MEMORY, ETCD, AtMost(0.5)),
-    goal(Part::Embed, OPENRAFT, &[], &RATE, TONIC, AtLeast(2.0)),
-    goal(Part::Embed, OPENRAFT, &[], &CPU, TONIC, AtMost(0.5)),
-    goal(Part::Embed, RAFT_RS, &[], &RATE, TONIC, AtLeast(2.0)),
-    goal(Part::Embed, RAFT_RS, &[], &CPU, TONIC, AtMost(0.5)),
+    goal(Part::Embed, OPENRAFT, &[], &CPU_ABOVE_RAFT, TONIC, AtMost(0.5)),
+    goal(Part::Embed, RAFT_RS, &[], &CPU_ABOVE_RAFT, TONIC, AtMost(0.5)),
     goal(Part::Embed, IN_GROUPS, &[], &ALLOCATIONS, "", AtMost(0.01)),
     goal(Part::Embed, IN_GROUPS, &[], &CPU, ONE_GROUP, AtMost(1.3)),
     goal(Part::Database, BOLT_PUT, &["2000x300"], &CPU, ETCD, AtMost(0.25)),

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) const OURS: &str = "raftwire";
 pub(crate) const PLAIN: &str = "plain prost";
 pub(crate) const TONIC: &str = "tonic";
+/// The network of openraft's examples.
+pub(crate) const JSON_HTTP: &str = "JSON over HTTP";
 /// The beginning of every etcd's name: `etcd 3.6`, `etcd 3.7`.
 pub(crate) const ETCD: &str = "etcd";
 /// The beginning of the name of each limit. A limit moves the same bytes, and does nothing else.
@@ -159,6 +161,10 @@ pub(crate) const MAX: Measure = lower("max", "us");
 pub(crate) const CPU: Measure = lower("cpu", "us");
 pub(crate) const LEADER_CPU: Measure = lower("leader_cpu", "us");
 pub(crate) const FOLLOWER_CPU: Measure = lower("follower_cpu", "us");
+/// The CPU time minus that of [`BARE_RAFT`].
+pub(crate) const CPU_ABOVE_RAFT: Measure = lower("cpu_above_raft", "us");
+/// [`CPU_ABOVE_RAFT`] divided by that of tonic.
+pub(crate) const SHARE_OF_TONIC: Measure = lower("share_of_tonic", "ratio");
 pub(crate) const ALLOCATIONS: Measure = lower("allocations", "count");
 pub(crate) const LEADER_ALLOCATIONS: Measure = lower("leader_allocations", "count");
 pub(crate) const FOLLOWER_ALLOCATIONS: Measure = lower("follower_allocations", "count");
@@ -166,6 +172,11 @@ pub(crate) const ALLOCATED: Measure = lower("allocated", "B");
 pub(crate) const COPIED: Measure = lower("copied", "B");
 pub(crate) const SYSCALLS: Measure = lower("syscalls", "count");
 pub(crate) const LEADER_SYSCALLS: Measure = lower("leader_syscalls", "count");
+/// The system calls that wrote to a socket.
+pub(crate) const LEADER_WRITES: Measure = lower("leader_writes", "count");
+pub(crate) const FOLLOWER_WRITES: Measure = lower("follower_writes", "count");
+/// The bytes that were written to sockets.
+pub(crate) const SENT: Measure = lower("sent", "B");
 pub(crate) const LEADER_FSYNCS: Measure = lower("leader_fsyncs", "count");
 pub(crate) const FOLLOWER_FSYNCS: Measure = lower("follower_fsyncs", "count");
 /// The bytes that reached a disk.

@@ -6,12 +6,13 @@ use comfy_table::{CellAlignment, TableStyle};
 
 use super::row::{
     ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_RAFT, BARE_SOCKET, CEILING, CLOSED_BY_LEADER,
-    COLD_RESTART, COPIED, CPU, DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, ETCD,
-    FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, IN_GROUPS, INVALID_SAMPLES, LATENCY,
-    LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, MAX, MEMORY,
-    Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN,
-    PLAIN, Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, SYSCALLS,
-    THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations, ratio,
+    COLD_RESTART, COPIED, CPU, CPU_ABOVE_RAFT, DURING_COMPACTION, DURING_FIRST_COMPACTION,
+    DURING_SNAPSHOT, ETCD, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, FOLLOWER_WRITES,
+    IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS,
+    LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER,
+    OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET, RATE, RESTART,
+    Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU, SHARE_OF_TONIC, SWITCHES, SYSCALLS, THREAD_CPU,
+    THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -38,7 +39,7 @@ pub(crate) const SCREEN_COLUMNS: usize = 100;
 const UPKEEPS: [&str; 4] = [QUIET, DURING_FIRST_COMPACTION, DURING_COMPACTION, DURING_SNAPSHOT];
 
 /// The columns in their order, and whether a terminal shows them.
-const COLUMNS: [(&str, &Measure, bool); 29] = [
+const COLUMNS: [(&str, &Measure, bool); 34] = [
     ("ns", &TIME, true),
     ("first read ms", &FIRST_READ, true),
     ("per s", &RATE, true),
@@ -49,12 +50,17 @@ const COLUMNS: [(&str, &Measure, bool); 29] = [
     ("max", &MAX, false),
     ("CPU us", &CPU, true),
     ("of leader", &LEADER_CPU, false),
+    ("above raft", &CPU_ABOVE_RAFT, true),
+    ("share", &SHARE_OF_TONIC, true),
     ("allocs", &ALLOCATIONS, true),
     ("of leader", &LEADER_ALLOCATIONS, false),
     ("alloc. B", &ALLOCATED, false),
     ("copied B", &COPIED, true),
     ("syscalls", &SYSCALLS, true),
     ("of leader", &LEADER_SYSCALLS, false),
+    ("leader writes", &LEADER_WRITES, true),
+    ("follower writes", &FOLLOWER_WRITES, true),
+    ("sent B", &SENT, false),
     ("leader fsyncs", &LEADER_FSYNCS, true),
     ("follower fsyncs", &FOLLOWER_FSYNCS, false),
     ("switches", &SWITCHES, true),
@@ -79,7 +85,7 @@ const OFF_PATH: [(&str, &Measure); 4] = [
 ];
 
 /// The columns of the table of ratios.
-const RATIOS: [(&str, &Measure); 14] = [
+const RATIOS: [(&str, &Measure); 15] = [
     ("time", &TIME),
     ("first read", &FIRST_READ),
     ("rate", &RATE),
@@ -87,6 +93,7 @@ const RATIOS: [(&str, &Measure); 14] = [
     ("p99", &P99),
     ("p99.9", &P999),
     ("CPU", &CPU),
+    ("above raft", &CPU_ABOVE_RAFT),
     ("allocs", &ALLOCATIONS),
     ("syscalls", &SYSCALLS),
     ("fsyncs", &LEADER_FSYNCS),
@@ -185,7 +192,9 @@ fn note(part: Part, operation: &str) -> &'static str {
         }
         Part::Embed => {
             "For one value, all three nodes together, with logs in memory. \"bare raft\" has all \
-             nodes on one thread and no network, so its CPU time is that of the library itself."
+             nodes on one thread and no network, so its CPU time is that of the library itself. \
+             Above raft: what a network adds to that time. Share: the same, divided by what tonic \
+             adds. The goal is a share of at most 0.5. \"bare socket\" shows the share of the kernel."
         }
         Part::Codec => {
             "For one message. etcd's decoder copies out of a reader, so compare it with \"decode \
@@ -219,7 +228,7 @@ fn ratios(rows: &[Row]) -> Table {
     let mut groups = Vec::new();
     for row in rows.iter().filter(|row| row.contender == OURS) {
         let mut group = Vec::new();
-        for against in [ETCD, TONIC, PLAIN, BARE_SOCKET, BARE_FSYNC, BARE_RAFT] {
+        for against in [ETCD, TONIC, PLAIN, JSON_HTTP, BARE_SOCKET, BARE_FSYNC, BARE_RAFT] {
             let figures = RATIOS.map(|(_, measure)| ratio(rows, row, measure, against));
             if figures.iter().any(Option::is_some) {
                 let mut cells = vec![row.operation.clone(), row.place(), against.to_owned()];

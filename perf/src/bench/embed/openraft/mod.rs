@@ -1,5 +1,7 @@
 //! A node of openraft with its log in memory, and a state machine that keeps nothing.
 
+mod frame;
+pub(super) mod json;
 mod others;
 
 use std::collections::BTreeMap;
@@ -11,26 +13,28 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::{Stream, TryStreamExt};
+use openraft::errors::{RPCError, Unreachable};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{
     BasicNode, Config, EntryPayload, RaftMetrics, RaftSnapshotBuilder, Snapshot, SnapshotPolicy,
     StoredMembership,
 };
-use raftwire::transport::TransportConfig;
+use raftwire::raftpb::Message;
+use raftwire::transport::{PeerStats, Transport, TransportConfig};
 use raftwire_openraft::{ClusterId, GroupId, Host, MemoryLog, Payload, member_id};
 
-use super::node::{LEADER, Load, Network, Node, Outcome};
+use super::node::{LEADER, Load, Network, Node, Outcome, streams_open};
 
 openraft::declare_raft_types!(pub(super) Types: D = Payload, R = ());
 
 type Raft = openraft::Raft<Types, Machine>;
 
-pub(super) struct Openraft(u64, Raft);
+pub(super) struct Openraft(u64, Raft, Option<Transport<Message>>);
 
 /// How much of its log a node keeps for a slow follower.
 ///
-/// The limits are high, because the contenders `tonic` and `bare raft` cannot send snapshots.
+/// The limits are high, because only the contender `raftwire` can send snapshots.
 const KEPT_ENTRIES_MAX: u64 = 20_000;
 const KEPT_BYTES_MAX: u64 = 256 << 20;
 
@@ -54,25 +58,31 @@ pub(super) async fn start(
     if let Network::Raftwire = network {
         let mut settings = TransportConfig::new(member_id(id), ClusterId(1));
         settings.urls = vec![format!("http://{}", listener.local_addr()?).parse()?];
-        let network = Host::start(settings, listener)?.network(GroupId(0));
+        let host = Host::start(settings, listener)?;
+        let network = host.network(GroupId(0));
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
-        return Ok(Openraft(id, raft));
+        return Ok(Openraft(id, raft, Some(host.transport().clone())));
     }
     let raft = Raft::new(id, config, others::Factory(network), log, machine).await?;
-    others::serve(id, &raft, listener)?;
-    Ok(Openraft(id, raft))
+    others::serve(id, network, raft.clone(), listener)?;
+    Ok(Openraft(id, raft, None))
+}
+
+fn failed(error: impl ToString) -> RPCError<Types> {
+    RPCError::Unreachable(Unreachable::from_string(error))
 }
 
 impl Node for Openraft {
     fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            if let Self(LEADER, raft) = self {
+            if let Self(LEADER, raft, _) = self {
                 let nodes = (1..).zip(urls.into_iter().map(BasicNode::new));
                 raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await?;
                 raft.wait(Some(super::ANSWER_TIME_MAX))
                     .applied_index_at_least(Some(1), "the election")
                     .await?;
+                streams_open(self).await;
             }
             Ok(())
         })
@@ -90,6 +100,10 @@ impl Node for Openraft {
             self.1.wait(Some(super::ANSWER_TIME_MAX)).metrics(all_have_it, "the followers").await?;
             counts.into_iter().sum()
         })
+    }
+
+    fn peers(&self) -> Vec<PeerStats> {
+        self.2.iter().flat_map(Transport::stats).collect()
     }
 }
 
