@@ -1,6 +1,7 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
 
 use super::accept::{Listener, accept_connections};
+use super::calls::Handlers;
 use super::config::SNAPSHOT_RATE_MIN;
 use super::context::{Starter, TaskContext};
 use super::peers::Peers;
@@ -39,19 +40,21 @@ impl<M: RaftMessage<Entry: Send> + Send + 'static> TransportMessage for M {}
 /// [`stop`](Self::stop) writes queued messages first. A [`MessageHandler`] that holds a clone prevents the
 /// drop, so the embedder must call `stop`.
 pub struct Transport<M> {
-    config: Arc<TransportConfig>,
+    pub(super) config: Arc<TransportConfig>,
     pub(super) peers: Arc<Peers>,
     pacer: Arc<Pacer>,
-    tasks: Arc<Tasks<M>>,
+    pub(super) handlers: Arc<Handlers>,
+    pub(super) tasks: Arc<Tasks<M>>,
 }
 
 impl<M> Clone for Transport<M> {
     fn clone(&self) -> Self {
-        let Self { config, peers, pacer, tasks } = self;
+        let Self { config, peers, pacer, handlers, tasks } = self;
         Self {
             config: config.clone(),
             peers: peers.clone(),
             pacer: pacer.clone(),
+            handlers: handlers.clone(),
             tasks: tasks.clone(),
         }
     }
@@ -128,7 +131,8 @@ impl<M: TransportMessage> Transport<M> {
     pub fn new(config: TransportConfig) -> Result<Self, TransportError> {
         config.check()?;
         let pacer = Arc::new(Pacer::new(config.snapshot_limits.bytes_per_second));
-        Ok(Self { config: Arc::new(config), peers: Arc::default(), pacer, tasks: Arc::default() })
+        let (peers, handlers, tasks) = Default::default();
+        Ok(Self { config: Arc::new(config), peers, pacer, handlers, tasks })
     }
 
     /// Starts to dial peers and to deliver their messages to `handler`.
@@ -159,7 +163,8 @@ impl<M: TransportMessage> Transport<M> {
             }),
         };
         let (peers, pacer) = (self.peers.clone(), self.pacer.clone());
-        let context = TaskContext::new(self.config.clone(), peers, pacer, handler, starter);
+        let (config, calls) = (self.config.clone(), self.handlers.clone());
+        let context = TaskContext::new(config, peers, pacer, handler, calls, starter);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
         self.peers.remotes().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
@@ -423,7 +428,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Drops all messages from and to `peer`, to simulate a broken network in tests.
     ///
     /// The peer and this member notice nothing: [`send`](Self::send) succeeds, requests are answered, and
-    /// streams stay open. Does nothing if there is no such peer or remote.
+    /// streams stay open. Only snapshots and [calls](Self::call) fail. Does nothing if there is no such peer or remote.
     pub fn cut_peer(&self, peer: MemberId) {
         self.peers.receiver(peer).inspect(|peer| peer.set_cut(true));
     }
@@ -457,7 +462,7 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Writes all queued messages, and ends all streams and tasks.
     ///
-    /// From now on [`send`](Self::send) refuses messages. Messages that cannot be written within the
+    /// From now on [`send`](Self::send) refuses messages, and all calls fail. Messages that cannot be written within the
     /// [stop timeout](super::Timeouts::stop) are lost. The handler receives an event for them before this
     /// returns. If several callers stop the transport, all of them wait until it has stopped.
     ///
@@ -482,6 +487,7 @@ impl<M: TransportMessage> Transport<M> {
         }
         // Drop the context outside of the lock. This may drop the handler, which may hold this transport.
         drop(phase);
+        self.handlers.close();
         for peer in self.peers.receivers() {
             peer.close(Close::WhenWritten);
         }

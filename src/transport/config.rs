@@ -51,6 +51,10 @@ pub struct TransportConfig {
     /// On the `message` stream it would delay heartbeats. But it may overtake a smaller proposal, which is still on
     /// its way there. With `usize::MAX`, and with groups, proposals keep their order.
     pub large_bytes: usize,
+    /// The longest request and the longest answer of a [call](super::Transport::call). 16 MiB by default, and at most 2 GiB.
+    ///
+    /// If the two members differ, the lower limit holds.
+    pub call_bytes_max: usize,
     /// The limits for snapshot requests.
     pub snapshot_limits: SnapshotLimits,
     /// All timeouts, and the heartbeat period.
@@ -96,6 +100,7 @@ impl TransportConfig {
             pool: Pool::default(),
             queue: QueueLimits::default(),
             large_bytes: 64 << 10,
+            call_bytes_max: 16 << 20,
             snapshot_limits: SnapshotLimits::default(),
             timeouts: Timeouts::default(),
             redial: Redial::default(),
@@ -164,6 +169,7 @@ impl TransportConfig {
                 limits.frame_bytes_max.max(limits.message_bytes_max) > MESSAGE_BYTES_MAX,
                 "the message limit is above 2 GiB",
             ),
+            (self.call_bytes_max as u64 > MESSAGE_BYTES_MAX, "call_bytes_max is above 2 GiB"),
             (self.connections_max == 0, "connections_max is 0"),
             (
                 [snapshots.sending_max, snapshots.receiving_max].contains(&0),

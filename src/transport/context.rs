@@ -1,6 +1,7 @@
 //! The context that all tasks of a running transport share, and the events of an open stream.
 
 use super::accept::PartedSnapshots;
+use super::calls::{Handlers, Room};
 use super::connection_slots::ConnectionSlots;
 use super::drops::DropReason;
 use super::identity::Identity;
@@ -39,6 +40,9 @@ pub(crate) struct TaskContext<M> {
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) handler: Arc<dyn MessageHandler<M>>,
+    pub(crate) call_handlers: Arc<Handlers>,
+    /// The memory for calls from members that are not peers.
+    pub(crate) unknown_callers: Room,
     /// The memory for messages from unknown addresses.
     ///
     /// Anyone can announce a large message and send most of it. This must not stop the streams of peers.
@@ -72,6 +76,7 @@ impl<M: 'static> TaskContext<M> {
         peers: Arc<Peers>,
         pacer: Arc<Pacer>,
         handler: Arc<dyn MessageHandler<M>>,
+        call_handlers: Arc<Handlers>,
         starter: Starter,
     ) -> Self {
         let dial = config.dial.clone().unwrap_or_else(|| {
@@ -83,6 +88,8 @@ impl<M: 'static> TaskContext<M> {
         Self {
             identity: Identity::of(&config),
             dial,
+            call_handlers,
+            unknown_callers: Room::new(config.call_bytes_max),
             unknown_pool: unknown_pool(&config.pool),
             slots: Arc::new(ConnectionSlots::new(config.connections_max)),
             snapshot_permits: [(); 2]

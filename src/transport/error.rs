@@ -79,6 +79,12 @@ pub enum ConnectionError {
     Snapshot(io::Error),
     /// The embedder has [canceled](super::SentSnapshot::cancel) the snapshot.
     Canceled,
+    /// The address of the connection is [no longer](super::Transport::update_peer) one of the peer.
+    Moved,
+    /// The embedder has [cut](super::Transport::cut_peer) the peer.
+    Cut,
+    /// The peer sent an invalid frame on a connection for [calls](super::Transport::call).
+    InvalidCall(&'static str),
 }
 
 impl fmt::Display for ConnectionError {
@@ -131,6 +137,9 @@ impl fmt::Display for ConnectionError {
             Self::Aborted => f.write_str("the stream cannot carry the next message"),
             Self::Stopped => f.write_str("stopped"),
             Self::Canceled => f.write_str("the snapshot was canceled"),
+            Self::Moved => f.write_str("the peer has moved to another address"),
+            Self::Cut => f.write_str("the peer is cut off by cut_peer"),
+            Self::InvalidCall(why) => write!(f, "invalid frame of a call: {why}"),
             Self::Panicked => f.write_str("the handler panicked"),
             Self::Snapshot(error) => write!(f, "cannot read the snapshot: {error}"),
         }

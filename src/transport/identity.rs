@@ -25,6 +25,13 @@ pub(crate) const DIALECT: &str = "X-Raftwire-Dialect";
 /// Names the group of a posted message or snapshot, in hex. Without it, the group is 0.
 pub(crate) const GROUP: &str = "X-Raftwire-Group";
 
+/// The path and the protocol of a connection for calls.
+pub(crate) const CALLS_PATH: &str = "/raftwire/calls";
+pub(crate) const CALLS_PROTOCOL: &str = "raftwire-calls";
+
+/// The longest request or answer that a member accepts, in decimal. A member without calls does not send this header.
+pub(crate) const CALL_BYTES_MAX: &str = "X-Raftwire-Call-Bytes";
+
 /// The values that this member sends in its headers, and compares with those of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -76,6 +83,11 @@ impl Identity {
     pub(crate) fn has_dialect_of(&self, headers: &Headers) -> bool {
         headers.get(DIALECT) == self.dialect.map(str::as_bytes)
     }
+}
+
+/// Reads the header [`CALL_BYTES_MAX`].
+pub(crate) fn read_call_bytes_max(headers: &Headers) -> Option<usize> {
+    std::str::from_utf8(headers.get(CALL_BYTES_MAX)?).ok()?.parse().ok()
 }
 
 /// Reads a version header. A missing one means 2.0. Returns `None` if the version is invalid.

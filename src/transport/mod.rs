@@ -15,6 +15,7 @@
 //! - [`Transport`] sends messages, dials peers, accepts their connections and reconnects.
 //! - [`MessageHandler`] is the trait that you implement to receive messages and [events](Event).
 //! - [`TransportConfig`] contains the settings, with their defaults and reasons.
+//! - [`Transport::call`] sends a request to another member and returns its answer, for example to forward a write.
 //! - [`HttpHandler`] answers other requests on the same port, such as `/version` and `/metrics`.
 //! - [`GroupRouter`] and [`Transport::send_in`] let many raft groups share the connections.
 //! - [`Driver`] provides a thread and a runtime, for programs without tokio.
@@ -106,6 +107,7 @@
 mod accept;
 mod api;
 mod burst;
+pub(crate) mod calls;
 mod client;
 mod config;
 mod connection_slots;
@@ -148,6 +150,7 @@ mod version;
 pub use accept::{HttpResponse, Listener, SnapshotReader};
 pub use api::{Transport, TransportMessage};
 pub use burst::Burst;
+pub use calls::{Call, CallError, CallErrorKind};
 pub use config::{Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
 pub use driver::Driver;
 pub use error::{ConnectionError, SendError, TransportError};

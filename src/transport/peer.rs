@@ -1,5 +1,6 @@
 //! Another member of the cluster, and the choice of a way for each message to it.
 
+use super::calls::PeerCalls;
 use super::drops::Drops;
 use super::peer_status::PeerStatus;
 use super::probe::Measurements;
@@ -13,12 +14,15 @@ use super::{
 use crate::raftpb::RaftMessage;
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
+use std::future::{Future, poll_fn};
 use std::net::IpAddr;
 use std::ops::Add;
+use std::pin::pin;
 #[cfg(feature = "etcd-2")]
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, oneshot};
@@ -36,6 +40,8 @@ pub(crate) struct Peer {
     added: Instant,
     urls: Mutex<UrlPicker>,
     urls_updated: Notify,
+    /// Notified when the addresses change, and when the peer is cut or closed.
+    changed: Notify,
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
     has_groups: bool,
@@ -53,6 +59,7 @@ pub(crate) struct Peer {
     term: AtomicU64,
     #[cfg(feature = "etcd-2")]
     term_raised: Notify,
+    pub(crate) calls: PeerCalls,
     pub(crate) drops: Drops,
     pub(crate) status: PeerStatus,
     pub(crate) probes: Measurements,
@@ -109,6 +116,7 @@ impl Peer {
             added: Instant::now(),
             urls: Mutex::new(UrlPicker::new(urls)),
             urls_updated: Notify::new(),
+            changed: Notify::new(),
             // Only the streams give each group its share.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             has_groups: config.has_groups,
@@ -122,6 +130,7 @@ impl Peer {
             term: AtomicU64::new(0),
             #[cfg(feature = "etcd-2")]
             term_raised: Notify::new(),
+            calls: PeerCalls::new(config.call_bytes_max),
             drops: Drops::default(),
             status: PeerStatus::default(),
             probes: Measurements::default(),
@@ -213,7 +222,7 @@ impl Peer {
                 }
             }
         }
-        match self.queue(StreamKind::Message).is_closed() {
+        match self.is_closed() {
             true => Err(SendError::Stopped),
             false => Err(SendError::NoStream),
         }
@@ -246,6 +255,7 @@ impl Peer {
             let _last = route.last_way();
             route.is_changed.store(true, Ordering::Relaxed);
         }
+        self.changed.notify_waiters();
     }
 
     pub(crate) fn queue(&self, kind: StreamKind) -> &SendQueue {
@@ -313,6 +323,39 @@ impl Peer {
     pub(crate) fn update_urls(&self, urls: &[PeerUrl]) {
         *self.urls() = UrlPicker::new(urls);
         self.urls_updated.notify_waiters();
+        self.changed.notify_waiters();
+    }
+
+    /// Runs `work` on a connection to `url`. Stops early if that is no longer an address of the peer.
+    pub(crate) fn while_at<T>(
+        &self,
+        url: &PeerUrl,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<T, ConnectionError>> {
+        self.unless(|peer| (!peer.urls().contains(url)).then_some(ConnectionError::Moved), work)
+    }
+
+    /// Runs `work` until `check` returns an error. It checks first, and then whenever the peer has changed.
+    pub(crate) async fn unless<T>(
+        &self,
+        check: impl Fn(&Self) -> Option<ConnectionError>,
+        work: impl Future<Output = T>,
+    ) -> Result<T, ConnectionError> {
+        let mut failed = pin!(async {
+            loop {
+                let changed = self.changed.notified();
+                match check(self) {
+                    Some(error) => return error,
+                    None => changed.await,
+                }
+            }
+        });
+        let mut work = pin!(work);
+        poll_fn(|cx| match failed.as_mut().poll(cx) {
+            Poll::Ready(error) => Poll::Ready(Err(error)),
+            Poll::Pending => work.as_mut().poll(cx).map(Ok),
+        })
+        .await
     }
 
     /// Returns a future that resolves at the next [`update_urls`](Self::update_urls) or
@@ -341,13 +384,23 @@ impl Peer {
             queue.close(close);
         }
         self.urls_updated.notify_waiters();
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.queue(StreamKind::Message).is_closed()
+    }
+
+    /// Returns how many posted messages and calls the peer has accepted.
+    pub(crate) fn accepted(&self) -> u64 {
+        self.pipeline_counters.messages() + self.calls.answered.load(Ordering::Relaxed)
     }
 
     /// Resolves once the peer is closed.
     pub(crate) async fn closed(&self) {
         loop {
             let updated = self.urls_updated();
-            if self.queue(StreamKind::Message).is_closed() {
+            if self.is_closed() {
                 return;
             }
             updated.await;

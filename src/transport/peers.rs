@@ -188,7 +188,7 @@ impl Peers {
         let unused: Vec<_> = members.remotes.extract_if(.., is_unused).collect();
         for remote in &mut members.remotes {
             remote.was_used = remote.is_used();
-            remote.accepted = Some(remote.peer.pipeline_counters.messages());
+            remote.accepted = Some(remote.peer.accepted());
         }
         drop(members);
         for remote in unused {
@@ -290,6 +290,6 @@ impl Remote {
 
     /// Whether the remote has accepted messages since the last check.
     fn is_used(&self) -> bool {
-        self.peer.pipeline_counters.messages() > self.accepted.unwrap_or(0)
+        self.peer.accepted() > self.accepted.unwrap_or(0)
     }
 }

@@ -194,6 +194,17 @@ impl UrlPicker {
         self.urls.clone()
     }
 
+    /// Returns all addresses, beginning with the current one.
+    pub(crate) fn in_turn(&self) -> Vec<PeerUrl> {
+        let mut urls = self.all();
+        urls.rotate_left(self.current);
+        urls
+    }
+
+    pub(crate) fn contains(&self, url: &PeerUrl) -> bool {
+        self.urls.contains(url)
+    }
+
     /// Switches to the next address if `url` is the current one.
     ///
     /// If both streams fail at the same address, the second call changes nothing. So no address is skipped.

@@ -1,17 +1,18 @@
 //! Serves an accepted connection: answers its requests until one of them opens a stream, and then writes
-//! that stream.
+//! that stream. A request may also hand the connection over to calls.
 
 use super::body::{BodyReader, BodyTimeout};
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::message_request::MessageReceiver;
 use super::posted::Origin;
-use super::response::HttpResponse;
+use super::response::{HttpResponse, write_calls_head};
 use super::route::Endpoint;
 use super::snapshot_parts;
 use super::snapshot_request::{self, Incoming};
 use crate::MemberId;
 use crate::error::Fault;
 use crate::http::{Body, Headers};
+use crate::transport::calls::serve_calls;
 use crate::transport::connection_slots::{Evicted, Slot};
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::peers::Membership;
@@ -41,12 +42,16 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
 ) {
     let mut connection = Connection::new(&context, socket, &slot);
     let requested = while_held(&context, &mut slot, connection.answer_requests()).await;
-    let Some(requested) = requested.flatten() else {
-        return;
+    let (codec, to, is_chunked) = match requested.flatten() {
+        Some(Requested::Stream { codec, to, is_chunked }) => (codec, to, is_chunked),
+        Some(Requested::Calls { from, bytes_max }) => {
+            while_held(&context, &mut slot, connection.answer_calls(from, bytes_max)).await;
+            return;
+        }
+        None => return,
     };
     let from = slot.from.map(|from| from.ip());
     drop(slot);
-    let RequestedStream { codec, to, is_chunked } = requested;
     let kind = codec.kind();
     let socket = connection.socket;
     let Some(peer) = context.peers.find(to) else {
@@ -98,11 +103,10 @@ pub(super) async fn while_held<M: 'static, T>(
     }
 }
 
-/// The stream that a request has opened.
-struct RequestedStream {
-    codec: StreamCodec,
-    to: MemberId,
-    is_chunked: bool,
+/// What the rest of a connection carries.
+enum Requested {
+    Stream { codec: StreamCodec, to: MemberId, is_chunked: bool },
+    Calls { from: MemberId, bytes_max: usize },
 }
 
 /// How many bytes of responses may wait while requests are left to answer.
@@ -153,7 +157,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     }
 
     /// Answers requests until one opens a stream. Returns `None` if the connection ends or times out.
-    async fn answer_requests(&mut self) -> Option<RequestedStream> {
+    async fn answer_requests(&mut self) -> Option<Requested> {
         let timeouts = &self.context.config.timeouts;
         // The time for the head of a request.
         let mut head_timeout = timeouts.head;
@@ -172,10 +176,15 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                     self.report(&refusal);
                     yield_now().await;
                 }
+                Step::Receive(Request {
+                    endpoint: Endpoint::Calls { from, bytes_max }, ..
+                }) => {
+                    return Some(Requested::Calls { from, bytes_max });
+                }
                 Step::Receive(request) => self.answer(request).await?,
                 Step::OpenStream { codec, to, is_chunked } => {
                     self.write_responses().await?;
-                    return Some(RequestedStream { codec, to, is_chunked });
+                    return Some(Requested::Stream { codec, to, is_chunked });
                 }
                 Step::Close(refusal) => {
                     if let Some(refusal) = refusal {
@@ -371,6 +380,31 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             timeout: context.config.timeouts.read,
         };
         snapshot_request::receive(context, origin, incoming).await
+    }
+
+    /// Answers the calls of `caller`, whose limit is `bytes_max`, until the connection ends.
+    async fn answer_calls(mut self, caller: MemberId, bytes_max: usize) -> Option<()> {
+        let (context, from) = (self.context, self.from);
+        if context.peers.receiver(caller).is_some_and(|caller| caller.is_cut()) {
+            let response = HttpResponse::error(503, "the caller is cut off by cut_peer");
+            response.write(&http_date(Timestamp::now()), false, true, &mut self.responses);
+            self.close().await;
+            return None;
+        }
+        write_calls_head(context.config.call_bytes_max, &mut self.responses);
+        self.write_responses().await?;
+        // The connection stays open for long, so it would be the first one that a stranger evicts.
+        let peer = context.peers.find(caller);
+        let permit = peer.as_ref().and_then(|peer| peer.calls.protected.try_acquire().ok());
+        let _protected = permit.as_ref().map(|_| context.slots.protect(self.slot));
+        let bytes_max = bytes_max.min(context.config.call_bytes_max);
+        let error =
+            serve_calls(context, caller, bytes_max, (self.socket, self.server.unparsed)).await;
+        if let ConnectionError::InvalidCall(_) = error {
+            let reason = &format!("member {caller}: {error}");
+            context.emit(&Event::Refused { from, status: None, reason });
+        }
+        None
     }
 
     /// Passes a request to the embedder.

@@ -1,7 +1,9 @@
 //! Responses, written as Go's HTTP server writes them.
 
 use crate::http::Headers;
-use crate::transport::identity::{CLUSTER_ID, DIALECT, Identity, SERVER_VERSION};
+use crate::transport::identity::{
+    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, Identity, SERVER_VERSION,
+};
 use bytes::Bytes;
 use std::fmt::Write;
 
@@ -111,6 +113,15 @@ const fn reason(status: u16) -> &'static str {
         503 => "Service Unavailable",
         _ => "",
     }
+}
+
+/// Writes the response that opens a connection for calls.
+pub(super) fn write_calls_head(bytes_max: usize, out: &mut Vec<u8>) {
+    let head = format!(
+        "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {CALLS_PROTOCOL}\r\n\
+         {CALL_BYTES_MAX}: {bytes_max}\r\n\r\n"
+    );
+    out.extend_from_slice(head.as_bytes());
 }
 
 /// Writes the head of the response that opens a stream. A response to HTTP/1.0 is not chunked.

@@ -14,9 +14,11 @@ use crate::MemberId;
 use crate::http::{Headers, RequestHead};
 use crate::transport::StreamKind;
 use crate::transport::identity::{
-    CLUSTER_ID, Identity, MIN_CLUSTER_VERSION, RAFT_TO, SERVER_VERSION, read_version,
+    CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, Identity, MIN_CLUSTER_VERSION, RAFT_TO, SERVER_VERSION,
+    read_call_bytes_max, read_version,
 };
 use crate::transport::peers::Membership;
+use crate::transport::remotes::sender;
 use crate::transport::snapshot_part::PartKind;
 use crate::transport::stream_codec::StreamCodec;
 
@@ -33,6 +35,8 @@ pub(super) enum Endpoint {
     Snapshot,
     /// `POST /raftwire/snapshot/KIND`: a request of a snapshot in parts.
     SnapshotPart(PartKind),
+    /// `GET /raftwire/calls`: a connection for the calls of the member `from`, which has this limit.
+    Calls { from: MemberId, bytes_max: usize },
     /// `/raft/probing`.
     Probe,
     /// Everything else, which the embedder may answer.
@@ -53,6 +57,10 @@ pub(super) fn route(
         "/raft" => Endpoint::Message,
         "/raft/snapshot" => Endpoint::Snapshot,
         "/raft/probing" => return Ok(Endpoint::Probe),
+        CALLS_PATH => {
+            return check_calls(request, identity, membership)
+                .map_err(|refused| refused.with_cluster(identity));
+        }
         _ => match (path.strip_prefix(STREAM_PREFIX), PartKind::of_path(path)) {
             (Some(stream), _) => {
                 check_method(request, "GET")?;
@@ -93,9 +101,7 @@ fn check_stream(
         Membership::Removed => return Err(HttpResponse::error(410, "removed member")),
         Membership::Unknown => return Err(HttpResponse::error(404, "error sender not found")),
         // etcd replaces the open stream. Then anyone who knows the ids could keep the members apart.
-        Membership::ConnectedElsewhere => {
-            return Err(HttpResponse::error(409, "member is connected from another address"));
-        }
+        Membership::ConnectedElsewhere => return Err(connected_elsewhere()),
         Membership::Peer => {}
     }
     if request.headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
@@ -103,6 +109,40 @@ fn check_stream(
     }
     check_dialect(request, identity)?;
     Ok(Endpoint::Stream { codec: codec?, from })
+}
+
+/// Unlike a stream, calls are open to a member that is not a peer. It may be asking to join the cluster.
+fn check_calls(
+    request: &RequestHead,
+    identity: &Identity,
+    membership: impl FnOnce(MemberId, &Headers) -> Membership,
+) -> Result<Endpoint, HttpResponse> {
+    let headers = &request.headers;
+    check_method(request, "GET")?;
+    check_sender(request, identity)?;
+    if headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
+        return Err(HttpResponse::error(412, "to field mismatch"));
+    }
+    check_dialect(request, identity)?;
+    let Some(from) = sender(headers).filter(|from| from.0 != 0) else {
+        return Err(HttpResponse::error(400, "invalid from"));
+    };
+    let is_upgrade = headers.get("Upgrade") == Some(CALLS_PROTOCOL.as_bytes());
+    let Some(bytes_max) = read_call_bytes_max(headers).filter(|_| is_upgrade) else {
+        return Err(HttpResponse::error(
+            400,
+            "calls need the headers Upgrade and X-Raftwire-Call-Bytes",
+        ));
+    };
+    match membership(from, headers) {
+        Membership::Removed => Err(HttpResponse::error(410, "removed member")),
+        Membership::ConnectedElsewhere => Err(connected_elsewhere()),
+        Membership::Peer | Membership::Unknown => Ok(Endpoint::Calls { from, bytes_max }),
+    }
+}
+
+fn connected_elsewhere() -> HttpResponse {
+    HttpResponse::error(409, "member is connected from another address")
 }
 
 fn check_method(request: &RequestHead, method: &str) -> Result<(), HttpResponse> {

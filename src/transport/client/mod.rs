@@ -5,6 +5,6 @@ mod request;
 
 pub(crate) use connection::HttpClient;
 pub(crate) use request::{
-    check_post_response, check_probe_response, check_stream_response, message_head, part_head,
-    probe_request, snapshot_head, stream_request,
+    calls_request, check_calls_response, check_post_response, check_probe_response,
+    check_stream_response, message_head, part_head, probe_request, snapshot_head, stream_request,
 };

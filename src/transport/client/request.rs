@@ -8,12 +8,13 @@ use crate::http::ResponseHead;
 #[cfg(feature = "etcd-2")]
 use crate::transport::identity::RAFT_TERM;
 use crate::transport::identity::{
-    CLUSTER_ID, DIALECT, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM,
-    SERVER_VERSION, read_version,
+    CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, GROUP, Identity,
+    MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM, SERVER_VERSION, read_call_bytes_max,
+    read_version,
 };
 use crate::transport::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use crate::transport::stream_codec::StreamCodec;
-use crate::transport::{ConnectionError, PeerUrl};
+use crate::transport::{CallErrorKind, ConnectionError, PeerUrl};
 use crate::{GroupId, MemberId};
 use jiff::Timestamp;
 use std::fmt::Write;
@@ -43,6 +44,18 @@ pub(crate) fn message_head(identity: &Identity, to: MemberId, url: &PeerUrl) -> 
     let at = head.find(length).map_or(head.len(), |start| start + length.len());
     let (before, after) = head.split_at(at);
     (before.as_bytes().to_vec(), after.as_bytes().to_vec())
+}
+
+/// Returns the request that opens a connection for calls to member `to`.
+pub(crate) fn calls_request(
+    identity: &Identity,
+    to: MemberId,
+    url: &PeerUrl,
+    bytes_max: usize,
+) -> Vec<u8> {
+    let limit = (CALL_BYTES_MAX, &*bytes_max.to_string());
+    let headers = [("Connection", "Upgrade"), ("Upgrade", CALLS_PROTOCOL), limit];
+    request_head(identity, &format!("GET {CALLS_PATH}"), &headers, Some(to), url).into_bytes()
 }
 
 /// Returns the request for a peer's time.
@@ -149,6 +162,22 @@ pub(crate) fn check_stream_response(
         410 => Err(ConnectionError::Removed),
         412 => Err(precondition(text)),
         status => Err(ConnectionError::status(status, text)),
+    }
+}
+
+/// Checks whether a response opens a connection for calls. Returns the peer's limit.
+pub(crate) fn check_calls_response(
+    response: &ResponseHead,
+    text: &[u8],
+) -> Result<usize, CallErrorKind> {
+    // A member that knows calls names its cluster in each refusal. etcd does not do so for an unknown path.
+    let knows_calls = response.headers.get(CLUSTER_ID).is_some();
+    match response.status {
+        101 => read_call_bytes_max(&response.headers).ok_or(CallErrorKind::Unsupported),
+        200..300 | 404 | 405 if !knows_calls => Err(CallErrorKind::Unsupported),
+        410 => Err(ConnectionError::Removed.into()),
+        412 => Err(precondition(text).into()),
+        status => Err(ConnectionError::status(status, text).into()),
     }
 }
 

@@ -5,6 +5,8 @@
 #![allow(clippy::cast_possible_truncation, reason = "the numbers are small")]
 
 mod accepting;
+mod calls;
+mod calls_wire;
 mod config;
 mod delivery;
 mod dialing;

@@ -1,5 +1,6 @@
 //! Two members over TLS, in real time.
 
+use super::calls::{body, call, echo};
 use super::support::*;
 use super::tcp::pair_over_tcp;
 use raftwire::tls::{Tls, TlsConfig};
@@ -34,6 +35,11 @@ async fn exchange_everything(tls: &Tls) {
     assert!(received.contains(&posted) && received.contains(&vote));
     received.retain(|message| message.message_type == MessageType::APP);
     assert!(received == sent);
+
+    echo(two);
+    for len in SIZES {
+        assert!(call(one, "echo", body(len)).await.unwrap().unwrap() == body(len));
+    }
 
     let database: Vec<u8> = (0..5 << 20).map(|at: u32| (at / 5) as u8).collect();
     let mut file = tempfile::tempfile().unwrap();

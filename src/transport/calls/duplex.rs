@@ -1,0 +1,138 @@
+//! The socket of a connection with calls: its buffers, link heartbeats and timeouts. Both ends use it.
+
+use super::frame::HEARTBEAT;
+use super::inbox::NoFrame;
+use crate::transport::progress::ProgressTimeout;
+use crate::transport::socket::limit_unsent;
+use crate::transport::{BoxSocket, ConnectionError, TransportConfig};
+use bytes::{Buf, BytesMut};
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+
+const READ_BYTES: usize = 64 << 10;
+
+/// How many reads, and how many writes, the task makes before it yields to the streams on its thread.
+const SYSTEM_CALLS_PER_TURN: usize = 4;
+
+pub(super) struct Duplex {
+    socket: BoxSocket,
+    received: BytesMut,
+    batch: Vec<u8>,
+    /// How many bytes of `batch` the socket has accepted.
+    written: usize,
+    needs_flush: bool,
+    heartbeats: Interval,
+    read_timeout: ProgressTimeout,
+    write_timeout: ProgressTimeout,
+}
+
+impl Duplex {
+    /// `received` has the bytes that were read together with the HTTP head.
+    pub(super) fn new(socket: BoxSocket, received: BytesMut, config: &TransportConfig) -> Self {
+        // Otherwise a small call would wait behind megabytes in the socket.
+        config.socket.unsent_bytes.inspect(|bytes| limit_unsent(&socket, *bytes));
+        let period = config.timeouts.heartbeat;
+        let mut heartbeats = interval_at(Instant::now() + period, period);
+        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            socket,
+            received,
+            batch: Vec::new(),
+            written: 0,
+            needs_flush: false,
+            heartbeats,
+            read_timeout: ProgressTimeout::new(config.timeouts.read),
+            write_timeout: ProgressTimeout::new(config.timeouts.write),
+        }
+    }
+
+    /// Reads what has arrived, and lets `decode` take one frame after the other.
+    pub(super) fn read(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut decode: impl FnMut(&mut &[u8]) -> Result<(), NoFrame>,
+    ) -> Result<(), ConnectionError> {
+        for reads in 0.. {
+            let mut rest = &self.received[..];
+            while !rest.is_empty() {
+                match decode(&mut rest) {
+                    Ok(()) => {}
+                    Err(NoFrame::Incomplete) => break,
+                    Err(NoFrame::Invalid(why)) => return Err(ConnectionError::InvalidCall(why)),
+                }
+            }
+            self.received.advance(self.received.len() - rest.len());
+            if reads == SYSTEM_CALLS_PER_TURN {
+                cx.waker().wake_by_ref();
+                break;
+            }
+            self.received.reserve(READ_BYTES);
+            match pin!(self.socket.read_buf(&mut self.received)).poll(cx) {
+                Poll::Ready(Ok(0)) => return Err(ConnectionError::Closed),
+                Poll::Ready(Ok(_)) => self.read_timeout.progress(),
+                Poll::Ready(Err(error)) => return Err(ConnectionError::Io(error)),
+                Poll::Pending => break,
+            }
+        }
+        match self.read_timeout.poll_expired(cx) {
+            Poll::Ready(timeout) => Err(ConnectionError::ReadTimeout(timeout)),
+            Poll::Pending => Ok(()),
+        }
+    }
+
+    /// Writes the batches that `encode` makes, until it makes none or the socket is full.
+    pub(super) fn write(
+        &mut self,
+        cx: &mut Context<'_>,
+        encode: impl FnMut(&mut Vec<u8>),
+    ) -> Result<(), ConnectionError> {
+        if self.poll_write(cx, encode).map_err(ConnectionError::Io)?.is_ready() {
+            self.write_timeout.progress();
+        }
+        match self.write_timeout.poll_expired(cx) {
+            Poll::Ready(timeout) => Err(ConnectionError::WriteTimeout(timeout)),
+            Poll::Pending => Ok(()),
+        }
+    }
+
+    fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut encode: impl FnMut(&mut Vec<u8>),
+    ) -> Poll<io::Result<()>> {
+        let mut owes_heartbeat = false;
+        while self.heartbeats.poll_tick(cx).is_ready() {
+            owes_heartbeat = true;
+        }
+        for _ in 0..SYSTEM_CALLS_PER_TURN {
+            if self.written == self.batch.len() {
+                self.written = 0;
+                self.batch.clear();
+                encode(&mut self.batch);
+                if self.batch.is_empty() && owes_heartbeat {
+                    self.batch.push(HEARTBEAT);
+                }
+            }
+            owes_heartbeat = false;
+            let socket = Pin::new(&mut self.socket);
+            if self.batch.is_empty() {
+                if self.needs_flush {
+                    ready!(socket.poll_flush(cx))?;
+                    self.needs_flush = false;
+                }
+                return Poll::Ready(Ok(()));
+            }
+            match ready!(socket.poll_write(cx, &self.batch[self.written..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                bytes => self.written += bytes,
+            }
+            self.needs_flush = true;
+            self.write_timeout.progress();
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+}

@@ -1,0 +1,82 @@
+//! The frames of calls. Sans-IO. Numbers are big-endian.
+//!
+//! ```text
+//! 00                                                                    link heartbeat
+//! 01 | id: 8 | length: 4 | group: 8 | length of name: 1 | name | piece  a request begins
+//! 02 | id: 8 | length: 4 | status: 1 | piece                            an answer begins
+//! 03 | lane: 1 | piece                                                  the body in this lane continues
+//! 04 | id: 8                                                            the call is canceled
+//! ```
+//!
+//! A piece has [`PIECE_BYTES`], or the rest of its body.
+
+use crate::GroupId;
+use bytes::BufMut;
+
+pub(crate) const HEARTBEAT: u8 = 0;
+pub(crate) const REQUEST: u8 = 1;
+pub(crate) const ANSWER: u8 = 2;
+pub(crate) const PIECE: u8 = 3;
+pub(crate) const CANCEL: u8 = 4;
+
+/// A piece takes 1.3 ms at 100 Mbit/s.
+pub(crate) const PIECE_BYTES: usize = 16 << 10;
+
+pub(crate) const NAME_BYTES_MAX: usize = u8::MAX as usize;
+
+/// Bodies have a lane for each range of lengths. The lanes take turns, and each carries one body after the other.
+pub(crate) const LANES: usize = 3;
+
+/// Returns the lane of a body with this length.
+pub(crate) const fn lane_of(bytes: usize) -> usize {
+    (bytes > PIECE_BYTES) as usize + (bytes > 1 << 20) as usize
+}
+
+/// The fields of a request or an answer, without its body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Head {
+    Request { group: GroupId, name: Box<str> },
+    Answer(Status),
+}
+
+/// What the body of an answer is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// The handler's answer.
+    Answered,
+    /// The text of the handler's error.
+    Failed,
+    /// The length of the handler's answer, in 8 bytes.
+    TooLarge,
+    /// Empty. No handler has run.
+    NoHandler,
+    /// Empty. No handler has run.
+    Busy,
+}
+
+impl Status {
+    /// In the order of their numbers.
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Answered, Self::Failed, Self::TooLarge, Self::NoHandler, Self::Busy];
+}
+
+impl Head {
+    /// Writes the frame up to its piece.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "both lengths were compared with their limits"
+    )]
+    pub(crate) fn write(&self, id: u64, body_bytes: usize, out: &mut Vec<u8>) {
+        out.put_u8(if matches!(self, Self::Request { .. }) { REQUEST } else { ANSWER });
+        out.put_u64(id);
+        out.put_u32(body_bytes as u32);
+        match self {
+            Self::Request { group, name } => {
+                out.put_u64(group.0);
+                out.put_u8(name.len() as u8);
+                out.put_slice(name.as_bytes());
+            }
+            Self::Answer(status) => out.put_u8(*status as u8),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The embedder's handlers for calls, by name.
+
+use super::CallErrorKind;
+use super::frame::Status;
+use crate::{GroupId, MemberId};
+use bytes::Bytes;
+use std::collections::HashMap;
+use std::error::Error;
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::task::Poll;
+
+/// How much of a handler's error the caller gets. It need not fit the limit for answers.
+pub(super) const ERROR_BYTES_MAX: usize = 4 << 10;
+
+/// A call that has arrived. See [`Transport::answer_calls`](crate::transport::Transport::answer_calls).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Call {
+    /// The caller. It belongs to this cluster and was not removed, but it need not be a peer.
+    pub from: MemberId,
+    /// The group that the caller has named, or group 0.
+    pub group: GroupId,
+    /// The request. It has memory of its own, so the handler may keep it.
+    pub request: Bytes,
+}
+
+type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send>>;
+pub(super) type Handler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
+
+/// The handlers of a transport. `None` once it has stopped.
+pub(crate) struct Handlers(RwLock<Option<HashMap<Box<str>, Handler>>>);
+
+impl Default for Handlers {
+    fn default() -> Self {
+        Self(RwLock::new(Some(HashMap::new())))
+    }
+}
+
+impl Handlers {
+    pub(super) fn set(&self, name: &str, handler: &Handler) {
+        let mut handlers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let replaced = handlers.as_mut().and_then(|all| all.insert(name.into(), handler.clone()));
+        // Dropping a handler runs the embedder's code, which may use the transport.
+        drop((handlers, replaced));
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<Handler> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
+    }
+
+    /// Drops all handlers, which may hold the transport, and accepts no new ones.
+    pub(crate) fn close(&self) {
+        let handlers = self.0.write().unwrap_or_else(PoisonError::into_inner).take();
+        drop(handlers);
+    }
+}
+
+/// Runs a handler. Returns the status and the body of the answer.
+pub(super) async fn answer(handler: Handler, call: Call, bytes_max: usize) -> (Status, Bytes) {
+    let mut answering = pin!(async { handler(call).await.map_err(|error| error.to_string()) });
+    let result = poll_fn(|cx| {
+        catch_unwind(AssertUnwindSafe(|| answering.as_mut().poll(cx)))
+            .unwrap_or_else(|_| Poll::Ready(Err("the handler panicked".to_owned())))
+    });
+    match result.await {
+        Ok(answer) if answer.len() <= bytes_max => (Status::Answered, answer),
+        Ok(answer) => (Status::TooLarge, (answer.len() as u64).to_be_bytes().to_vec().into()),
+        Err(text) => {
+            let end = (0..=ERROR_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
+            (Status::Failed, Bytes::copy_from_slice(&text.as_bytes()[..end.unwrap_or(0)]))
+        }
+    }
+}
+
+/// Returns what an answer means to the caller.
+pub(super) fn outcome(
+    status: Status,
+    body: Bytes,
+    bytes_max: usize,
+) -> Result<Bytes, CallErrorKind> {
+    let too_large = |bytes| CallErrorKind::AnswerTooLarge { bytes, bytes_max: bytes_max as u64 };
+    Err(match status {
+        Status::Answered if body.len() <= bytes_max => return Ok(body),
+        Status::Answered => too_large(body.len() as u64),
+        Status::TooLarge => too_large(body.first_chunk().copied().map_or(0, u64::from_be_bytes)),
+        Status::Failed => {
+            let text = body.get(..ERROR_BYTES_MAX).unwrap_or(&body);
+            CallErrorKind::Handler(String::from_utf8_lossy(text).into_owned())
+        }
+        Status::NoHandler => CallErrorKind::NoHandler,
+        Status::Busy => CallErrorKind::Busy,
+    })
+}

@@ -1,0 +1,58 @@
+//! Calls between members: a request and its answer. `docs/wire.md` describes the frames.
+//!
+//! ```text
+//! Transport::call ──▶ Link ──▶ caller ══ the connection that the caller dials ══▶ callee ──▶ a task for each handler
+//!                              Outbox ─────────────── requests ─────────────────▶ Inbox
+//!                              Inbox  ◀────────────── answers ─────────────────── Outbox
+//! ```
+//!
+//! All calls to a peer share one connection, which carries no raft message. Both ends always read. So a cancellation
+//! arrives however busy the callee is, and the caller holds back what the callee has no [`Room`] for.
+
+mod callee;
+mod caller;
+mod duplex;
+mod error;
+pub(crate) mod frame;
+mod handlers;
+pub(crate) mod inbox;
+mod link;
+pub(crate) mod outbox;
+mod room;
+
+pub(crate) use callee::serve_calls;
+pub use error::{CallError, CallErrorKind};
+pub use handlers::Call;
+pub(crate) use handlers::Handlers;
+pub(crate) use room::Room;
+
+use link::Link;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
+use tokio::sync::Semaphore;
+
+/// How many connections with calls from one peer cannot be evicted: the current one, and one that is about to end.
+const PROTECTED_MAX: usize = 2;
+
+/// The calls to and from one peer.
+#[derive(Debug)]
+pub(crate) struct PeerCalls {
+    /// The last connection that this member has dialed for calls.
+    link: Mutex<Option<Arc<Link>>>,
+    /// How many calls the peer has answered.
+    pub(crate) answered: AtomicU64,
+    /// The memory for calls from the peer.
+    room: Room,
+    pub(crate) protected: Semaphore,
+}
+
+impl PeerCalls {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self {
+            link: Mutex::default(),
+            answered: AtomicU64::new(0),
+            room: Room::new(bytes_max),
+            protected: Semaphore::new(PROTECTED_MAX),
+        }
+    }
+}

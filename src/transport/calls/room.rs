@@ -1,0 +1,103 @@
+//! Limits the memory that the calls of one caller occupy on the callee.
+
+use super::frame::{LANES, lane_of};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+/// Windows count in this unit. Each call takes one more, for its task.
+const UNIT_BYTES: usize = 1 << 10;
+
+/// A handler waits while so many bytes of its earlier answers are not written.
+const BACKLOG_BYTES_MAX: usize = 64 << 20;
+
+/// More calls than fit into all windows, whatever the limit is.
+pub(super) const CALLS_MAX: usize = 32 << 10;
+
+/// The room for requests that are not answered. Each lane has its own, so large requests hold back no small one.
+///
+/// The caller and the callee count alike. The caller waits for room, so the callee never has to stop reading.
+#[derive(Debug)]
+pub(super) struct Windows([Arc<Semaphore>; LANES]);
+
+impl Windows {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let windows =
+            [(16 << 20) / UNIT_BYTES, (32 << 20) / UNIT_BYTES, 4 * units(bytes_max) as usize];
+        Self(windows.map(|units| Arc::new(Semaphore::new(units))))
+    }
+
+    /// Waits for room, in turn. Returns `None` once the windows are closed.
+    pub(super) async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.0[lane_of(bytes)].clone().acquire_many_owned(units(bytes)).await.ok()
+    }
+
+    pub(super) fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.0[lane_of(bytes)].clone().try_acquire_many_owned(units(bytes)).ok()
+    }
+
+    pub(super) fn close(&self) {
+        self.0.iter().for_each(|window| window.close());
+    }
+}
+
+fn units(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(UNIT_BYTES) + 1).unwrap_or(u32::MAX)
+}
+
+/// The memory for the calls of one peer, or of all callers that are not peers.
+#[derive(Debug)]
+pub(crate) struct Room {
+    pub(super) windows: Windows,
+    /// Only the names of handlers are here, so a caller cannot add any.
+    backlogs: Mutex<HashMap<Box<str>, Arc<Backlog>>>,
+}
+
+impl Room {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { windows: Windows::new(bytes_max), backlogs: Mutex::default() }
+    }
+
+    pub(super) fn backlog(&self, name: Box<str>) -> Arc<Backlog> {
+        let mut backlogs = self.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
+        backlogs.entry(name).or_default().clone()
+    }
+}
+
+/// The answers of one handler that are not written.
+///
+/// No window can limit them, because the length of an answer is unknown until the handler has made it.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    bytes: AtomicUsize,
+    /// Notified when the backlog is no longer full.
+    pub(super) drained: Notify,
+}
+
+impl Backlog {
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes.load(Ordering::SeqCst) >= BACKLOG_BYTES_MAX
+    }
+
+    /// Counts an answer until the result is dropped.
+    pub(super) fn add(self: Arc<Self>, bytes: usize) -> Unwritten {
+        self.bytes.fetch_add(bytes, Ordering::SeqCst);
+        Unwritten { backlog: self, bytes }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Unwritten {
+    backlog: Arc<Backlog>,
+    bytes: usize,
+}
+
+impl Drop for Unwritten {
+    fn drop(&mut self) {
+        let before = self.backlog.bytes.fetch_sub(self.bytes, Ordering::SeqCst);
+        if before >= BACKLOG_BYTES_MAX && before - self.bytes < BACKLOG_BYTES_MAX {
+            self.backlog.drained.notify_waiters();
+        }
+    }
+}

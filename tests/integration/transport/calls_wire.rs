@@ -1,0 +1,164 @@
+//! The bytes of calls, against a scripted caller or callee.
+
+use super::calls::{Hold, body, call, echo, failure};
+use super::support::*;
+
+const REQUEST: &str = "GET /raftwire/calls HTTP/1.1\r\nConnection: Upgrade\r\n\
+    Upgrade: raftwire-calls\r\nX-Raftwire-Call-Bytes: 16777216\r\nX-Etcd-Cluster-Id: 7\r\n\
+    X-Min-Cluster-Version: 3.0.0\r\nX-Raft-To: 1\r\nX-Server-From: 2\r\n\
+    X-Server-Version: 3.6.0\r\n\r\n";
+const RESPONSE: &str = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\
+    Upgrade: raftwire-calls\r\nX-Raftwire-Call-Bytes: 16777216\r\n\r\n";
+
+/// Call 1 asks `echo` for "hi".
+const ECHO: &str = "01 0000000000000001 00000002 0000000000000000 04 6563686f 6869";
+const ECHOED: &str = "02 0000000000000001 00000002 00 6869";
+const HOLD: &str = "01 0000000000000001 00000000 0000000000000000 04 686f6c64";
+const CANCEL: &str = "04 0000000000000001";
+
+fn hex(text: &str) -> Vec<u8> {
+    const_hex::decode(text.replace(' ', "")).unwrap()
+}
+
+async fn exchange(client: &mut Client, sent: &[u8]) -> Vec<u8> {
+    client.0.write_all(sent).await.unwrap();
+    client.read_for(ms(1)).await.0
+}
+
+async fn caller_of(member: &Member) -> Client {
+    let mut client = member.connect();
+    client.send(REQUEST).await;
+    assert_eq!(client.head().await, RESPONSE);
+    client
+}
+
+/// Returns member 1, and the other end of the connection that it will dial.
+fn member_and_callee() -> (Member, Client) {
+    let (near, far) = tokio::io::duplex(1 << 20);
+    let mut config = default_config(1);
+    config.dial = Some(Sockets::new(vec![Box::new(near)]));
+    let member = Member::of(config);
+    member.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    (member, Client(far))
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_caller_writes_the_documented_bytes() {
+    let (one, mut callee) = member_and_callee();
+    let called = call(&one, "echo", "hi".into());
+    let head = callee.head().await.replace("X-Raft-To: 2", "X-Raft-To: 1");
+    let head = head.replace("X-Server-From: 1", "X-Server-From: 2");
+    assert!(REQUEST.lines().all(|line| head.lines().any(|sent| sent == line)), "{head}");
+    assert_eq!(exchange(&mut callee, RESPONSE.as_bytes()).await, hex(ECHO));
+    exchange(&mut callee, &hex(ECHOED)).await;
+    assert_eq!(called.await.unwrap().unwrap(), "hi");
+
+    let called = call(&one, "", body(16385));
+    let first = hex("01 0000000000000002 00004001 0000000000000000 00");
+    let frames = [&first, &body(16384)[..], &hex("03 01 45")].concat();
+    assert!(exchange(&mut callee, &[]).await == frames);
+    called.abort();
+    assert_eq!(exchange(&mut callee, &[]).await, hex("04 0000000000000002"));
+    assert_eq!(callee.read_for(ms(1700)).await, (vec![0], false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_callee_writes_the_documented_bytes_however_the_request_is_cut() {
+    let member = Member::with_peer();
+    let (hold, mut caller) = (Hold::on(&member), caller_of(&member).await);
+    assert_eq!(exchange(&mut caller, &hex(ECHO)).await, hex("02 0000000000000001 00000000 03"));
+    echo(&member);
+    let request = hex(ECHO);
+    for (first, second) in (0..request.len()).map(|at| request.split_at(at)) {
+        assert_eq!(exchange(&mut caller, first).await, b"");
+        assert_eq!(exchange(&mut caller, second).await, hex(ECHOED));
+    }
+    // The answer and the cancellation may cross.
+    assert_eq!(exchange(&mut caller, &hex(CANCEL)).await, b"");
+    assert_eq!(exchange(&mut caller, &hex(HOLD)).await, b"");
+    assert_eq!(exchange(&mut caller, &hex(CANCEL)).await, hex(CANCEL));
+    assert_eq!(hold.counts(), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_that_are_ready_together_take_one_write() {
+    let member = Member::with_peer();
+    echo(&member);
+    let script = Script::of(REQUEST, []).then_always(AcceptAll);
+    member.transport.accept(script.socket(), None).unwrap();
+    settle().await;
+    for count in [1, 50] {
+        let before = (script.calls().len(), script.written().len());
+        for id in 0..count {
+            script.receive(&[&hex(ECHO)[..8], &[id], &hex(ECHO)[9..]].concat());
+        }
+        settle().await;
+        let writes = script.calls().len() - before.0;
+        assert_eq!((writes, script.written().len() - before.1), (1, 16 * usize::from(count)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_callee_refuses_an_invalid_head() {
+    let member = Member::with_peer();
+    for (valid, invalid, status) in [
+        ("GET", "PUT", "405"),
+        ("From: 2", "From: 0", "400"),
+        ("From: 2", "From: x", "400"),
+        ("Upgrade: raftwire-calls", "Upgrade: websocket", "400"),
+        ("16777216", "-1", "400"),
+        ("To: 1", "To: 3", "412"),
+    ] {
+        let mut client = member.connect();
+        client.send(&REQUEST.replace(valid, invalid)).await;
+        assert!(client.response().await.0.contains(status), "{invalid}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_callee_closes_the_connection_after_an_invalid_frame() {
+    let begun = format!("01 0000000000000001 00004001 0000000000000000 00 {}", "00".repeat(16384));
+    for (frames, reason) in [
+        ("05", "a frame has an unknown type"),
+        ("03 01", "a piece belongs to no call"),
+        ("03 ff", "a piece belongs to no call"),
+        ("01 0000000000000001 01000001", "a body is longer than the agreed limit"),
+        ("01 0000000000000001 00000000 0000000000000000 01 ff", "a name is not UTF-8"),
+        (&begun.repeat(2), "a body begins before the last one in its lane has ended"),
+        (&HOLD.repeat(2), "two calls have the same id"),
+        (ECHOED, "the caller sent an answer"),
+    ] {
+        let member = Member::with_peer();
+        let (hold, mut caller) = (Hold::on(&member), caller_of(&member).await);
+        caller.0.write_all(&hex(frames)).await.unwrap();
+        assert_eq!(caller.read_for(ms(1)).await, (vec![], true), "{reason}");
+        assert_eq!(member.recorder.events(reason).len(), 1, "{reason}");
+        settle().await;
+        assert_eq!(hold.counts().1, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_callee_leaves_a_caller_that_reads_nothing() {
+    let member = Member::with_peer();
+    let mut caller = caller_of(&member).await;
+    assert!(caller.0.write_all(&hex(ECHO).repeat(60_000)).await.is_err());
+    assert_eq!(member.recorder.events("the caller does not read its answers").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_frame_of_the_callee_fails_the_call() {
+    for (frames, reason) in [
+        ("02 0000000000000002 00000000 00", "an answer belongs to no call"),
+        (CANCEL, "an answer belongs to no call"),
+        ("02 0000000000000001 00000000 05", "an answer has an unknown status"),
+        ("02 0000000000000001 ffffffff", "a body is longer than the agreed limit"),
+        (ECHO, "the callee sent a request"),
+    ] {
+        let (one, mut callee) = member_and_callee();
+        let called = call(&one, "echo", "hi".into());
+        exchange(&mut callee, RESPONSE.as_bytes()).await;
+        exchange(&mut callee, &hex(frames)).await;
+        assert_eq!(failure(called).await, (format!("invalid frame of a call: {reason}"), true));
+    }
+}
