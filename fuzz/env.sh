@@ -40,6 +40,7 @@ flags() {
     member_json) echo "-max_len=4096 -dict=$(grep -rhoE '[A-Za-z_]+ = [0-9]' proto/etcd | cut -d ' ' -f 1 | dictionary "$1")" ;;
     member_config) echo "-max_len=4096 -dict=$(grep -oE -- '--[a-z][a-z0-9-]+' docs/flags.md | cut -c 3- | dictionary "$1")" ;;
     snapshot_parts) echo "-max_len=98" ;;
+    call_frames) echo "-max_len=256" ;;
     bolt_open) echo "-max_len=16386" ;;
     *_decode | framed | stream_receive) echo "-dict=fuzz/dict/stream.dict -max_len=16384" ;;
     http_body) echo "-dict=fuzz/dict/http.dict -max_len=20480" ;;

@@ -5,6 +5,7 @@
 //! does not hold. `docs/fuzzing.md` has the commands. The private feature `__fuzzing` enables this
 //! module, which is not part of the public interface.
 
+mod calls;
 mod carried;
 mod codecs;
 mod decode;
@@ -47,6 +48,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("client_connection", transport::client_connection),
     ("stream_receive", transport::stream_receive),
     ("snapshot_parts", transport::snapshot_parts),
+    ("call_frames", calls::frames),
 ];
 
 fn msgappv2_decode(input: &[u8], env: &Env) {

@@ -670,6 +670,23 @@ fn snapshot_parts(seeds: &Seeds) -> Result<()> {
     Ok(())
 }
 
+/// Adds frames of calls. The target expands the four bytes of `piece` to 16 KiB.
+fn call_frames(seeds: &Seeds) -> Result<()> {
+    let begin = |kind, id: u64, len: u32| [&[kind][..], &id.to_be_bytes(), &len.to_be_bytes()].concat();
+    let request = |id, len| [&begin(1, id, len)[..], &9_u64.to_be_bytes(), b"\x04echo"].concat();
+    let answer = |id, len, status| [begin(2, id, len), vec![status]].concat();
+    let (piece, cancel) = ([0xff; 4], [4, 0, 0, 0, 0, 0, 0, 0, 2]);
+    let frames: [(_, &[&[u8]]); 3] = [
+        ("small", &[&request(1, 2), b"hi\0", &answer(1, 3, 1), b"bad", &cancel]),
+        ("pieces", &[&request(1, 0x4001), &piece, &answer(3, 0, 3), &[3, 1, 7]]),
+        ("canceled", &[&answer(2, 16 << 20, 0), &piece, &[3, 2], &piece, &cancel, &[3, 2]]),
+    ];
+    for (name, frames) in frames {
+        seeds.write("call_frames", name, &[&[7][..], &frames.concat()].concat())?;
+    }
+    Ok(())
+}
+
 /// Adds requests to a member. Their first byte is the row of the method in the member's table.
 fn member_requests(seeds: &Seeds) -> Result<()> {
     let field = |tag: u8, body: &[u8]| [&[tag << 3 | 2, body.len() as u8], body].concat();
@@ -760,6 +777,7 @@ fn main() -> Result<()> {
     http2(&seeds)?;
     groups(&seeds)?;
     snapshot_parts(&seeds)?;
+    call_frames(&seeds)?;
     member_requests(&seeds)?;
     member_files(&seeds)?;
     choices(&seeds)

@@ -317,7 +317,9 @@ pub(in crate::fuzzing) fn server_connection(input: &[u8], env: &Env) {
 
     let (requests, is_wrong) = requests(bytes, &server.limits);
     // An open snapshot would outlive the connection. The target `snapshot_parts` covers it.
-    if requests.iter().any(|request| request.path().ends_with("/raftwire/snapshot/open")) {
+    // What follows a request for calls is not HTTP. The target `call_frames` covers it.
+    let others = ["/raftwire/snapshot/open", "/raftwire/calls"];
+    if requests.iter().any(|request| others.iter().any(|path| request.path().ends_with(path))) {
         return;
     }
     let answers = |sizes| server.answers(bytes, sizes, &requests);
