@@ -6,6 +6,7 @@
 //! | [`Inbox`] | turns messages, losses and the outcomes of snapshots into [`Input`]s |
 //! | [`Input::apply`] | gives one of them to a node |
 //! | [`send`], [`send_in`] | send the messages of a `Ready`, and report to the node what fails at once |
+//! | [`answer_calls`] | passes calls of other nodes, such as forwarded writes, to a thread without tokio |
 //!
 //! ```
 //! use raft::{RawNode, storage::MemStorage};
@@ -45,6 +46,10 @@
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
+
+mod calls;
+
+pub use calls::{Reply, answer_calls};
 
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole, Storage};

@@ -170,7 +170,7 @@ struct LinkTask {
 }
 
 impl LinkTask {
-    async fn run<M>(self, context: Arc<TaskContext<M>>, refused_at: Option<Instant>) {
+    async fn run<M: 'static>(self, context: Arc<TaskContext<M>>, refused_at: Option<Instant>) {
         let Self { link, peer } = &self;
         let carrying = async {
             // Otherwise callers that retry would dial a dead peer in a tight loop.
@@ -197,7 +197,7 @@ impl LinkTask {
     }
 
     /// Opens the connection, and returns why it has ended. The error says why it did not open.
-    async fn carry<M>(
+    async fn carry<M: 'static>(
         &self,
         context: &TaskContext<M>,
         url: &PeerUrl,
