@@ -2,16 +2,16 @@
 //!
 //! The stream has no task. It sends while openraft polls it for results, so nothing is sent after it is dropped.
 
-use crate::calls::{Call, REQUESTS_MAX};
-use crate::client::{Target, broken};
-use crate::types::{LogId, TypeConfig};
-use crate::wire::append;
+use crate::types::RaftTypes;
+use crate::wire::{self, Alpha, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
-use openraft::{EntryPayload, RPCTypes};
+use openraft::type_config::alias::LogIdOf;
+use openraft::{RPCTypes, RaftTypeConfig};
 use raftwire::raftpb::MessageType;
+use raftwire_openraft_core::internal::{Call, Codec, Encoded, Fault, REQUESTS_MAX, Target};
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::pin::Pin;
@@ -19,38 +19,29 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// A request is divided after this many bytes, so that the follower answers within the timeout.
-const REQUEST_BYTES: usize = 1 << 20;
-
 /// No further request is sent while as many bytes are unanswered as the window has. It grows with each answer. So a
 /// stream that runs into its timeout leaves little in the queue, in front of the next one.
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 8 << 20;
 
-/// How many bytes are counted for an entry in addition to its payload.
-const ENTRY_BYTES: usize = 32;
-
-/// No request has more entries.
-pub(crate) const ENTRIES_MAX: usize = REQUEST_BYTES / ENTRY_BYTES;
-
-type Item<C> = Result<StreamAppendResult<C>, RPCError<C>>;
+type Item<C> = Result<StreamAppendResult<C>, Fault<<C as RaftTypeConfig>::NodeId>>;
 
 /// A request that waits for its answer.
-struct Unanswered {
-    prev: Option<LogId>,
-    last: Option<LogId>,
+struct Unanswered<C: RaftTypes> {
+    prev: Option<LogIdOf<C>>,
+    last: Option<LogIdOf<C>>,
     bytes: usize,
 }
 
-pub(crate) struct Appends<'a, C: TypeConfig, S> {
-    target: &'a Target<C>,
+pub(crate) struct Appends<'a, C: RaftTypes, S> {
+    target: &'a Target<Alpha<C>>,
     message_type: MessageType,
     /// `None` once it has ended.
     input: Option<S>,
     /// The rest of a request that was divided, or that found no room in the queue.
     rest: VecDeque<AppendEntriesRequest<C>>,
     call: Call,
-    unanswered: VecDeque<Unanswered>,
+    unanswered: VecDeque<Unanswered<C>>,
     unanswered_bytes: usize,
     window_bytes: usize,
     timeout: Duration,
@@ -58,11 +49,11 @@ pub(crate) struct Appends<'a, C: TypeConfig, S> {
     deadline: Pin<Box<Sleep>>,
 }
 
-impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
+impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
     Appends<'a, C, S>
 {
     pub(crate) fn new(
-        target: &'a Target<C>,
+        target: &'a Target<Alpha<C>>,
         message_type: MessageType,
         input: S,
         timeout: Duration,
@@ -82,7 +73,7 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
     }
 
     /// Returns the results. They end once all requests are answered, or after the first that is no success.
-    pub(crate) fn into_stream(self) -> BoxStream<'a, Item<C>> {
+    pub(crate) fn into_stream(self) -> BoxStream<'a, Result<StreamAppendResult<C>, RPCError<C>>> {
         let mut open = Some(self);
         Box::pin(stream::poll_fn(move |cx| {
             let Some(appends) = &mut open else { return Poll::Ready(None) };
@@ -90,7 +81,7 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
             if !matches!(next, Some(Ok(Ok(_)))) {
                 open = None;
             }
-            Poll::Ready(next)
+            Poll::Ready(next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it))))
         }))
     }
 
@@ -107,11 +98,11 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
             return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
         }
         if let Poll::Ready(answer) = self.call.answers.poll_recv(cx) {
-            let (count, result) = self.target.read_answer(answer, append::read_answer)?;
-            return Poll::Ready(Some(self.answered(count, result)));
+            let (count, outcome) = self.target.read_answer(answer, Codec::read_append_answer)?;
+            return Poll::Ready(Some(self.answered(count, wire::append_result(outcome))));
         }
         ready!(self.deadline.as_mut().poll(cx));
-        Poll::Ready(Some(Err(self.target.timed_out(RPCTypes::AppendEntries, self.timeout))))
+        Poll::Ready(Some(Err(self.target.timed_out(self.timeout))))
     }
 
     /// Returns the next request if there is one now.
@@ -129,28 +120,22 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
     fn send(
         &mut self,
         mut request: AppendEntriesRequest<C>,
-    ) -> Result<ControlFlow<()>, RPCError<C>> {
-        let (mut count, mut bytes) = (0, 0);
-        while let Some(entry) = request.entries.get(count).filter(|_| bytes < REQUEST_BYTES) {
-            if let EntryPayload::Normal(data) = &entry.payload {
-                bytes += data.as_ref().len();
-            }
-            (count, bytes) = (count + 1, bytes + ENTRY_BYTES);
-        }
+    ) -> Result<ControlFlow<()>, Fault<C::NodeId>> {
+        let target = self.target;
+        let encoded = target.link.codec.append(self.message_type, wire::append(&request));
+        let Encoded { message, count, bytes } = encoded.map_err(|it| target.unreachable(it))?;
         if count < request.entries.len() {
             let entries = request.entries.split_off(count);
-            let (vote, leader_commit) = (request.vote, request.leader_commit);
-            let prev_log_id = append::last_log_id(&request);
             self.rest.push_front(AppendEntriesRequest {
-                vote,
-                prev_log_id,
+                vote: request.vote.clone(),
+                prev_log_id: wire::last_log_id(&request),
                 entries,
-                leader_commit,
+                leader_commit: request.leader_commit.clone(),
             });
         }
-        match self.target.send(&self.call, append::request(self.message_type, &request)) {
+        match target.send(&self.call, message) {
             // The queue is full. The next answer shows that it has room again.
-            Err(RPCError::Network(_)) if !self.unanswered.is_empty() => {
+            Err(Fault::Broken(_)) if !self.unanswered.is_empty() => {
                 self.rest.push_front(request);
                 return Ok(ControlFlow::Break(()));
             }
@@ -159,7 +144,7 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
         if self.unanswered.is_empty() {
             self.renew_deadline();
         }
-        let (prev, last) = (request.prev_log_id, append::last_log_id(&request));
+        let (last, prev) = (wire::last_log_id(&request), request.prev_log_id);
         self.unanswered.push_back(Unanswered { prev, last, bytes });
         self.unanswered_bytes += bytes;
         Ok(ControlFlow::Continue(()))
@@ -171,10 +156,11 @@ impl<'a, C: TypeConfig, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin
         let request = position.and_then(|position| self.unanswered.get(position));
         let fits = request.is_some_and(|request| match &result {
             Ok(acked) => *acked == request.last,
-            Err(StreamAppendError::Conflict(log_id)) => Some(*log_id) == request.prev,
+            Err(StreamAppendError::Conflict(log_id)) => Some(log_id) == request.prev.as_ref(),
             Err(StreamAppendError::HigherVote(_)) => true,
         });
-        let position = position.filter(|_| fits).ok_or_else(|| broken("a message was lost"))?;
+        let position =
+            position.filter(|_| fits).ok_or_else(|| self.target.broken("a message was lost"))?;
         let bytes: usize = self.unanswered.drain(..=position).map(|it| it.bytes).sum();
         self.unanswered_bytes -= bytes;
         self.window_bytes = (self.window_bytes + bytes).min(WINDOW_BYTES_MAX);

@@ -59,17 +59,25 @@
 #![warn(missing_docs)]
 
 mod appends;
-mod calls;
 mod client;
-mod fallback;
+mod follower;
 mod host;
 mod memory_log;
+mod network;
 mod server;
 mod types;
 mod wire;
 
 pub use client::Client;
-pub use host::{Host, Network};
+pub use host::Host;
 pub use memory_log::MemoryLog;
+pub use network::Network;
+#[cfg(feature = "tls-no-provider")]
+pub use raftwire::tls;
 pub use raftwire::{ClusterId, GroupId};
-pub use types::{NodeAddress, Payload, SnapshotData, TypeConfig, member_id};
+#[cfg(feature = "serde")]
+pub use raftwire_openraft_core::Serde;
+pub use raftwire_openraft_core::{BoxError, Format, HostConfig, Prost, Raw, member_of};
+pub use types::{
+    LeaderIdParts, NodeAddress, Payload, RaftTypes, SnapshotData, TypeConfig, member_id,
+};

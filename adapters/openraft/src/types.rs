@@ -1,19 +1,81 @@
 //! What the network needs to know of an application's types.
 
 use bytes::Bytes;
-use openraft::impls::leader_id_adv;
+
+use openraft::type_config::alias::{CommittedLeaderIdOf, EntryPayloadOf};
+use openraft::vote::{RaftLeaderId, RaftTerm, leader_id_adv, leader_id_std};
 use openraft::{BasicNode, Entry, EntryPayload, NodeInfo, RaftTypeConfig};
 use raftwire::MemberId;
 use raftwire::transport::SnapshotBody;
+use raftwire_openraft_core::{BoxError, Format, Raw, internal};
 use std::fmt;
 use std::io::{self, Cursor, Read};
 
-pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
-pub(crate) type Vote = openraft::Vote<LeaderId>;
-pub(crate) type LogId = openraft::LogId<LeaderId>;
+type LeaderId = leader_id_adv::LeaderId<u64, u64>;
+type Vote = openraft::Vote<LeaderId>;
 type PayloadOf<C> = EntryPayload<<C as RaftTypeConfig>::D, u64, <C as RaftTypeConfig>::Node>;
 
-/// The types that the network can carry. It is implemented for every `declare_raft_types!` that fits.
+/// The types that a network can carry with a [`Format`]. It is implemented for every `declare_raft_types!` that fits.
+///
+/// Only `Payload` and `Entry` must keep openraft's defaults. Each term must fit into a `u64`.
+pub trait RaftTypes:
+    RaftTypeConfig<
+        Term: TryFrom<u64>,
+        LeaderId: LeaderIdParts,
+        Payload = EntryPayloadOf<Self>,
+        Entry = Entry<CommittedLeaderIdOf<Self>, EntryPayloadOf<Self>>,
+    >
+{
+}
+
+impl<C, D, I, N, L> RaftTypes for C
+where
+    C: RaftTypeConfig<
+            D = D,
+            NodeId = I,
+            Node = N,
+            Term: TryFrom<u64>,
+            LeaderId = L,
+            Payload = EntryPayload<D, I, N>,
+            Entry = Entry<L::Committed, EntryPayload<D, I, N>>,
+        >,
+    D: openraft::AppData,
+    I: openraft::NodeId,
+    N: openraft::Node,
+    L: LeaderIdParts,
+{
+}
+
+/// Takes the leader in a log id apart. It is implemented for both of openraft's types `LeaderId`.
+pub trait LeaderIdParts: RaftLeaderId {
+    /// Returns the term, and the node unless each term has only one leader.
+    fn split(leader: &Self::Committed) -> (Self::Term, Option<&Self::NodeId>);
+
+    /// Returns the leader that has these parts, or `None` if the node is missing.
+    fn join(term: Self::Term, node: Option<Self::NodeId>) -> Option<Self::Committed>;
+}
+
+impl<T: RaftTerm, I: openraft::NodeId> LeaderIdParts for leader_id_adv::LeaderId<T, I> {
+    fn split(leader: &Self) -> (T, Option<&I>) {
+        (leader.term, Some(&leader.node_id))
+    }
+
+    fn join(term: T, node: Option<I>) -> Option<Self> {
+        Some(Self { term, node_id: node? })
+    }
+}
+
+impl<T: RaftTerm, I: openraft::NodeId> LeaderIdParts for leader_id_std::LeaderId<T, I> {
+    fn split(leader: &Self::Committed) -> (T, Option<&I>) {
+        (leader.term, None)
+    }
+
+    fn join(term: T, _: Option<I>) -> Option<Self::Committed> {
+        Some(leader_id_std::CommittedLeaderId::new(term))
+    }
+}
+
+/// The types that a network can carry without a [`Format`]. It is implemented for every `declare_raft_types!` that fits.
 pub trait TypeConfig:
     RaftTypeConfig<
         D: AsRef<Bytes> + From<Bytes>,
@@ -50,11 +112,7 @@ where
 /// The transport has no member 0, so node 0 is member `u64::MAX`. No node may have the id `u64::MAX`.
 #[must_use]
 pub const fn member_id(node: u64) -> MemberId {
-    MemberId(match node {
-        0 => u64::MAX,
-        u64::MAX => 0,
-        _ => node,
-    })
+    internal::member_id(node)
 }
 
 /// The data of an entry. It is `Bytes` with the `Display` that openraft demands, which shows only the length.
@@ -77,6 +135,16 @@ impl AsRef<Bytes> for Payload {
 impl From<Bytes> for Payload {
     fn from(bytes: Bytes) -> Self {
         Self(bytes)
+    }
+}
+
+impl Format<Payload> for Raw {
+    fn encode(payload: &Payload) -> Result<Bytes, BoxError> {
+        Ok(payload.0.clone())
+    }
+
+    fn decode(bytes: Bytes) -> Result<Payload, BoxError> {
+        Ok(Payload(bytes))
     }
 }
 

@@ -1,142 +1,163 @@
-//! openraft's requests and answers as raft messages. `docs/wire.md` has the table.
-//!
-//! The field `to` of a message is the number of its call, and the transport carries it even in a compact frame. A
-//! reader returns `None` for a message that no correct node writes.
+//! Converts between openraft's types and the parts that the messages carry.
 
-pub(crate) mod append;
-mod details;
 #[cfg(test)]
 mod tests;
 
-use crate::types::{LogId, TypeConfig, Vote};
-use details::{Details, Members, decode, encode};
-use openraft::StoredMembership;
+use crate::types::{LeaderIdParts, RaftTypes};
+use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
 use openraft::raft::{
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
+    TransferLeaderResponse,
 };
-use openraft::type_config::alias::SnapshotMetaOf;
-use raftwire::raftpb::{Message, MessageType};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf};
+use openraft::vote::{RaftLeaderId, RaftTerm, RaftVote};
+use openraft::{Entry, EntryPayload, LogId, Membership, RPCTypes, StoredMembership};
+use raftwire_openraft_core::internal::{
+    Append, Content, Fault, Leader, Meta, Outcome, Received, Refusal, Release,
+};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 
-/// The type of all answers.
-pub(crate) const ANSWER: MessageType = MessageType::APP_RESP;
+/// The types `C` in this release.
+#[derive(Debug)]
+pub(crate) struct Alpha<C>(PhantomData<C>);
 
-fn message(message_type: MessageType, details: &Details) -> Message {
-    Message { message_type, context: encode(details), ..Message::default() }
-}
+impl<C: RaftTypes> Release for Alpha<C> {
+    type Id = C::NodeId;
+    type Node = C::Node;
+    type Command = C::D;
+    type Vote = C::Vote;
+    type LogId = LogIdOf<C>;
+    type Membership = Membership<C::NodeId, C::Node>;
+    type Entry = C::Entry;
 
-fn details(vote: Vote, log_id: Option<LogId>) -> Details {
-    Details { vote: Some(vote.into()), log_id: log_id.map(Into::into), ..Details::default() }
-}
-
-fn read_details(message: &Message) -> Option<Details> {
-    decode(message.context.as_ref())
-}
-
-/// Returns the answer to a request that raft has not handled.
-pub(crate) fn failure(error: impl ToString) -> Message {
-    message(ANSWER, &Details { error: Some(error.to_string()), ..Details::default() })
-}
-
-/// Returns the text of a [`failure`], without control characters.
-pub(crate) fn read_failure(answer: &Message) -> Option<String> {
-    answer.context.as_ref()?;
-    Some(read_details(answer)?.error?.chars().filter(|char| !char.is_control()).collect())
-}
-
-/// `message_type` tells a vote from a pre-vote.
-pub(crate) fn vote_request<C: TypeConfig>(
-    message_type: MessageType,
-    request: &VoteRequest<C>,
-) -> Message {
-    let message = message(message_type, &details(request.vote, request.last_log_id));
-    Message { index: request.leadership_transfer.into(), ..message }
-}
-
-pub(crate) fn read_vote_request<C: TypeConfig>(message: &Message) -> Option<VoteRequest<C>> {
-    let details = read_details(message)?;
-    let mut request = VoteRequest::new(details.vote?.into(), details.log_id.map(Into::into));
-    request.leadership_transfer = message.index != 0;
-    Some(request)
-}
-
-pub(crate) fn vote_answer<C: TypeConfig>(response: &VoteResponse<C>) -> Message {
-    let answer = message(ANSWER, &details(response.vote, response.last_log_id));
-    Message { reject: !response.vote_granted, ..answer }
-}
-
-pub(crate) fn read_vote_answer<C: TypeConfig>(answer: &Message) -> Option<VoteResponse<C>> {
-    let details = read_details(answer)?;
-    let vote = Vote::from(details.vote?);
-    Some(VoteResponse::new(vote, details.log_id.map(Into::into), !answer.reject))
-}
-
-pub(crate) fn transfer_request<C: TypeConfig>(request: &TransferLeaderRequest<C>) -> Message {
-    let details = details(*request.from_leader(), request.last_log_id().copied());
-    Message { index: *request.to_node_id(), ..message(MessageType::TRANSFER_LEADER, &details) }
-}
-
-pub(crate) fn read_transfer_request<C: TypeConfig>(
-    message: &Message,
-) -> Option<TransferLeaderRequest<C>> {
-    let Details { vote, log_id, .. } = read_details(message)?;
-    Some(TransferLeaderRequest::new(vote?.into(), message.index, log_id.map(Into::into)))
-}
-
-pub(crate) fn transfer_answer<C: TypeConfig>(response: &TransferLeaderResponse<C>) -> Message {
-    let mut details = Details::default();
-    match *response {
-        Ok(()) => {}
-        Err(TransferLeaderError::VoteChanged { expected, actual }) => {
-            (details.vote, details.other_vote) = (Some(expected.into()), Some(actual.into()));
-        }
-        Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
-            (details.log_id, details.other_log_id) =
-                (expected.map(Into::into), actual.map(Into::into));
-        }
+    fn split_vote(vote: &C::Vote) -> (Leader<'_, C::NodeId>, bool) {
+        let (term, node) = (vote.leader_id().term().as_u64(), vote.leader_id().node_id());
+        (Leader { term, node: Some(Cow::Borrowed(node)) }, vote.is_committed())
     }
-    Message { reject: response.is_err(), ..message(ANSWER, &details) }
+
+    fn vote(term: u64, node: Option<C::NodeId>, is_committed: bool) -> Option<C::Vote> {
+        Some(C::Vote::from_leader_id(C::LeaderId::new(term.try_into().ok()?, node?), is_committed))
+    }
+
+    fn split_log_id(log_id: &LogIdOf<C>) -> (Leader<'_, C::NodeId>, u64) {
+        let (term, node) = C::LeaderId::split(&log_id.leader_id);
+        (Leader { term: term.as_u64(), node: node.map(Cow::Borrowed) }, log_id.index)
+    }
+
+    fn log_id(term: u64, node: Option<C::NodeId>, index: u64) -> Option<LogIdOf<C>> {
+        Some(LogId::new(C::LeaderId::join(term.try_into().ok()?, node)?, index))
+    }
+
+    fn split_entry(entry: &C::Entry) -> (&LogIdOf<C>, Content<&C::D, &Self::Membership>) {
+        let content = match &entry.payload {
+            EntryPayload::Blank => Content::Blank,
+            EntryPayload::Normal(command) => Content::Command(command),
+            EntryPayload::Membership(membership) => Content::Membership(membership),
+        };
+        (&entry.log_id, content)
+    }
+
+    fn entry(log_id: LogIdOf<C>, content: Content<C::D, Self::Membership>) -> C::Entry {
+        let payload = match content {
+            Content::Blank => EntryPayload::Blank,
+            Content::Command(command) => EntryPayload::Normal(command),
+            Content::Membership(membership) => EntryPayload::Membership(membership),
+        };
+        Entry { log_id, payload }
+    }
+
+    fn voters(membership: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
+        membership.get_joint_config()
+    }
+
+    fn nodes(membership: &Self::Membership) -> impl Iterator<Item = (&C::NodeId, &C::Node)> {
+        membership.nodes()
+    }
+
+    fn membership(
+        voters: Vec<BTreeSet<C::NodeId>>,
+        nodes: BTreeMap<C::NodeId, C::Node>,
+    ) -> Option<Self::Membership> {
+        Membership::new(voters, nodes).ok()
+    }
 }
 
-pub(crate) fn read_transfer_answer<C: TypeConfig>(
-    answer: &Message,
-) -> Option<TransferLeaderResponse<C>> {
-    let Details { vote, other_vote, log_id, other_log_id, .. } = read_details(answer)?;
-    Some(match (answer.reject, vote.zip(other_vote)) {
-        (false, _) => Ok(()),
-        (true, Some((expected, actual))) => Err(TransferLeaderError::VoteChanged {
-            expected: expected.into(),
-            actual: actual.into(),
-        }),
-        (true, None) => Err(TransferLeaderError::LogNotFlushed {
-            expected: log_id.map(Into::into),
-            actual: other_log_id.map(Into::into),
-        }),
+/// Returns the log id that a follower has once it has accepted `request`.
+pub(crate) fn last_log_id<C: RaftTypes>(request: &AppendEntriesRequest<C>) -> Option<LogIdOf<C>> {
+    request.entries.last().map(|entry| &entry.log_id).or(request.prev_log_id.as_ref()).cloned()
+}
+
+pub(crate) fn append<C: RaftTypes>(request: &AppendEntriesRequest<C>) -> Append<'_, Alpha<C>> {
+    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
+    Append { vote, prev: prev_log_id.as_ref(), entries, commit: leader_commit.as_ref() }
+}
+
+pub(crate) fn append_request<C: RaftTypes>(append: Received<Alpha<C>>) -> AppendEntriesRequest<C> {
+    let Received { vote, prev, entries, commit } = append;
+    AppendEntriesRequest { vote, prev_log_id: prev, entries, leader_commit: commit }
+}
+
+pub(crate) fn outcome<C: RaftTypes>(result: StreamAppendResult<C>) -> Outcome<Alpha<C>> {
+    match result {
+        Ok(last) => Outcome::Accepted(last),
+        Err(StreamAppendError::Conflict(log_id)) => Outcome::Conflict(log_id),
+        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote),
+    }
+}
+
+pub(crate) fn append_result<C: RaftTypes>(outcome: Outcome<Alpha<C>>) -> StreamAppendResult<C> {
+    match outcome {
+        Outcome::Accepted(last) => Ok(last),
+        Outcome::Conflict(log_id) => Err(StreamAppendError::Conflict(log_id)),
+        Outcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
+    }
+}
+
+pub(crate) fn refusal<C: RaftTypes>(
+    response: TransferLeaderResponse<C>,
+) -> Option<Refusal<Alpha<C>>> {
+    Some(match response.err()? {
+        TransferLeaderError::VoteChanged { expected, actual } => Refusal::Vote(expected, actual),
+        TransferLeaderError::LogNotFlushed { expected, actual } => Refusal::Log(expected, actual),
     })
 }
 
-pub(crate) fn snapshot_request<C: TypeConfig>(vote: Vote, meta: &SnapshotMetaOf<C>) -> Message {
-    let details = Details {
-        other_log_id: meta.last_membership.log_id().map(Into::into),
-        members: Some(Members::of(meta.last_membership.membership())),
-        ..details(vote, meta.last_log_id)
-    };
-    Message { snapshot: Some(Box::default()), ..message(MessageType::SNAP, &details) }
+pub(crate) fn transfer_response<C: RaftTypes>(
+    refusal: Option<Refusal<Alpha<C>>>,
+) -> TransferLeaderResponse<C> {
+    Err(match refusal {
+        None => return Ok(()),
+        Some(Refusal::Vote(expected, actual)) => {
+            TransferLeaderError::VoteChanged { expected, actual }
+        }
+        Some(Refusal::Log(expected, actual)) => {
+            TransferLeaderError::LogNotFlushed { expected, actual }
+        }
+    })
 }
 
-pub(crate) fn read_snapshot_request<C: TypeConfig>(
-    message: &Message,
-) -> Option<(Vote, SnapshotMetaOf<C>)> {
-    let Details { vote, log_id, other_log_id, members, .. } = read_details(message)?;
-    let membership = members?.into_membership()?;
-    let last_membership = StoredMembership::new(other_log_id.map(Into::into), membership);
-    let meta = openraft::SnapshotMeta { last_log_id: log_id.map(Into::into), last_membership };
-    Some((vote?.into(), meta))
+pub(crate) fn meta<C: RaftTypes>(meta: SnapshotMetaOf<C>) -> Meta<Alpha<C>> {
+    Meta {
+        last: meta.last_log_id,
+        membership_id: meta.last_membership.log_id().clone(),
+        membership: meta.last_membership.membership().clone(),
+        id: String::new(),
+    }
 }
 
-pub(crate) fn snapshot_answer(vote: Vote) -> Message {
-    message(ANSWER, &details(vote, None))
+pub(crate) fn snapshot_meta<C: RaftTypes>(meta: Meta<Alpha<C>>) -> SnapshotMetaOf<C> {
+    let last_membership = StoredMembership::new(meta.membership_id, meta.membership);
+    openraft::SnapshotMeta { last_log_id: meta.last, last_membership }
 }
 
-pub(crate) fn read_snapshot_answer(answer: &Message) -> Option<Vote> {
-    Some(read_details(answer)?.vote?.into())
+pub(crate) fn rpc_error<C: RaftTypes>(action: RPCTypes, fault: Fault<C::NodeId>) -> RPCError<C> {
+    match fault {
+        Fault::Unreachable(text) => RPCError::Unreachable(Unreachable::from_string(text)),
+        Fault::Broken(text) => RPCError::Network(NetworkError::from_string(text)),
+        Fault::Timeout { local, target, timeout } => {
+            RPCError::Timeout(Timeout { action, id: local, target, timeout })
+        }
+    }
 }

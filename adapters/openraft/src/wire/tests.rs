@@ -1,17 +1,31 @@
 use super::*;
-use crate::Payload;
-use crate::types::LeaderId;
+use crate::{Payload, Raw};
 use bytes::{Buf, Bytes};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
-use openraft::{Entry, EntryPayload, Membership, NodeInfo};
+use openraft::NodeInfo;
+use openraft::impls::leader_id_adv::LeaderId;
 use proptest::prelude::*;
-use raftwire::GroupId;
 use raftwire::buf::WriteQueue;
 use raftwire::codec::{CodecConfig, FrameKind, groups};
-use raftwire::raftpb::{Dialect, Wire};
-use std::collections::BTreeMap;
+use raftwire::raftpb::{Dialect, Message, MessageType, Wire};
+use raftwire::{GroupId, MemberId};
+use raftwire_openraft_core::internal::{Ballot, Codec, Coder};
 
 openraft::declare_raft_types!(Types: D = Payload, R = (), Node = NodeInfo);
+
+type LogId = LogIdOf<Types>;
+type Vote = openraft::Vote<LeaderId<u64, u64>>;
+
+fn codec() -> Codec<Alpha<Types>> {
+    Codec { commands: Coder::of::<Raw>(), ids: Coder::of::<Raw>(), nodes: crate::host::nodes() }
+}
+
+fn write(request: &AppendEntriesRequest<Types>) -> Message {
+    codec().append(MessageType::APP, append(request)).unwrap().message
+}
+
+fn read(message: Message) -> Option<AppendEntriesRequest<Types>> {
+    codec().read_append(MemberId(2), message).ok().map(append_request)
+}
 
 fn id(term: u64, node_id: u64, index: u64) -> LogId {
     LogId::new(LeaderId { term, node_id }, index)
@@ -55,10 +69,9 @@ fn an_append_in_steady_state_allocates_only_the_list_of_openraft() {
             .iter_mut()
             .for_each(|it| it.payload = EntryPayload::Normal(Payload("put".into())));
         let pass = || {
-            let read =
-                append::read_request::<Types>(append::request(MessageType::APP, &request)).unwrap();
-            let answer = append::answer::<Types>(1, &Ok(append::last_log_id(&read)));
-            assert!(append::read_answer::<Types>(&answer).is_some());
+            let last = last_log_id(&read(write(&request)).unwrap());
+            let answer = codec().append_answer(1, &Outcome::Accepted(last));
+            assert!(codec().read_append_answer(&answer).is_ok());
         };
         // Other tests may take a list from the shared pool.
         let allocations = (0..20).map(|_| allocation_counter::measure(pass).count_total);
@@ -68,8 +81,7 @@ fn an_append_in_steady_state_allocates_only_the_list_of_openraft() {
 
 #[test]
 fn an_append_in_steady_state_takes_the_compact_frame() {
-    let mut message =
-        append::request(MessageType::APP, &append_of(&[(2, 2); 2], Some(id(2, 2, 0))));
+    let mut message = write(&append_of(&[(2, 2); 2], Some(id(2, 2, 0))));
     message.to.0 = 5;
     let mut queue = WriteQueue::new();
     let kind =
@@ -79,7 +91,7 @@ fn an_append_in_steady_state_takes_the_compact_frame() {
 
 #[test]
 fn refuses_appends_at_which_openraft_would_panic() {
-    let message = append::request(MessageType::APP, &append_of(&[(2, 2); 4], None));
+    let message = write(&append_of(&[(2, 2); 4], None));
     let changes: [fn(&mut Message); 5] = [
         |it| it.entries[1].index += 1,
         |it| it.entries[1].term = 1,
@@ -90,48 +102,47 @@ fn refuses_appends_at_which_openraft_would_panic() {
     for (number, change) in changes.into_iter().enumerate() {
         let mut changed = message.clone();
         change(&mut changed);
-        assert!(append::read_request::<Types>(changed).is_none(), "change {number}");
+        assert!(read(changed).is_none(), "change {number}");
     }
 }
 
 #[test]
 fn all_other_calls_and_answers_arrive_unchanged() {
-    let (vote, other) = (Vote::new(0, 0), Vote::new_committed(4, 1));
+    let (codec, vote, other) = (codec(), Vote::new(0, 0), Vote::new_committed(4, 1));
     for log_id in [None, Some(id(0, 0, 0)), Some(id(3, 2, 9))] {
-        let mut request = VoteRequest::<Types>::new(vote, log_id);
-        request.leadership_transfer = log_id.is_some();
-        let message = carried(&vote_request(MessageType::VOTE, &request));
-        assert_eq!(read_vote_request(&message), Some(request));
-        let response = VoteResponse::<Types>::new(other, log_id, log_id.is_some());
-        assert_eq!(read_vote_answer(&carried(&vote_answer(&response))), Some(response));
+        let ballot = |vote| Ballot { vote, last: log_id, flag: log_id.is_some() };
+        let parts = |it: Ballot<Alpha<Types>>| (it.vote, it.last, it.flag);
+        let message = carried(&codec.vote_request(MessageType::VOTE, ballot(vote)).unwrap());
+        let read = codec.read_vote_request(crate::member_id(0), &message).unwrap();
+        assert_eq!(parts(read), parts(ballot(vote)));
+        let read = codec.read_vote_answer(&carried(&codec.vote_answer(ballot(other)))).unwrap();
+        assert_eq!(parts(read), parts(ballot(other)));
 
-        let request = TransferLeaderRequest::<Types>::new(other, 3, log_id);
-        assert_eq!(read_transfer_request(&carried(&transfer_request(&request))), Some(request));
+        let message = carried(&codec.transfer_request(&other, log_id.as_ref(), &3).unwrap());
+        let (from, to) = codec.read_transfer_request(&message).unwrap();
+        assert_eq!((from.vote, from.last, to), (other, log_id, 3));
         for response in [
             Ok(()),
             Err(TransferLeaderError::<Types>::VoteChanged { expected: vote, actual: other }),
             Err(TransferLeaderError::LogNotFlushed { expected: log_id, actual: None }),
         ] {
-            assert_eq!(read_transfer_answer(&carried(&transfer_answer(&response))), Some(response));
+            let answer = carried(&codec.transfer_answer(refusal(response.clone()).as_ref()));
+            assert_eq!(transfer_response(codec.read_transfer_answer(&answer).unwrap()), response);
         }
 
         let last_membership = StoredMembership::new(log_id, joint());
-        let meta = openraft::SnapshotMeta { last_log_id: log_id, last_membership };
-        let message = carried(&snapshot_request::<Types>(other, &meta));
-        assert_eq!(read_snapshot_request::<Types>(&message), Some((other, meta)));
+        let sent = openraft::SnapshotMeta { last_log_id: log_id, last_membership };
+        let message = carried(&codec.snapshot_request(&other, meta(sent.clone())).unwrap());
+        let (leader, read) = codec.read_snapshot_request(MemberId(1), &message).unwrap();
+        assert_eq!((leader, snapshot_meta(read)), (other, sent));
 
         let conflict = StreamAppendError::Conflict(id(0, 0, 0));
-        let results: [StreamAppendResult<Types>; 3] =
-            [Ok(log_id), Err(conflict), Err(StreamAppendError::HigherVote(other))];
-        for result in results {
-            let answer = carried(&append::answer(7, &result));
-            assert_eq!(
-                (read_failure(&answer), append::read_answer(&answer)),
-                (None, Some((7, result)))
-            );
+        for result in [Ok(log_id), Err(conflict), Err(StreamAppendError::HigherVote(other))] {
+            let answer = carried(&codec.append_answer(7, &outcome(result.clone())));
+            let (count, read) = codec.read_append_answer(&answer).unwrap();
+            assert_eq!((count, append_result(read)), (7, result));
         }
     }
-    assert_eq!(read_failure(&carried(&failure("no\nraft"))).unwrap(), "noraft");
 }
 
 proptest! {
@@ -142,8 +153,8 @@ proptest! {
     ) {
         leaders.sort_unstable();
         let sent = append_of(&leaders, commit.map(|(term, node, index)| id(term, node, index)));
-        let message = carried(&append::request(MessageType::APP, &sent));
-        let read = append::read_request::<Types>(message).unwrap();
+        let message = carried(&write(&sent));
+        let read = read(message).unwrap();
         prop_assert_eq!(
             (read.vote, read.prev_log_id, read.entries, read.leader_commit),
             (sent.vote, sent.prev_log_id, sent.entries, sent.leader_commit)

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 /// How many requests of a call may be unanswered.
-pub(crate) const REQUESTS_MAX: usize = 256;
+pub const REQUESTS_MAX: usize = 256;
 
 /// The open calls of a group.
 #[derive(Debug)]
-pub(crate) struct Calls(Mutex<State>);
+pub struct Calls(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -31,11 +31,11 @@ struct Waiting {
 
 /// An open call. Dropping it ends the call.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub struct Call {
     calls: Arc<Calls>,
-    pub(crate) number: u64,
+    pub number: u64,
     /// Ends if a message to the peer is lost.
-    pub(crate) answers: mpsc::Receiver<Message>,
+    pub answers: mpsc::Receiver<Message>,
 }
 
 impl Calls {
@@ -48,7 +48,7 @@ impl Calls {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn open(self: &Arc<Self>, peer: MemberId, is_snapshot: bool) -> Call {
+    pub fn open(self: &Arc<Self>, peer: MemberId, is_snapshot: bool) -> Call {
         let (sender, answers) = mpsc::channel(REQUESTS_MAX);
         let mut state = self.state();
         state.last_number += 1;
@@ -58,7 +58,7 @@ impl Calls {
     }
 
     /// Passes an answer to its call, if that is still open.
-    pub(crate) fn answer(&self, from: MemberId, answer: Message) {
+    pub fn answer(&self, from: MemberId, answer: Message) {
         if let Some(waiting) = self.state().open.get(&answer.to.0).filter(|it| it.peer == from) {
             // Only a faulty peer sends more answers than there are requests.
             let _ = waiting.answers.try_send(answer);

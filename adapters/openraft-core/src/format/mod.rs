@@ -1,0 +1,128 @@
+//! How an application's types become bytes.
+
+#[cfg(feature = "serde")]
+mod tagged;
+
+use bytes::Bytes;
+use std::fmt;
+
+/// Any error.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A way to turn values of type `T` into bytes and back.
+///
+/// [`Raw`], [`Prost`] and `Serde` are ready-made. For another format, implement this trait on a type without fields.
+/// All nodes of a group must use the same format.
+#[diagnostic::on_unimplemented(
+    message = "the format `{Self}` cannot encode `{T}`",
+    note = "`Serde` needs Serialize and Deserialize, and `Prost` needs Message and Default",
+    note = "`network_with` encodes ids as `Raw`. For other ids, use `network_with_nodes`"
+)]
+pub trait Format<T> {
+    /// Returns the bytes of `value`.
+    ///
+    /// # Errors
+    ///
+    /// The call that carries the value fails with the error's text.
+    fn encode(value: &T) -> Result<Bytes, BoxError>;
+
+    /// Returns the value in `bytes`, which come from the network.
+    ///
+    /// The bytes of a command are a slice of a block of 256 KiB. A value that keeps them keeps that block alive.
+    ///
+    /// # Errors
+    ///
+    /// The sender gets the error's text.
+    fn decode(bytes: Bytes) -> Result<T, BoxError>;
+}
+
+/// The functions of a format for one type.
+#[doc(hidden)]
+pub struct Coder<T> {
+    pub encode: fn(&T) -> Result<Bytes, BoxError>,
+    pub decode: fn(Bytes) -> Result<T, BoxError>,
+}
+
+impl<T> Coder<T> {
+    #[must_use]
+    pub const fn of<F: Format<T>>() -> Self {
+        Self { encode: F::encode, decode: F::decode }
+    }
+}
+
+impl<T> Clone for Coder<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Coder<T> {}
+
+impl<T> fmt::Debug for Coder<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(std::any::type_name::<T>())
+    }
+}
+
+/// The format of `Bytes`, `Vec<u8>`, `String`, integers and `()`: their own bytes. It never copies `Bytes`.
+#[derive(Clone, Copy, Debug)]
+pub struct Raw;
+
+macro_rules! raw {
+    ($($type:ty),*: |$value:ident| $encode:expr, |$bytes:ident| $decode:expr) => {$(
+        impl Format<$type> for Raw {
+            fn encode($value: &$type) -> Result<Bytes, BoxError> {
+                Ok($encode)
+            }
+
+            fn decode($bytes: Bytes) -> Result<$type, BoxError> {
+                Ok($decode)
+            }
+        }
+    )*};
+}
+
+raw!(Bytes: |value| value.clone(), |bytes| bytes);
+raw!(Vec<u8>: |value| value.clone().into(), |bytes| bytes.to_vec());
+raw!(String: |value| value.clone().into(), |bytes| str::from_utf8(&bytes)?.to_owned());
+raw!((): |_value| Bytes::new(), |bytes| bytes.is_empty().then_some(()).ok_or("expected no bytes")?);
+// Decimal digits are the same for all sizes of integers.
+raw!(
+    u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize:
+    |value| value.to_string().into(), |bytes| str::from_utf8(&bytes)?.parse()?
+);
+
+/// The format of every message of prost 0.14: protobuf.
+#[derive(Clone, Copy, Debug)]
+pub struct Prost;
+
+impl<T: prost::Message + Default> Format<T> for Prost {
+    fn encode(value: &T) -> Result<Bytes, BoxError> {
+        Ok(value.encode_to_vec().into())
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, BoxError> {
+        // From a slice, fields of type `Bytes` are copied. So no value keeps a block alive.
+        Ok(T::decode(&bytes[..])?)
+    }
+}
+
+/// The format of every type with serde's `Serialize` and `Deserialize`. It needs the feature `serde`.
+///
+/// The format is binary, and has the names of fields and variants as JSON does. So all of serde's attributes work, and so does
+/// `serde_json::Value`. Unlike JSON, it keeps `Some(None)`, NaN and keys of any type, so that all nodes apply the same
+/// command. A `Vec<u8>` grows by less than 1 %. A value may be nested 256 levels deep.
+#[cfg(feature = "serde")]
+#[derive(Clone, Copy, Debug)]
+pub struct Serde;
+
+#[cfg(feature = "serde")]
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Serde {
+    fn encode(value: &T) -> Result<Bytes, BoxError> {
+        Ok(tagged::write(value)?.into())
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, BoxError> {
+        Ok(tagged::read(&bytes)?)
+    }
+}

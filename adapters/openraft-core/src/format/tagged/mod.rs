@@ -1,0 +1,49 @@
+//! The bytes of the format `Serde`. Each value begins with a tag.
+//!
+//! The leader applies its own command, and the followers apply a decoded one. So a format must lose nothing. The crates for
+//! JSON, MessagePack and CBOR read `Some(None)` as `None`, and those without names cannot read an untagged enum.
+//!
+//! Structs and enums have the shapes that they have in JSON. Numbers and lengths are varints.
+
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub(super) use read::read;
+use serde::de::value::Error;
+pub(super) use write::write;
+
+/// Limits the stack of the reader. `serde_json` reads up to 128 levels, and a command may wrap such a value.
+const DEPTH_MAX: usize = 256;
+
+const UNIT: u8 = 0;
+const NONE: u8 = 1;
+/// Precedes only the three tags up to here. Any other value stands for its `Some`.
+const SOME: u8 = 2;
+const FALSE: u8 = 3;
+const TRUE: u8 = 4;
+const POSITIVE: u8 = 5;
+/// The number with all bits inverted follows.
+const NEGATIVE: u8 = 6;
+const F32: u8 = 7;
+const F64: u8 = 8;
+const STRING: u8 = 9;
+const BYTES: u8 = 10;
+/// A count from 1 to 255 follows, and as many values of type `u8`. serde passes a `Vec<u8>` as single values.
+const RUN: u8 = 11;
+/// The expected length or 0 follows, then the values, then `END`.
+const LIST: u8 = 12;
+/// Keys and values follow in turn, then `END`.
+const MAP: u8 = 13;
+const END: u8 = 14;
+
+/// Counts one more level.
+fn descend(depth: &mut usize) -> Result<(), Error> {
+    *depth += 1;
+    if *depth > DEPTH_MAX {
+        let text = format!("the value is nested deeper than the limit of {DEPTH_MAX} levels");
+        return Err(serde::de::Error::custom(text));
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! Reads a value from untrusted bytes.
+
+use super::*;
+use serde::de::value::{MapAccessDeserializer, StrDeserializer};
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _};
+use serde::de::{MapAccess, SeqAccess, Visitor};
+
+type Result<T> = std::result::Result<T, Error>;
+
+const TRUNCATED: &str = "the bytes end within a value";
+
+pub(in crate::format) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    let attempt = |skips_some| {
+        let mut reader = Reader { bytes, run: 0, depth: 0, skips_some };
+        let value = T::deserialize(&mut reader)?;
+        reader
+            .bytes
+            .is_empty()
+            .then_some(value)
+            .ok_or_else(|| Error::custom("bytes follow the value"))
+    };
+    attempt(false).or_else(|error| attempt(true).map_err(|_| error))
+}
+
+struct Reader<'a> {
+    bytes: &'a [u8],
+    /// How many bytes of a run are left.
+    run: u8,
+    depth: usize,
+    /// Reads `Some(None)` as JSON does. A type that is made for JSON may add the outer `Some` itself, with `deserialize_with`.
+    skips_some: bool,
+}
+
+impl<'a> Reader<'a> {
+    #[inline]
+    fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
+        let (head, rest) =
+            self.bytes.split_first_chunk().ok_or_else(|| Error::custom(TRUNCATED))?;
+        self.bytes = rest;
+        Ok(*head)
+    }
+
+    /// Takes the next tag if it is `tag`.
+    #[inline]
+    fn skip(&mut self, tag: u8) -> bool {
+        let rest = self.bytes.strip_prefix(&[tag]).filter(|_| self.run == 0);
+        rest.inspect(|rest| self.bytes = rest).is_some()
+    }
+
+    fn number(&mut self) -> Result<u128> {
+        let mut number = 0;
+        for shift in (0..u128::BITS).step_by(7) {
+            let [byte] = self.take()?;
+            number |= u128::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(number);
+            }
+        }
+        Err(Error::custom("a number has more than 128 bits"))
+    }
+
+    fn slice(&mut self) -> Result<&'a [u8]> {
+        let parts =
+            usize::try_from(self.number()?).ok().and_then(|len| self.bytes.split_at_checked(len));
+        let (slice, rest) = parts.ok_or_else(|| Error::custom(TRUNCATED))?;
+        self.bytes = rest;
+        Ok(slice)
+    }
+
+    fn string(&mut self) -> Result<&'a str> {
+        str::from_utf8(self.slice()?).map_err(Error::custom)
+    }
+
+    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        descend(&mut self.depth)?;
+        let value = read(self);
+        self.depth -= 1;
+        value
+    }
+
+    /// Lets `read` take the items of a list or a map, and checks that it has taken all.
+    fn items<T>(&mut self, len: u128, read: impl FnOnce(Items<'_, 'a>) -> Result<T>) -> Result<T> {
+        // A type may reserve memory for the expected length, and each item has at least one byte.
+        let len = usize::try_from(len).unwrap_or(0).min(self.bytes.len());
+        let value = self.nested(|reader| read(Items { reader, len }))?;
+        self.skip(END).then_some(value).ok_or_else(|| Error::custom("a list or a map is too long"))
+    }
+}
+
+impl<'a> Deserializer<'a> for &mut Reader<'a> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        if self.run > 0 {
+            return self.deserialize_u8(visitor);
+        }
+        match self.take::<1>()?[0] {
+            UNIT => visitor.visit_unit(),
+            NONE => visitor.visit_none(),
+            SOME => self.nested(|reader| visitor.visit_some(reader)),
+            FALSE => visitor.visit_bool(false),
+            TRUE => visitor.visit_bool(true),
+            POSITIVE => {
+                let number = self.number()?;
+                match u64::try_from(number) {
+                    Ok(number) => visitor.visit_u64(number),
+                    Err(_) => visitor.visit_u128(number),
+                }
+            }
+            NEGATIVE => {
+                let number = !i128::try_from(self.number()?).map_err(Error::custom)?;
+                match i64::try_from(number) {
+                    Ok(number) => visitor.visit_i64(number),
+                    Err(_) => visitor.visit_i128(number),
+                }
+            }
+            F32 => visitor.visit_f32(f32::from_le_bytes(self.take()?)),
+            F64 => visitor.visit_f64(f64::from_le_bytes(self.take()?)),
+            STRING => visitor.visit_borrowed_str(self.string()?),
+            BYTES => visitor.visit_borrowed_bytes(self.slice()?),
+            RUN => {
+                let [count, first] = self.take()?;
+                self.run = count.checked_sub(1).ok_or_else(|| Error::custom("a run is empty"))?;
+                visitor.visit_u8(first)
+            }
+            LIST => {
+                let len = self.number()?;
+                self.items(len, |items| visitor.visit_seq(items))
+            }
+            MAP => self.items(0, |items| visitor.visit_map(items)),
+            tag => Err(Error::custom(format_args!("no value begins with the byte {tag}"))),
+        }
+    }
+
+    #[inline]
+    fn deserialize_u8<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        let Some(left) = self.run.checked_sub(1) else { return self.deserialize_any(visitor) };
+        self.run = left;
+        visitor.visit_u8(self.take::<1>()?[0])
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        while self.skips_some && self.skip(SOME) {}
+        if self.skip(NONE) || self.skip(UNIT) {
+            return visitor.visit_none();
+        }
+        self.skip(SOME);
+        self.nested(|reader| visitor.visit_some(reader))
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(self, _: &str, visitor: V) -> Result<V::Value> {
+        self.nested(|reader| visitor.visit_newtype_struct(reader))
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value> {
+        if self.skip(STRING) {
+            visitor.visit_enum(StrDeserializer::new(self.string()?))
+        } else if self.skip(MAP) {
+            self.items(0, |items| visitor.visit_enum(MapAccessDeserializer::new(items)))
+        } else {
+            self.deserialize_any(visitor)
+        }
+    }
+
+    serde::forward_to_deserialize_any! {
+        <V: Visitor<'a>>
+        bool i8 i16 i32 i64 i128 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
+        tuple_struct map struct identifier ignored_any
+    }
+}
+
+struct Items<'r, 'a> {
+    reader: &'r mut Reader<'a>,
+    len: usize,
+}
+
+impl<'a> SeqAccess<'a> for Items<'_, 'a> {
+    type Error = Error;
+
+    #[inline]
+    fn next_element_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if self.reader.run == 0 && self.reader.bytes.first() == Some(&END) {
+            return Ok(None);
+        }
+        seed.deserialize(&mut *self.reader).map(Some)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.len)
+    }
+}
+
+impl<'a> MapAccess<'a> for Items<'_, 'a> {
+    type Error = Error;
+
+    fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        self.next_element_seed(seed)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value> {
+        seed.deserialize(&mut *self.reader)
+    }
+}

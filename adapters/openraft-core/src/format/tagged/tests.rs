@@ -1,0 +1,132 @@
+use super::*;
+use bytes::Bytes;
+use proptest::prelude::*;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::net::IpAddr;
+
+fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
+    let bytes = write(&value).unwrap();
+    assert_eq!(read::<T>(&bytes).unwrap(), value);
+    for cut in 0..bytes.len() {
+        assert!(read::<T>(&bytes[..cut]).is_err(), "{value:?} cut at {cut}");
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Tree {
+    Leaf,
+    Wrapped(Box<Self>),
+    Pair(u8, u8),
+    Named { unit: Unit, ip: IpAddr },
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Unit;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Tree(Tree),
+    Text(String),
+    Blob(Vec<u8>),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "op")]
+enum Command {
+    Clear,
+    Put {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ttl: Option<u32>,
+        old: Option<Option<u8>>,
+        data: Bytes,
+        #[serde(flatten)]
+        rest: BTreeMap<String, Untagged>,
+    },
+}
+
+#[test]
+fn all_shapes_of_serde_arrive_unchanged() {
+    let named = Tree::Named { unit: Unit, ip: [10, 0, 0, 1].into() };
+    for tree in [Tree::Leaf, Tree::Wrapped(Box::new(Tree::Leaf)), Tree::Pair(END, 1), named] {
+        check(tree.clone());
+        let rest = [
+            ("text".into(), Untagged::Text("ä".into())),
+            ("blob".into(), Untagged::Blob(b"abc".into())),
+            ("tree".into(), Untagged::Tree(tree)),
+        ];
+        check(Command::Put { ttl: None, old: Some(None), data: "x".into(), rest: rest.into() });
+    }
+    check(Command::Clear);
+    check((Some(()), Some(Some(None::<u8>)), Some(Value::Null), [Some(0u8), None, Some(NONE)]));
+    check((u128::MAX, i128::MIN, i128::MAX, i64::MIN, -1i8, f32::INFINITY, 0.1f64, 'ä', true));
+    check(BTreeMap::from([((1u8, 2u64), 3u8), ((4, 5), 6)]));
+    check(json!({"a": [1, -2, 3.5, null, {"b": "c"}], "d": u64::MAX}));
+}
+
+#[test]
+fn reads_a_type_that_adds_its_outer_some() {
+    fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u8>>, D::Error> {
+        Option::deserialize(reader).map(Some)
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Patch {
+        #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+        field: Option<Option<u8>>,
+    }
+    [None, Some(None), Some(Some(1))].into_iter().for_each(|field| check(Patch { field }));
+}
+
+#[test]
+fn a_vector_of_bytes_grows_by_less_than_a_hundredth() {
+    let vector: Vec<u8> = (0..=255).cycle().take(100_000).collect();
+    let bytes = write(&vector).unwrap();
+    assert!(bytes.len() < 101_000, "{}", bytes.len());
+    assert!(read::<Vec<u8>>(&bytes).unwrap() == vector);
+}
+
+#[test]
+fn the_writer_and_the_reader_have_the_same_limit_for_depth() {
+    let tree = |depth| (0..depth).fold(Tree::Leaf, |tree, _| Tree::Wrapped(Box::new(tree)));
+    let deepest = write(&tree(DEPTH_MAX)).unwrap();
+    assert!(read::<Tree>(&deepest).unwrap() == tree(DEPTH_MAX));
+    assert!(write(&tree(DEPTH_MAX + 1)).unwrap_err().to_string().contains("limit of 256 levels"));
+
+    #[derive(Debug, Deserialize)]
+    struct Endless(#[expect(dead_code, reason = "only read")] Option<Box<Self>>);
+    let errors = [
+        read::<Tree>(&b"\x0d\x09\x07Wrapped".repeat(100_000)).unwrap_err(),
+        read::<Value>(&[LIST, 1].repeat(100_000)).unwrap_err(),
+        read::<IgnoredAny>(&[SOME; 100_000]).unwrap_err(),
+        read::<Endless>(&[TRUE]).unwrap_err(),
+    ];
+    for error in errors {
+        assert!(error.to_string().contains("limit of 256 levels"), "{error}");
+    }
+}
+
+#[test]
+fn refuses_a_length_beyond_the_end() {
+    for tag in [STRING, BYTES, LIST] {
+        let bytes = [&[tag][..], &[0xff; 8], &[0x7f]].concat();
+        assert_eq!(read::<Bytes>(&bytes).unwrap_err().to_string(), "the bytes end within a value");
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_value_arrives_unchanged(value: Vec<(u8, Option<Option<u8>>, i128, String, Vec<u8>)>) {
+        prop_assert_eq!(read(&write(&value).unwrap()), Ok(value));
+    }
+
+    #[test]
+    fn any_bytes_are_an_error_or_a_value_that_can_be_sent(bytes in prop::collection::vec(0..16u8, 0..12)) {
+        if let Ok(value) = read::<Value>(&bytes) {
+            check(value);
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Writes a value.
+
+use super::*;
+use serde::ser::{self, Serialize, Serializer};
+
+type Result<T = ()> = std::result::Result<T, Error>;
+
+pub(in crate::format) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
+    let mut writer = Writer { bytes: Vec::with_capacity(128), run: None, depth: 0 };
+    value.serialize(&mut writer)?;
+    Ok(writer.bytes)
+}
+
+struct Writer {
+    bytes: Vec<u8>,
+    /// The position of the count, while the bytes end with a run.
+    run: Option<usize>,
+    depth: usize,
+}
+
+impl Writer {
+    fn put(&mut self, tag: u8, rest: &[u8]) -> Result {
+        self.run = None;
+        self.bytes.push(tag);
+        self.bytes.extend_from_slice(rest);
+        Ok(())
+    }
+
+    fn number(&mut self, tag: u8, mut number: u128) -> Result {
+        self.put(tag, &[])?;
+        while number >= 0x80 {
+            self.bytes.push(number.to_le_bytes()[0] | 0x80);
+            number >>= 7;
+        }
+        self.bytes.push(number.to_le_bytes()[0]);
+        Ok(())
+    }
+
+    fn slice(&mut self, tag: u8, bytes: &[u8]) -> Result {
+        self.number(tag, bytes.len() as u128)?;
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Begins a map with one key.
+    fn variant(&mut self, name: &str) -> Result<&mut Self> {
+        self.serialize_map(None)?.serialize_str(name)?;
+        Ok(self)
+    }
+
+    /// Ends lists and maps.
+    fn close(&mut self, levels: usize) -> Result {
+        self.depth -= levels;
+        (0..levels).try_for_each(|_| self.put(END, &[]))
+    }
+
+    /// Writes a value that has no tag of its own, but takes a level of the reader's stack.
+    fn wrapped(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
+        descend(&mut self.depth)?;
+        value.serialize(&mut *self)?;
+        self.depth -= 1;
+        Ok(())
+    }
+}
+
+macro_rules! widen {
+    ($($method:ident($type:ty) => $wider:ident,)*) => {$(
+        fn $method(self, value: $type) -> Result {
+            self.$wider(value.into())
+        }
+    )*};
+}
+
+impl Serializer for &mut Writer {
+    type Ok = ();
+    type Error = Error;
+    type SerializeSeq = Self;
+    type SerializeTuple = Self;
+    type SerializeTupleStruct = Self;
+    type SerializeTupleVariant = Self;
+    type SerializeMap = Self;
+    type SerializeStruct = Self;
+    type SerializeStructVariant = Self;
+
+    widen! {
+        serialize_u16(u16) => serialize_u128,
+        serialize_u32(u32) => serialize_u128,
+        serialize_u64(u64) => serialize_u128,
+        serialize_i8(i8) => serialize_i128,
+        serialize_i16(i16) => serialize_i128,
+        serialize_i32(i32) => serialize_i128,
+        serialize_i64(i64) => serialize_i128,
+    }
+
+    #[inline]
+    fn serialize_u8(self, value: u8) -> Result {
+        match self.run.and_then(|at| self.bytes.get_mut(at)).filter(|count| **count < u8::MAX) {
+            Some(count) => *count += 1,
+            None => {
+                self.put(RUN, &[1])?;
+                self.run = Some(self.bytes.len() - 1);
+            }
+        }
+        self.bytes.push(value);
+        Ok(())
+    }
+
+    fn serialize_u128(self, value: u128) -> Result {
+        self.number(POSITIVE, value)
+    }
+
+    fn serialize_i128(self, value: i128) -> Result {
+        let (tag, value) = if value < 0 { (NEGATIVE, !value) } else { (POSITIVE, value) };
+        self.number(tag, value.cast_unsigned())
+    }
+
+    fn serialize_bool(self, value: bool) -> Result {
+        self.put(if value { TRUE } else { FALSE }, &[])
+    }
+
+    fn serialize_f32(self, value: f32) -> Result {
+        self.put(F32, &value.to_le_bytes())
+    }
+
+    fn serialize_f64(self, value: f64) -> Result {
+        self.put(F64, &value.to_le_bytes())
+    }
+
+    fn serialize_char(self, value: char) -> Result {
+        self.serialize_str(value.encode_utf8(&mut [0; 4]))
+    }
+
+    fn serialize_str(self, value: &str) -> Result {
+        self.slice(STRING, value.as_bytes())
+    }
+
+    fn serialize_bytes(self, value: &[u8]) -> Result {
+        self.slice(BYTES, value)
+    }
+
+    fn serialize_none(self) -> Result {
+        self.put(NONE, &[])
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        // The value must begin with a tag.
+        self.run = None;
+        let start = self.bytes.len();
+        self.wrapped(value)?;
+        if self.bytes.get(start).is_some_and(|tag| *tag <= SOME) {
+            self.bytes.insert(start, SOME);
+        }
+        Ok(())
+    }
+
+    fn serialize_unit(self) -> Result {
+        self.put(UNIT, &[])
+    }
+
+    fn serialize_unit_struct(self, _: &str) -> Result {
+        self.serialize_unit()
+    }
+
+    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Result {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Result {
+        self.wrapped(value)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &str,
+        _: u32,
+        variant: &str,
+        value: &T,
+    ) -> Result {
+        value.serialize(self.variant(variant)?)?;
+        self.close(1)
+    }
+
+    fn serialize_seq(self, len: Option<usize>) -> Result<Self> {
+        descend(&mut self.depth)?;
+        self.number(LIST, len.unwrap_or(0) as u128)?;
+        Ok(self)
+    }
+
+    fn serialize_tuple(self, len: usize) -> Result<Self> {
+        self.serialize_seq(Some(len))
+    }
+
+    fn serialize_tuple_struct(self, _: &str, len: usize) -> Result<Self> {
+        self.serialize_tuple(len)
+    }
+
+    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, len: usize) -> Result<Self> {
+        self.variant(variant)?.serialize_tuple(len)
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Self> {
+        descend(&mut self.depth)?;
+        self.put(MAP, &[])?;
+        Ok(self)
+    }
+
+    fn serialize_struct(self, _: &str, _: usize) -> Result<Self> {
+        self.serialize_map(None)
+    }
+
+    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Self> {
+        self.variant(variant)?.serialize_map(None)
+    }
+}
+
+/// Implements a trait for the items of a list or a map, whose end closes so many levels.
+macro_rules! items {
+    ($($trait:ident { $($method:ident($($key:ident)?)),* } $levels:literal;)*) => {$(
+        impl ser::$trait for &mut Writer {
+            type Ok = ();
+            type Error = Error;
+
+            $(
+                #[inline]
+                fn $method<T: Serialize + ?Sized>(&mut self, $($key: &str,)? value: &T) -> Result {
+                    $(self.serialize_str($key)?;)?
+                    value.serialize(&mut **self)
+                }
+            )*
+
+            fn end(self) -> Result {
+                self.close($levels)
+            }
+        }
+    )*};
+}
+
+items! {
+    SerializeSeq { serialize_element() } 1;
+    SerializeTuple { serialize_element() } 1;
+    SerializeTupleStruct { serialize_field() } 1;
+    SerializeTupleVariant { serialize_field() } 2;
+    SerializeMap { serialize_key(), serialize_value() } 1;
+    SerializeStruct { serialize_field(key) } 1;
+    SerializeStructVariant { serialize_field(key) } 2;
+}

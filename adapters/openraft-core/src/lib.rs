@@ -1,0 +1,46 @@
+//! What the networks for all releases of openraft share. It depends on no release.
+//!
+//! Applications use `raftwire-openraft` or `raftwire-openraft-09`, which export the items below again.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+#[doc(hidden)]
+mod calls;
+mod config;
+mod directory;
+mod fallback;
+mod format;
+#[doc(hidden)]
+mod host;
+mod id;
+#[doc(hidden)]
+mod link;
+#[doc(hidden)]
+mod release;
+#[doc(hidden)]
+mod snapshots;
+#[doc(hidden)]
+mod target;
+#[doc(hidden)]
+mod wire;
+
+pub use config::HostConfig;
+#[cfg(feature = "serde")]
+pub use format::Serde;
+pub use format::{BoxError, Format, Prost, Raw};
+pub use id::member_of;
+
+/// Only the adapters use these items. They may change with any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::calls::{Call, Calls, REQUESTS_MAX};
+    pub use crate::format::Coder;
+    pub use crate::host::Host;
+    pub use crate::id::{NodeId, member_id};
+    pub use crate::link::{Caller, Link};
+    pub use crate::release::{Content, Leader, Release};
+    pub use crate::target::{Fault, Target};
+    pub use crate::wire::append::{Append, ENTRIES_MAX, Encoded, Outcome, REQUEST_BYTES, Received};
+    pub use crate::wire::{ANSWER, Ballot, Codec, Meta, Nodes, Refusal, failure, not_valid};
+}

@@ -1,0 +1,150 @@
+//! What all parts of one group on one host share.
+
+use crate::calls::Calls;
+use crate::host::Host;
+use crate::release::Release;
+use crate::wire::append::Received;
+use crate::wire::{self, Codec};
+use raftwire::raftpb::Message;
+use raftwire::transport::{Event, MessageHandler};
+use raftwire::{GroupId, MemberId};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use tokio::sync::{Notify, Semaphore};
+
+/// How many votes, heartbeats and streams of a group may wait for its raft. Further ones get an error.
+const TASKS_MAX: usize = 256;
+
+/// The call that a request belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    pub peer: MemberId,
+    pub number: MemberId,
+}
+
+pub struct Link<R: Release> {
+    pub host: Host,
+    pub group: GroupId,
+    pub calls: Arc<Calls>,
+    pub codec: Codec<R>,
+    tasks: Arc<Semaphore>,
+    pub(crate) is_served: AtomicBool,
+    /// How many entries any leader has called committed.
+    committed: AtomicU64,
+    /// The last leader that raft has accepted.
+    leader: AtomicU64,
+    new_leader: Notify,
+}
+
+impl<R: Release> Link<R> {
+    /// Replaces an earlier network of the group. Requests get an error until [`serve`](Self::serve).
+    pub fn new(host: &Host, group: GroupId, codec: Codec<R>) -> Arc<Self> {
+        let link = Arc::new(Self {
+            host: host.clone(),
+            group,
+            calls: Arc::new(Calls::new()),
+            codec,
+            tasks: Arc::new(Semaphore::new(TASKS_MAX)),
+            is_served: AtomicBool::new(false),
+            committed: AtomicU64::new(0),
+            leader: AtomicU64::new(0),
+            new_leader: Notify::new(),
+        });
+        host.router.insert(group, Arc::new(Idle(link.clone())));
+        link
+    }
+
+    /// From now on only [`learn`](Self::learn) changes the address of a node.
+    pub fn serve(&self, server: impl MessageHandler<Message>) {
+        self.is_served.store(true, Relaxed);
+        self.host.router.insert(self.group, Arc::new(server));
+    }
+
+    /// Reads an append or a heartbeat, or returns the answer that refuses it.
+    pub fn read_append(
+        &self,
+        peer: MemberId,
+        message: Message,
+    ) -> Result<Received<R>, Box<Message>> {
+        let committed = message.commit;
+        let append = self.codec.read_append(peer, message);
+        let append = append.map_err(|error| Box::new(wire::failure(wire::not_valid(error))))?;
+        self.committed.fetch_max(committed, Relaxed);
+        Ok(append)
+    }
+
+    /// Runs a task that answers `caller`, or answers that there are too many.
+    pub fn spawn(&self, caller: Caller, task: impl Future<Output = ()> + Send + 'static) {
+        let Ok(permit) = self.tasks.clone().try_acquire_owned() else {
+            let text = format_args!("{TASKS_MAX} requests wait for the node, which is the limit");
+            return self.answer(caller, wire::failure(text.to_string()));
+        };
+        self.host.runtime.spawn(async move {
+            task.await;
+            drop(permit);
+        });
+    }
+
+    /// If the answer cannot be sent, the caller runs into its timeout.
+    pub fn answer(&self, Caller { peer, number }: Caller, mut answer: Message) {
+        answer.to = number;
+        let _ = self.host.transport.send_in(self.group, peer, &answer);
+    }
+
+    /// Opens the streams with a leader that raft has accepted. Until then, each message is an HTTP request.
+    pub fn follow(&self, leader: MemberId) {
+        let _ = self.host.transport.adopt_remote(leader);
+        if self.leader.swap(leader.0, Relaxed) != leader.0 {
+            self.new_leader.notify_one();
+        }
+    }
+
+    /// Waits until [`follow`](Self::follow) gets another leader. The address in that leader's requests may be old.
+    pub async fn new_leader(&self) {
+        self.new_leader.notified().await;
+    }
+
+    /// Returns how many entries the log needs before its membership is current. A shorter log may have old addresses.
+    pub fn committed(&self) -> u64 {
+        self.committed.load(Relaxed)
+    }
+
+    /// Takes the addresses of a current membership.
+    pub fn learn(&self, membership: &R::Membership) {
+        for (id, node) in R::nodes(membership) {
+            // A call to the node reports the error.
+            let _ =
+                self.host.directory.learn(Some(self.group), id, &self.codec.address(node), true);
+        }
+    }
+
+    pub fn event(&self, event: &Event<'_>) {
+        if let Event::Lost { peer, .. } = event {
+            self.calls.fail(*peer);
+        }
+    }
+}
+
+impl<R: Release> fmt::Debug for Link<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Link").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+/// The handler of a group that has no raft yet.
+struct Idle<R: Release>(Arc<Link<R>>);
+
+impl<R: Release> MessageHandler<Message> for Idle<R> {
+    fn message(&self, peer: MemberId, message: Message) {
+        if message.message_type == wire::ANSWER {
+            return self.0.calls.answer(peer, message);
+        }
+        let failure = wire::failure("the node has not called Network::serve yet");
+        self.0.answer(Caller { peer, number: message.to }, failure);
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        self.0.event(event);
+    }
+}

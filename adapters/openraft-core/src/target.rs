@@ -1,0 +1,135 @@
+//! The node that a client of openraft calls.
+
+use crate::calls::Call;
+use crate::format::BoxError;
+use crate::id::{from_number, member, member_id};
+use crate::link::Link;
+use crate::release::Release;
+use crate::wire::{self, Codec};
+use raftwire::MemberId;
+use raftwire::raftpb::Message;
+use raftwire::transport::{QueueLimits, SendError};
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Why a call has failed. Each text names the node.
+#[derive(Debug)]
+pub enum Fault<I> {
+    /// openraft waits before it tries again.
+    Unreachable(String),
+    /// openraft may try again at once.
+    Broken(String),
+    Timeout {
+        local: I,
+        target: I,
+        timeout: Duration,
+    },
+}
+
+pub struct Target<R: Release> {
+    pub link: Arc<Link<R>>,
+    pub node: R::Id,
+    pub member: MemberId,
+    /// Whether the transport has accepted the node as a peer. A wrong address may be mended while a client lives.
+    is_peer: AtomicBool,
+}
+
+impl<R: Release> Target<R> {
+    pub fn new(link: Arc<Link<R>>, id: R::Id, node: &R::Node) -> Self {
+        // openraft may pass the node of an earlier membership.
+        let is_newer = !link.is_served.load(Relaxed);
+        let _ =
+            link.host.directory.learn(Some(link.group), &id, &link.codec.address(node), is_newer);
+        let is_peer = link.host.directory.dial(&id).is_ok().into();
+        Self { link, member: member(&id), node: id, is_peer }
+    }
+
+    pub fn open(&self) -> Call {
+        self.link.calls.open(self.member, false)
+    }
+
+    /// Returns [`Fault::Broken`] only if the queue is full.
+    pub fn send(&self, call: &Call, mut request: Message) -> Result<(), Fault<R::Id>> {
+        self.check()?;
+        request.to = MemberId(call.number);
+        let sent = self.link.host.transport.send_in(self.link.group, self.member, &request);
+        sent.map_err(|error| match error {
+            SendError::QueueFull => {
+                let QueueLimits { messages_max, bytes_max, .. } = self.link.host.queue;
+                self.broken(format_args!(
+                    "{error}: it holds {messages_max} messages or {bytes_max} bytes"
+                ))
+            }
+            _ => self.lost(&error.to_string()),
+        })
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Fault<R::Id>> {
+        if !self.is_peer.load(Relaxed) {
+            self.link.host.directory.dial(&self.node).map_err(|fault| self.unreachable(fault))?;
+            self.is_peer.store(true, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Returns what `read` finds in an answer. There is no answer if a request was lost.
+    pub fn read_answer<T>(
+        &self,
+        answer: Option<Message>,
+        read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
+    ) -> Result<T, Fault<R::Id>> {
+        let answer = answer.ok_or_else(|| self.lost("messages to the node were lost"))?;
+        match wire::read_failure(&answer) {
+            Some(failure) => Err(self.unreachable(failure)),
+            None => read(&self.link.codec, &answer)
+                .map_err(|error| self.broken(format_args!("the answer is not valid: {error}"))),
+        }
+    }
+
+    /// Sends a request that has one answer, and returns what `read` finds in it.
+    pub async fn call<T>(
+        &self,
+        request: Result<Message, BoxError>,
+        within: Duration,
+        read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
+    ) -> Result<T, Fault<R::Id>> {
+        let mut call = self.open();
+        self.send(&call, request.map_err(|error| self.unreachable(error))?)?;
+        let answer = timeout(within, call.answers.recv()).await;
+        self.read_answer(answer.map_err(|_| self.timed_out(within))?, read)
+    }
+
+    fn lost(&self, what: &str) -> Fault<R::Id> {
+        let host = &self.link.host;
+        let fault = host.directory.fault(self.member);
+        self.unreachable(fault.unwrap_or_else(|| host.fallback.explain(self.member, what)))
+    }
+
+    pub fn unreachable(&self, reason: impl Display) -> Fault<R::Id> {
+        Fault::Unreachable(format!("node {}: {reason}", self.node))
+    }
+
+    pub fn broken(&self, reason: impl Display) -> Fault<R::Id> {
+        Fault::Broken(format!("node {}: {reason}", self.node))
+    }
+
+    pub fn timed_out(&self, timeout: Duration) -> Fault<R::Id> {
+        // openraft's error needs the id of this node, which a hash does not tell.
+        match from_number(member_id(self.link.host.id.0).0) {
+            Some(local) => Fault::Timeout { local, target: self.node.clone(), timeout },
+            None => self.broken(format_args!("no answer within {timeout:?}")),
+        }
+    }
+}
+
+impl<R: Release> fmt::Debug for Target<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client")
+            .field("group", &self.link.group)
+            .field("node", &self.node)
+            .finish_non_exhaustive()
+    }
+}

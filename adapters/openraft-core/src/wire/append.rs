@@ -1,0 +1,245 @@
+//! Appends, heartbeats, and their answers.
+//!
+//! openraft counts entries from 0, and raft messages from 1. So an index in a message is one higher, and 0 means none.
+//!
+//! In steady state all log ids of an append are those of its leader. Then the message has no context, and takes the
+//! compact frame. Ids that are no numbers always need a context.
+
+use super::details::{Details, decode, encode};
+use super::parts::{OTHER_TYPES, check_leader, check_sender, term};
+use super::{ANSWER, Codec, failure, read_details};
+use crate::format::BoxError;
+use crate::id::{from_number, to_number};
+use crate::release::{Content, Release};
+use raftwire::MemberId;
+use raftwire::raftpb::{Entry, EntryType, Message, MessageType, RaftMessage};
+
+/// A request is divided after this many bytes, so that the follower answers within the timeout.
+pub const REQUEST_BYTES: usize = 1 << 20;
+
+/// How many bytes are counted for an entry in addition to its payload.
+const ENTRY_BYTES: usize = 32;
+
+/// No request has more entries.
+pub const ENTRIES_MAX: usize = REQUEST_BYTES / ENTRY_BYTES;
+
+/// An append or a heartbeat to send.
+#[derive(Debug)]
+pub struct Append<'a, R: Release> {
+    pub vote: &'a R::Vote,
+    pub prev: Option<&'a R::LogId>,
+    pub entries: &'a [R::Entry],
+    pub commit: Option<&'a R::LogId>,
+}
+
+/// The message for the first `count` entries of an [`Append`].
+#[derive(Debug)]
+pub struct Encoded {
+    pub message: Message,
+    pub count: usize,
+    pub bytes: usize,
+}
+
+/// An append or a heartbeat that has arrived.
+#[derive(Debug)]
+pub struct Received<R: Release> {
+    pub vote: R::Vote,
+    pub prev: Option<R::LogId>,
+    pub entries: Vec<R::Entry>,
+    pub commit: Option<R::LogId>,
+}
+
+/// What a follower did with an append.
+#[derive(Debug)]
+pub enum Outcome<R: Release> {
+    /// Its log now matches up to this id.
+    Accepted(Option<R::LogId>),
+    Conflict(R::LogId),
+    HigherVote(R::Vote),
+}
+
+fn next_index<R: Release>(log_id: Option<&R::LogId>) -> u64 {
+    log_id.map_or(0, |log_id| R::split_log_id(log_id).1.saturating_add(1))
+}
+
+/// Returns the log id for the fields of a message.
+fn read_fields<R: Release>(
+    term: u64,
+    node: &Option<R::Id>,
+    index: u64,
+) -> Result<Option<R::LogId>, BoxError> {
+    let Some(index) = index.checked_sub(1) else { return Ok(None) };
+    Ok(Some(R::log_id(term, node.clone(), index).ok_or(OTHER_TYPES)?))
+}
+
+impl<R: Release> Codec<R> {
+    /// Encodes entries until they have [`REQUEST_BYTES`]. `message_type` tells an append from a heartbeat.
+    pub fn append(
+        &self,
+        message_type: MessageType,
+        Append { vote, prev, entries, commit }: Append<'_, R>,
+    ) -> Result<Encoded, BoxError> {
+        // A dropped message returns its list to this pool.
+        let room = entries.len().min(ENTRIES_MAX);
+        let mut list = if room == 0 { Vec::new() } else { Message::vec_pool().take(room) };
+        let mut bytes = 0;
+        for entry in entries {
+            let entry = self.entry(entry)?;
+            bytes += ENTRY_BYTES + entry.data.as_ref().map_or(0, |data| data.len());
+            list.push(entry);
+            if bytes >= REQUEST_BYTES {
+                break;
+            }
+        }
+        let count = list.len();
+        let entry_ids = entries.iter().take(count).map(|entry| R::split_entry(entry).0);
+        let (leader, is_committed) = R::split_vote(vote);
+        let number = leader.node.as_deref().and_then(to_number);
+        let is_of_leader = |log_id| {
+            let other = R::split_log_id(log_id).0;
+            other.term == leader.term && (other.node.is_none() || other.node == leader.node)
+        };
+        let is_plain = is_committed
+            && number.is_some()
+            && prev.into_iter().chain(commit).chain(entry_ids.clone()).all(is_of_leader);
+        let mut context = None;
+        if !is_plain {
+            let mut details =
+                Details { other_log_id: self.log_id(commit)?, ..self.details(vote, prev)? };
+            let mut before = leader.node.clone();
+            for log_id in entry_ids {
+                let node = R::split_log_id(log_id).0.node;
+                if number.is_some() {
+                    details.entry_nodes.push(node.as_deref().and_then(to_number).unwrap_or(0));
+                } else if node.is_some() && node != before {
+                    details.entry_leaders.extend(self.log_id(Some(log_id))?);
+                    before = node;
+                }
+            }
+            context = encode(&details);
+        }
+        let message = Message {
+            message_type,
+            from: MemberId(number.unwrap_or(0)),
+            term: term(&leader)?,
+            log_term: prev.map_or(Ok(0), |prev| term(&R::split_log_id(prev).0))?,
+            index: next_index::<R>(prev),
+            entries: list.into(),
+            commit: next_index::<R>(commit),
+            context,
+            ..Message::default()
+        };
+        Ok(Encoded { message, count, bytes })
+    }
+
+    fn entry(&self, entry: &R::Entry) -> Result<Entry, BoxError> {
+        let (log_id, content) = R::split_entry(entry);
+        let (leader, index) = R::split_log_id(log_id);
+        let (entry_type, data) = match content {
+            Content::Blank => (EntryType::NORMAL, None),
+            Content::Command(command) => {
+                let data = (self.commands.encode)(command);
+                let data = data.map_err(|error| format!("cannot encode entry {index}: {error}"))?;
+                (EntryType::NORMAL, Some(data))
+            }
+            Content::Membership(it) => (EntryType::CONF_CHANGE_V2, encode(&self.members(it)?)),
+        };
+        Ok(Entry { entry_type, term: term(&leader)?, index: index.saturating_add(1), data })
+    }
+
+    pub fn read_append(
+        &self,
+        peer: MemberId,
+        mut message: Message,
+    ) -> Result<Received<R>, BoxError> {
+        let count = message.entries.len();
+        if count > ENTRIES_MAX {
+            return Err(format!("it has {count} entries, and the limit is {ENTRIES_MAX}").into());
+        }
+        let (vote, prev, commit, numbers, leaders);
+        if message.context.is_some() {
+            let details = read_details(&message)?;
+            vote = self.read_vote(details.vote)?;
+            prev = self.read_log_id(details.log_id)?;
+            commit = self.read_log_id(details.other_log_id)?;
+            (numbers, leaders) = (details.entry_nodes, details.entry_leaders);
+        } else {
+            let node = Some(from_number(message.from.0).ok_or(OTHER_TYPES)?);
+            prev = read_fields::<R>(message.term, &node, message.index)?;
+            commit = read_fields::<R>(message.term, &node, message.commit)?;
+            vote = R::vote(message.term, node, true).ok_or(OTHER_TYPES)?;
+            (numbers, leaders) = (Vec::new(), Vec::new());
+        }
+        check_sender::<R>(&vote, peer)?;
+        let (mut numbers, mut leaders) = (numbers.into_iter(), leaders.into_iter().peekable());
+        let mut node = R::split_vote(&vote).0.node.map(|node| node.into_owned());
+        let mut entries: Vec<R::Entry> = Vec::with_capacity(count);
+        for entry in message.entries.drain(..) {
+            let index = entry.index.checked_sub(1).ok_or("an entry has no index")?;
+            if let Some(number) = numbers.next() {
+                node = from_number(number);
+            } else if let Some(first) = leaders.next_if(|first| first.index == index) {
+                node = self.read_id(first.node, first.name)?;
+            }
+            let log_id = R::log_id(entry.term, node.clone(), index).ok_or(OTHER_TYPES)?;
+            // openraft trusts that entries follow one another, and panics otherwise.
+            let last = entries.last().map(|last| R::split_entry(last).0).or(prev.as_ref());
+            if index != next_index::<R>(last) || last > Some(&log_id) {
+                return Err(format!("entry {index} does not follow the one before").into());
+            }
+            let content = self.read_content(entry);
+            let content = content.map_err(|it| format!("cannot decode entry {index}: {it}"))?;
+            entries.push(R::entry(log_id, content));
+        }
+        let last = entries.last().map(|last| R::split_entry(last).0).or(prev.as_ref());
+        check_leader::<R>(&vote, last)?;
+        Ok(Received { vote, prev, entries, commit })
+    }
+
+    fn read_content(&self, entry: Entry) -> Result<Content<R::Command, R::Membership>, BoxError> {
+        Ok(match (entry.entry_type, entry.data) {
+            (EntryType::NORMAL, None) => Content::Blank,
+            (EntryType::NORMAL, Some(data)) => Content::Command((self.commands.decode)(data)?),
+            (EntryType::CONF_CHANGE_V2, data) => {
+                Content::Membership(self.read_members(decode(data.as_ref())?)?)
+            }
+            _ => return Err("its type is unknown".into()),
+        })
+    }
+
+    /// Returns the answer to the next `count` requests of a call. `outcome` is that of the last one.
+    pub fn append_answer(&self, count: u64, outcome: &Outcome<R>) -> Message {
+        let answer = Message { message_type: ANSWER, commit: count, ..Message::default() };
+        let of_log_id =
+            |id| self.log_id(Some(id)).map(|log_id| Details { log_id, ..Details::default() });
+        let (reject, details) = match outcome {
+            Outcome::Accepted(None) => return answer,
+            Outcome::Accepted(Some(log_id)) => {
+                let (leader, index) = R::split_log_id(log_id);
+                let number = leader.node.as_deref().map_or(Some(0), to_number);
+                if let Some((log_term, number)) = leader.term.zip(number) {
+                    let (from, index) = (MemberId(number), index.saturating_add(1));
+                    return Message { from, log_term, index, ..answer };
+                }
+                (false, of_log_id(log_id))
+            }
+            Outcome::HigherVote(vote) => (true, self.details(vote, None)),
+            Outcome::Conflict(log_id) => (true, of_log_id(log_id)),
+        };
+        details.map_or_else(failure, |it| Message { reject, context: encode(&it), ..answer })
+    }
+
+    pub fn read_append_answer(&self, answer: &Message) -> Result<(u64, Outcome<R>), BoxError> {
+        if !answer.reject && answer.context.is_none() {
+            let last = read_fields::<R>(answer.log_term, &from_number(answer.from.0), answer.index);
+            return Ok((answer.commit, Outcome::Accepted(last?)));
+        }
+        let Details { vote, log_id, .. } = read_details(answer)?;
+        let outcome = match (answer.reject, self.read_log_id(log_id)?) {
+            (false, log_id) => Outcome::Accepted(log_id),
+            (true, Some(log_id)) if vote.is_none() => Outcome::Conflict(log_id),
+            (true, _) => Outcome::HigherVote(self.read_vote(vote)?),
+        };
+        Ok((answer.commit, outcome))
+    }
+}

@@ -1,0 +1,102 @@
+//! The network of one group.
+
+use crate::client::Client;
+use crate::server::Server;
+use crate::types::{RaftTypes, SnapshotData};
+use crate::wire::Alpha;
+use openraft::async_runtime::WatchReceiver;
+use openraft::storage::RaftStateMachine;
+use openraft::{LogIndexOptionExt, Raft, RaftNetworkFactory};
+use raftwire::GroupId;
+use raftwire::raftpb::MessageType;
+use raftwire_openraft_core::internal::{Link, Target};
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+/// The network of one raft group. `D` is the `SnapshotData` of its state machine.
+pub struct Network<C, D> {
+    link: Arc<dyn Linked<C>>,
+    group: GroupId,
+    data: PhantomData<fn() -> D>,
+}
+
+/// Holds a link in a struct that has no bounds.
+trait Linked<C>: Send + Sync {
+    fn get(self: Arc<Self>) -> Arc<Link<Alpha<C>>>
+    where
+        C: RaftTypes;
+}
+
+impl<C: RaftTypes> Linked<C> for Link<Alpha<C>> {
+    fn get(self: Arc<Self>) -> Arc<Self> {
+        self
+    }
+}
+
+impl<C: RaftTypes, D> Network<C, D> {
+    pub(crate) fn new(link: Arc<Link<Alpha<C>>>) -> Self {
+        Self { group: link.group, link, data: PhantomData }
+    }
+
+    fn link(&self) -> Arc<Link<Alpha<C>>> {
+        self.link.clone().get()
+    }
+}
+
+impl<C: RaftTypes, D: SnapshotData> Network<C, D> {
+    /// Passes the requests of other nodes to `raft`. Until this call they get an error.
+    ///
+    /// From now on the host also follows the addresses in the membership of `raft`.
+    pub fn serve<S: RaftStateMachine<C, SnapshotData = D>>(&self, raft: &Raft<C, S>) {
+        let link = self.link();
+        link.serve(Server::new(link.clone(), raft.clone()));
+        link.host.runtime.spawn(follow_addresses(link.clone(), raft));
+    }
+}
+
+/// Passes each current membership to the host, until the raft stops.
+fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
+    link: Arc<Link<Alpha<C>>>,
+    raft: &Raft<C, S>,
+) -> impl Future<Output = Option<()>> + use<C, S> {
+    let (mut metrics, mut server) = (raft.metrics(), raft.server_metrics());
+    async move {
+        loop {
+            let committed = link.committed();
+            while metrics.borrow_watched().last_log_index.next_index() < committed {
+                metrics.changed().await.ok()?;
+            }
+            let membership = server.borrow_watched().membership_config.clone();
+            link.learn(membership.membership());
+            tokio::select! {
+                changed = server.changed() => changed.ok()?,
+                () = link.new_leader() => {}
+            }
+        }
+    }
+}
+
+impl<C: RaftTypes, D: SnapshotData> RaftNetworkFactory<C> for Network<C, D> {
+    type Network = Client<C, D>;
+
+    async fn new_client(&mut self, target: C::NodeId, node: &C::Node) -> Client<C, D> {
+        Client::new(Target::new(self.link(), target, node), MessageType::APP)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: C::NodeId, node: &C::Node) -> Client<C, D> {
+        Client::new(Target::new(self.link(), target, node), MessageType::HEARTBEAT)
+    }
+}
+
+impl<C, D> Clone for Network<C, D> {
+    fn clone(&self) -> Self {
+        Self { link: self.link.clone(), group: self.group, data: PhantomData }
+    }
+}
+
+impl<C, D> fmt::Debug for Network<C, D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Network").field("group", &self.group).finish_non_exhaustive()
+    }
+}
