@@ -7,6 +7,7 @@ use std::io::{self, IoSlice};
 use std::net::TcpListener;
 use std::ops::Range;
 use std::pin::pin;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -55,9 +56,13 @@ pub(super) fn get<const N: usize>(head: &mut &[u8]) -> Outcome<[u64; N]> {
 }
 
 /// Returns what stands for a received payload.
+///
+/// It counts its references, as a value of `bare raft` does. Static bytes would make raft itself faster.
 pub(super) fn payload(bytes: u64) -> Outcome<Bytes> {
-    static VALUE: [u8; VALUE_BYTES_MAX as usize] = [VALUE_BYTE; _];
-    Ok(Bytes::from_static(VALUE.get(..usize::try_from(bytes)?).ok_or("a payload is too long")?))
+    static VALUE: LazyLock<Bytes> =
+        LazyLock::new(|| vec![VALUE_BYTE; VALUE_BYTES_MAX as usize].into());
+    let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes <= VALUE.len());
+    Ok(VALUE.slice(..bytes.ok_or("a payload is too long")?))
 }
 
 /// Opens a connection, and returns its answers. The requests are sent while the answers are polled.
