@@ -12,8 +12,7 @@ use crate::transport::context::TaskContext;
 use crate::transport::peers::Membership;
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Bytes, BytesMut};
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -37,7 +36,7 @@ pub(crate) async fn serve_calls<M>(
         bytes_max,
         inbox: Inbox::new(bytes_max),
         outbox: Outbox::default(),
-        running: HashMap::default(),
+        running: BTreeMap::new(),
         tasks: JoinSet::new(),
     };
     poll_fn(|cx| callee.turn(&mut duplex, cx).err().map_or(Poll::Pending, Poll::Ready)).await
@@ -52,8 +51,8 @@ struct Callee<'a, M> {
     bytes_max: usize,
     inbox: Inbox<OwnedSemaphorePermit>,
     outbox: Outbox<Option<Unwritten>>,
-    /// The calls that have a task. Dropping the sender cancels one.
-    running: HashMap<u64, Option<oneshot::Sender<()>>>,
+    /// The calls that have a task. Dropping the sender cancels one, so the order must repeat in a simulation.
+    running: BTreeMap<u64, Option<oneshot::Sender<()>>>,
     tasks: JoinSet<(u64, Answer)>,
 }
 

@@ -4,7 +4,7 @@ use super::CallErrorKind;
 use super::frame::Status;
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,11 +31,11 @@ type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send 
 pub(super) type Handler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
 
 /// The handlers of a transport. `None` once it has stopped.
-pub(crate) struct Handlers(RwLock<Option<HashMap<Box<str>, Handler>>>);
+pub(crate) struct Handlers(RwLock<Option<BTreeMap<Box<str>, Handler>>>);
 
 impl Default for Handlers {
     fn default() -> Self {
-        Self(RwLock::new(Some(HashMap::new())))
+        Self(RwLock::new(Some(BTreeMap::new())))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::support::line::Line;
 use super::support::*;
+use super::tcp::pair_over_tcp;
 use raftwire::GroupId;
 use raftwire::transport::{CallError, CallErrorKind, ConnectionError};
 use std::future::pending;
@@ -376,4 +377,54 @@ async fn strangers_do_not_evict_the_calls_of_a_peer() {
     let _strangers = [(); 9].map(|()| two.connect());
     settle().await;
     assert_eq!(hold.counts(), (1, 1));
+}
+
+/// Calls end at any point of their way, while other threads write and read their frames.
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_handler_runs_at_most_once_and_never_after_an_error_that_denies_it() {
+    const CALLS: usize = 1600;
+    let (members, _) = pair_over_tcp(|config| {
+        config.timeouts.read = Duration::from_secs(600);
+        config.timeouts.write = Duration::from_secs(600);
+        config.timeouts.head = Duration::from_secs(600);
+    })
+    .await;
+    let runs = Arc::new([const { AtomicUsize::new(0) }; CALLS]);
+    let counters = runs.clone();
+    members[1].transport.answer_calls("count", move |call| {
+        counters[call.group.0 as usize].fetch_add(1, SeqCst);
+        async { Ok(call.request) }
+    });
+    let callers = (0..16).map(|first| {
+        let (transport, bytes) = (members[0].transport.clone(), body(1_100_000));
+        tokio::spawn(async move {
+            let (mut random, mut allowed) = (fastrand::Rng::with_seed(first as u64), Vec::new());
+            for number in (first..CALLS).step_by(16) {
+                let len =
+                    [bytes.len(), 100_000, 20_000].get(random.usize(..30)).map_or(99, |len| *len);
+                let request = bytes.slice(..len);
+                let within = [ms(0), ms(1), ms(5), Duration::MAX][random.usize(..4)];
+                let group = GroupId(number as u64);
+                let call = transport.call_in(group, MemberId(2), "count", request.clone(), within);
+                allowed.push(match call.await {
+                    Ok(answer) => {
+                        assert!(answer == request);
+                        (number, 1..=1)
+                    }
+                    Err(error) => {
+                        assert!(matches!(error.kind, CallErrorKind::Timeout(_)), "{error}");
+                        (number, 0..=usize::from(error.may_have_run))
+                    }
+                });
+            }
+            allowed
+        })
+    });
+    let mut allowed = Vec::new();
+    for caller in callers.collect::<Vec<_>>() {
+        allowed.extend(caller.await.unwrap());
+    }
+    for (number, allowed) in allowed {
+        assert!(allowed.contains(&runs[number].load(SeqCst)), "{number}");
+    }
 }
