@@ -371,7 +371,9 @@ impl<M: TransportMessage> Transport<M> {
         }
     }
 
-    /// Changes the addresses of a peer. Open streams stay open.
+    /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
+    ///
+    /// Posted messages, snapshots, calls and new streams go to the new addresses at once.
     ///
     /// # Errors
     ///
@@ -381,7 +383,10 @@ impl<M: TransportMessage> Transport<M> {
         Ok(())
     }
 
-    /// Adds a peer, or changes its addresses if they differ.
+    /// Adds a peer, or moves it if its addresses differ.
+    ///
+    /// Unlike [`update_peer`](Self::update_peer), this also ends the streams with the old address. If a process
+    /// still runs there and [announces](TransportConfig::urls) that address, it gets no new stream.
     ///
     /// # Errors
     ///
@@ -389,7 +394,10 @@ impl<M: TransportMessage> Transport<M> {
     pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         match self.peers.find(peer) {
             Some(known) if known.urls().all() == UrlPicker::new(urls).all() => Ok(()),
-            Some(_) => self.update_peer(peer, urls),
+            Some(known) => {
+                known.move_to(urls);
+                Ok(())
+            }
             None => self.add_peer(peer, urls),
         }
     }
@@ -462,7 +470,7 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Writes all queued messages, and ends all streams and tasks.
     ///
-    /// From now on [`send`](Self::send) refuses messages, and all calls fail. Messages that cannot be written within the
+    /// From now on [`send`](Self::send) refuses messages, and calls to and from peers fail. Messages that cannot be written within the
     /// [stop timeout](super::Timeouts::stop) are lost. The handler receives an event for them before this
     /// returns. If several callers stop the transport, all of them wait until it has stopped.
     ///

@@ -1,6 +1,7 @@
 //! Counts the messages that did not reach a peer, by class and reason.
 
 use super::{MessageClass, SendError};
+use crate::MemberId;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Why a message was dropped.
@@ -47,8 +48,15 @@ pub(crate) struct Drops([[AtomicU64; DropReason::ALL.len()]; MessageClass::ALL.l
 impl Drops {
     /// Counts a message that `send` refused.
     #[cold]
-    pub(crate) fn refused(&self, class: MessageClass, error: SendError) {
-        self.add(class, DropReason::of(error), 1);
+    #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
+    pub(crate) fn refused(&self, peer: MemberId, class: MessageClass, error: SendError) {
+        let reason = DropReason::of(error);
+        let count = self.0[class as usize][reason as usize].fetch_add(1, Ordering::Relaxed) + 1;
+        // raft-rs sends such a message again without end, and only learns that the peer is unreachable.
+        #[cfg(feature = "tracing")]
+        if reason == DropReason::Refused && count.is_power_of_two() {
+            tracing::warn!(%peer, %class, %error, count, "cannot send a message");
+        }
     }
 
     pub(crate) fn add(&self, class: MessageClass, reason: DropReason, messages: u64) {
@@ -72,7 +80,7 @@ mod tests {
     #[test]
     fn counts_by_class_and_reason() {
         let drops = Drops::default();
-        drops.refused(MessageClass::Append, SendError::QueueFull);
+        drops.refused(MemberId(2), MessageClass::Append, SendError::QueueFull);
         drops.add(MessageClass::Proposal, DropReason::Lost, 3);
         drops.add(MessageClass::Proposal, DropReason::Stopped, 4);
         let counts: Vec<_> = drops.iter().filter(|(.., count)| *count > 0).collect();

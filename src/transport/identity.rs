@@ -85,6 +85,11 @@ impl Identity {
     }
 }
 
+/// Whether a request comes from raftwire. Other clients get exactly the responses of etcd.
+pub(crate) fn is_raftwire(headers: &Headers) -> bool {
+    headers.get("User-Agent").is_some_and(|agent| agent.starts_with(b"raftwire/"))
+}
+
 /// Reads the header [`CALL_BYTES_MAX`].
 pub(crate) fn read_call_bytes_max(headers: &Headers) -> Option<usize> {
     std::str::from_utf8(headers.get(CALL_BYTES_MAX)?).ok()?.parse().ok()

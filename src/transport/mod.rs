@@ -116,6 +116,7 @@ mod driver;
 mod drops;
 mod error;
 mod event;
+mod explain;
 mod failures;
 mod group_router;
 mod histogram;

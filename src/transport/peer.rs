@@ -32,6 +32,9 @@ use tokio::time::Instant;
 #[cfg(feature = "tracing")]
 const START_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// How many former addresses of a peer are remembered.
+const FORMER_URLS_MAX: usize = 16;
+
 /// Another member of the cluster: its addresses and the streams to and from it.
 #[derive(Debug)]
 pub(crate) struct Peer {
@@ -39,6 +42,8 @@ pub(crate) struct Peer {
     #[cfg(feature = "tracing")]
     added: Instant,
     urls: Mutex<UrlPicker>,
+    /// The addresses from which the peer has moved, newest first.
+    former_urls: Mutex<Vec<PeerUrl>>,
     urls_updated: Notify,
     /// Notified when the addresses change, and when the peer is cut or closed.
     changed: Notify,
@@ -115,6 +120,7 @@ impl Peer {
             #[cfg(feature = "tracing")]
             added: Instant::now(),
             urls: Mutex::new(UrlPicker::new(urls)),
+            former_urls: Mutex::default(),
             urls_updated: Notify::new(),
             changed: Notify::new(),
             // Only the streams give each group its share.
@@ -324,6 +330,42 @@ impl Peer {
         *self.urls() = UrlPicker::new(urls);
         self.urls_updated.notify_waiters();
         self.changed.notify_waiters();
+    }
+
+    /// Changes the addresses, and ends the streams with the old ones.
+    pub(crate) fn move_to(&self, urls: &[PeerUrl]) {
+        let old = self.urls().all();
+        // A peer without an address has not moved. It can still dial.
+        if urls.is_empty() || old.is_empty() {
+            return self.update_urls(urls);
+        }
+        let has_left_all = !old.iter().any(|url| urls.contains(url));
+        self.add_former_urls(old);
+        self.update_urls(urls);
+        if has_left_all {
+            self.streams.iter().for_each(|(queue, _)| queue.end_moved());
+        }
+    }
+
+    fn former_urls(&self) -> MutexGuard<'_, Vec<PeerUrl>> {
+        self.former_urls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add_former_urls(&self, urls: Vec<PeerUrl>) {
+        let mut former = self.former_urls();
+        former.splice(..0, urls);
+        former.truncate(FORMER_URLS_MAX);
+    }
+
+    /// Whether a process with these addresses is one from which the peer has moved.
+    pub(crate) fn has_left(&self, urls: &[PeerUrl]) -> bool {
+        let is_former = urls.iter().any(|url| self.former_urls().contains(url));
+        is_former && !urls.iter().any(|url| self.urls().contains(url))
+    }
+
+    /// Records what the process at a current address announces. Behind a proxy, that may be a former address.
+    pub(crate) fn announced(&self, urls: &[PeerUrl]) {
+        self.former_urls().retain(|former| !urls.contains(former));
     }
 
     /// Runs `work` on a connection to `url`. Stops early if that is no longer an address of the peer.

@@ -7,7 +7,7 @@ use super::stats::StreamCounters;
 use super::{MessageClass, PeerUrl, SendError, StreamKind, TransportConfig};
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -25,7 +25,8 @@ pub(crate) struct Peers {
 struct Members {
     peers: Vec<Arc<Peer>>,
     remotes: Vec<Remote>,
-    removed: HashSet<MemberId>,
+    /// The members that were removed, with their last addresses.
+    removed: HashMap<MemberId, Vec<PeerUrl>>,
 }
 
 /// A member that is not a peer yet. It receives requests, but no streams.
@@ -51,6 +52,8 @@ pub(crate) enum Membership {
     Peer,
     /// A peer whose streams are open to its own address, while the request comes from an unknown one.
     ConnectedElsewhere,
+    /// A peer that has moved, while the request comes from a process at its old address.
+    Moved,
     Removed,
     Unknown,
 }
@@ -75,7 +78,8 @@ impl Peers {
         let members = self.read();
         let peer = members.receiver(to).ok_or(SendError::UnknownPeer)?;
         let class = MessageClass::of(message.head().message_type);
-        peer.send(message, class, sending).inspect_err(|error| peer.drops.refused(class, *error))
+        peer.send(message, class, sending)
+            .inspect_err(|error| peer.drops.refused(to, class, *error))
     }
 
     /// Wakes the writers of all streams that have messages.
@@ -120,7 +124,7 @@ impl Peers {
         config: &TransportConfig,
     ) -> Option<Arc<Peer>> {
         let mut members = self.write();
-        members.removed.remove(&id);
+        let former_urls = members.removed.remove(&id).filter(|_| !urls.is_empty());
         if members.find(id).is_some() {
             return None;
         }
@@ -131,6 +135,7 @@ impl Peers {
             }
             None => Arc::new(Peer::new(id, urls, config)),
         };
+        peer.add_former_urls(former_urls.unwrap_or_default());
         members.peers.push(peer.clone());
         Some(peer)
     }
@@ -157,7 +162,7 @@ impl Peers {
     /// strangers cannot displace a member that has accepted messages.
     pub(crate) fn learn_remote(&self, id: MemberId, urls: &[PeerUrl], config: &TransportConfig) {
         let mut members = self.write();
-        if members.receiver(id).is_some() || members.removed.contains(&id) {
+        if members.receiver(id).is_some() || members.removed.contains_key(&id) {
             return;
         }
         let learned = members.remotes.iter().filter(|remote| remote.is_learned).count();
@@ -199,7 +204,8 @@ impl Peers {
     /// Records that a member was removed from the cluster. Returns the member if it was a peer or a remote.
     pub(crate) fn remove(&self, id: MemberId) -> Option<Arc<Peer>> {
         let mut members = self.write();
-        members.removed.insert(id);
+        let urls = members.find(id).map(|peer| peer.urls().all());
+        members.removed.entry(id).or_default().extend(urls.into_iter().flatten());
         match members.peers.iter().position(|peer| peer.id == id) {
             Some(at) => Some(members.peers.remove(at)),
             None => members.remove_remote(id),
@@ -217,12 +223,12 @@ impl Peers {
     /// Returns the members that were removed from the cluster.
     #[cfg(feature = "prometheus")]
     pub(crate) fn removed(&self) -> Vec<MemberId> {
-        self.read().removed.iter().copied().collect()
+        self.read().removed.keys().copied().collect()
     }
 
     pub(crate) fn membership(&self, id: MemberId) -> Membership {
         let members = self.read();
-        if members.removed.contains(&id) {
+        if members.removed.contains_key(&id) {
             Membership::Removed
         } else if members.find(id).is_some() {
             Membership::Peer

@@ -109,7 +109,11 @@ impl<M: TransportMessage> Prober<M> {
             let Some(url) = self.peer.urls().current() else {
                 continue;
             };
-            let probe = timeout(timeouts.head, self.probe(&url)).await;
+            let peer = self.peer.clone();
+            let probe = peer.while_at(&url, timeout(timeouts.head, self.probe(&url)));
+            let Ok(probe) = probe.await else {
+                continue;
+            };
             match probe.unwrap_or(Err(ConnectionError::DialTimeout(timeouts.head))) {
                 Ok(measurement) => self.succeeded(measurement),
                 Err(error) => self.failed(&url, &error),

@@ -36,8 +36,9 @@ impl<M: 'static> TaskContext<M> {
         if from.0 == 0 || from == self.config.id || self.peers.receiver(from).is_some() {
             return;
         }
-        let urls = headers.get(PEER_URLS).and_then(parse_urls);
-        if let Some(urls) = urls.filter(|_| self.identity.has_dialect_of(headers)) {
+        if let Some(urls) =
+            announced_urls(headers).filter(|_| self.identity.has_dialect_of(headers))
+        {
             self.peers.learn_remote(from, &urls, &self.config);
             // The handler may answer the request before any other task runs.
             self.peers.receiver(from).into_iter().for_each(&self.starter.writers);
@@ -48,6 +49,11 @@ impl<M: 'static> TaskContext<M> {
 /// Returns the id in the header of a request.
 pub(crate) fn sender(headers: &Headers) -> Option<MemberId> {
     std::str::from_utf8(headers.get(SERVER_FROM)?).ok()?.parse().ok()
+}
+
+/// Returns the addresses that the sender of a request or a response names as its own.
+pub(crate) fn announced_urls(headers: &Headers) -> Option<Vec<PeerUrl>> {
+    headers.get(PEER_URLS).and_then(parse_urls)
 }
 
 /// Returns the addresses in a header, or `None` if there are none, too many or an invalid one.

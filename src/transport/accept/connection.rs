@@ -4,7 +4,7 @@
 use super::body::{BodyReader, BodyTimeout};
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::message_request::MessageReceiver;
-use super::posted::Origin;
+use super::posted::{CODEC_LIMITS, Origin, explain_undecodable};
 use super::response::{HttpResponse, write_calls_head};
 use super::route::Endpoint;
 use super::snapshot_parts;
@@ -16,6 +16,7 @@ use crate::transport::calls::serve_calls;
 use crate::transport::connection_slots::{Evicted, Slot};
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::peers::Membership;
+use crate::transport::remotes::announced_urls;
 use crate::transport::send::{Encoder, StreamWriter};
 use crate::transport::snapshot_part::{PartHead, SNAPSHOT};
 use crate::transport::socket::{limit_unsent, write_all};
@@ -219,6 +220,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 // The peer may have been added after it connected.
                 let has_address = |from: SocketAddr| peers.have_address(from.ip());
                 let is_from_peer = || self.is_peer || self.from.is_some_and(has_address);
+                let has_moved = || {
+                    let announced = peers.find(id).zip(announced_urls(headers));
+                    announced.is_some_and(|(peer, urls)| peer.has_left(&urls))
+                };
                 match peers.membership(id) {
                     Membership::Unknown => {
                         self.context.learn_sender(id, headers);
@@ -227,6 +232,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                     Membership::Peer if peers.is_connected(id) && !is_from_peer() => {
                         Membership::ConnectedElsewhere
                     }
+                    Membership::Peer if has_moved() => Membership::Moved,
                     membership => membership,
                 }
             };
@@ -315,11 +321,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     }
 
     /// Receives a message and passes it to the handler. Returns the response.
-    async fn answer_message(
-        &mut self,
-        request: &mut Request,
-        Origin { named, group, .. }: Origin,
-    ) -> HttpResponse {
+    async fn answer_message(&mut self, request: &mut Request, origin: Origin) -> HttpResponse {
+        let Origin { named, group, .. } = origin;
         let context = self.context;
         let peer = named.and_then(|id| context.peers.find(id));
         let counters = peer.as_ref().map(|peer| &peer.pipeline_counters);
@@ -347,8 +350,9 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             Err(ConnectionError::Decode(error)) if error.fault() == Fault::Local => {
                 HttpResponse::error(503, "no memory for raft message")
             }
-            Err(ConnectionError::Decode(_)) => {
-                HttpResponse::error(400, "error unmarshalling raft message")
+            Err(ConnectionError::Decode(error)) => {
+                let cause = explain_undecodable(&error, CODEC_LIMITS);
+                origin.refusal(400, "error unmarshalling raft message", &cause)
             }
             Err(_) => HttpResponse::error(400, "error reading raft message"),
         };

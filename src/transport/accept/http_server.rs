@@ -13,7 +13,7 @@ use super::response::{HttpResponse, write_stream_head};
 use super::route::{Endpoint, route};
 use crate::MemberId;
 use crate::http::{Body, HeadLimits, Headers, RequestHead};
-use crate::transport::identity::Identity;
+use crate::transport::identity::{Identity, is_raftwire};
 use crate::transport::peers::Membership;
 use crate::transport::stream_codec::StreamCodec;
 use bytes::{Buf, BytesMut};
@@ -146,7 +146,8 @@ impl HttpServer {
             }
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
-                write_stream_head(identity, &http_date(now()), is_chunked, closes, out);
+                let names_urls = is_raftwire(&head.headers);
+                write_stream_head(identity, &http_date(now()), names_urls, is_chunked, closes, out);
                 Step::OpenStream { codec, to: from, is_chunked }
             }
             Ok(endpoint) => Step::Receive(Request { endpoint, head, body }),

@@ -1,10 +1,11 @@
 //! Checks a message that came in a request, and passes it to the handler.
 
 use super::response::HttpResponse;
+use crate::error::{DecodeError, DecodeErrorKind};
 use crate::http::Headers;
 use crate::raftpb::MessageType;
 use crate::transport::context::TaskContext;
-use crate::transport::identity::GROUP;
+use crate::transport::identity::{GROUP, is_raftwire};
 use crate::transport::message_class::is_peer_message;
 use crate::transport::peers::Membership;
 use crate::transport::remotes::sender;
@@ -26,6 +27,27 @@ pub(super) struct Origin {
     pub(super) group: GroupId,
     /// See [`Slot::is_peer`](crate::transport::connection_slots::Slot::is_peer).
     pub(super) is_peer: bool,
+    is_raftwire: bool,
+}
+
+impl Origin {
+    /// Returns a refusal with etcd's text. Only raftwire gets the cause too.
+    pub(super) fn refusal(&self, status: u16, text: &str, cause: &str) -> HttpResponse {
+        match self.is_raftwire {
+            true => HttpResponse::error(status, &format!("{text}: {cause}")),
+            false => HttpResponse::error(status, text),
+        }
+    }
+}
+
+pub(super) const CODEC_LIMITS: &str = "TransportConfig::codec.limits";
+
+/// Returns the text of `error`. If a limit is the cause, the text names the `setting`.
+pub(super) fn explain_undecodable(error: &DecodeError, setting: &str) -> String {
+    match error.kind {
+        DecodeErrorKind::Limit { .. } => format!("{error}: raise {setting} on the receiver"),
+        _ => error.to_string(),
+    }
 }
 
 impl<M: TransportMessage> TaskContext<M> {
@@ -40,7 +62,7 @@ impl<M: TransportMessage> TaskContext<M> {
             // With groups, the ids in a message do not tell which member has sent it.
             (Some(_), true) if named.is_none() => Err(HttpResponse::error(400, "invalid from")),
             (Some(group), true) | (Some(group @ GroupId(0)), false) => {
-                Ok(Origin { named, group, is_peer })
+                Ok(Origin { named, group, is_peer, is_raftwire: is_raftwire(headers) })
             }
             _ => Err(HttpResponse::error(400, "invalid group")),
         }

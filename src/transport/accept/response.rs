@@ -2,7 +2,7 @@
 
 use crate::http::Headers;
 use crate::transport::identity::{
-    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, Identity, SERVER_VERSION,
+    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, Identity, PEER_URLS, SERVER_VERSION,
 };
 use bytes::Bytes;
 use std::fmt::Write;
@@ -128,6 +128,7 @@ pub(super) fn write_calls_head(bytes_max: usize, out: &mut Vec<u8>) {
 pub(super) fn write_stream_head(
     identity: &Identity,
     date: &str,
+    names_urls: bool,
     is_chunked: bool,
     closes: bool,
     out: &mut Vec<u8>,
@@ -139,6 +140,9 @@ pub(super) fn write_stream_head(
     );
     if let Some(dialect) = identity.dialect {
         let _ = write!(head, "{DIALECT}: {dialect}\r\n");
+    }
+    if names_urls && !identity.urls_text.is_empty() {
+        let _ = write!(head, "{PEER_URLS}: {}\r\n", identity.urls_text);
     }
     if is_chunked {
         if closes {

@@ -102,6 +102,9 @@ fn check_stream(
         Membership::Unknown => return Err(HttpResponse::error(404, "error sender not found")),
         // etcd replaces the open stream. Then anyone who knows the ids could keep the members apart.
         Membership::ConnectedElsewhere => return Err(connected_elsewhere()),
+        Membership::Moved => {
+            return Err(HttpResponse::error(409, "member has moved to another address"));
+        }
         Membership::Peer => {}
     }
     if request.headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
@@ -137,7 +140,9 @@ fn check_calls(
     match membership(from, headers) {
         Membership::Removed => Err(HttpResponse::error(410, "removed member")),
         Membership::ConnectedElsewhere => Err(connected_elsewhere()),
-        Membership::Peer | Membership::Unknown => Ok(Endpoint::Calls { from, bytes_max }),
+        Membership::Peer | Membership::Moved | Membership::Unknown => {
+            Ok(Endpoint::Calls { from, bytes_max })
+        }
     }
 }
 

@@ -175,8 +175,15 @@ impl Read for SnapshotReader {
     }
 }
 
+const TOO_LARGE: &str = "the database is larger than this member allows";
+
 fn too_large() -> io::Error {
-    io::Error::new(io::ErrorKind::FileTooLarge, "the database is larger than this member allows")
+    io::Error::new(io::ErrorKind::FileTooLarge, TOO_LARGE)
+}
+
+/// Whether the cause is `database_bytes_max`. A file system may return the same kind of error.
+pub(super) fn is_too_large(error: &io::Error) -> bool {
+    error.to_string().contains(TOO_LARGE)
 }
 
 fn io_error(error: ConnectionError) -> io::Error {

@@ -4,17 +4,16 @@
 
 use super::body::{BodyReader, BodyTimeout};
 use super::message_request::MessageReceiver;
-use super::posted::Origin;
+use super::posted::{CODEC_LIMITS, Origin, explain_undecodable};
 use super::response::HttpResponse;
-use super::snapshot_reader::SnapshotReader;
-use crate::buf::Pool;
+use super::snapshot_reader::{SnapshotReader, is_too_large};
+use crate::MemberId;
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::http::{Body, BodyError, BodyErrorKind};
 use crate::raftpb::MessageType;
 use crate::transport::context::TaskContext;
 use crate::transport::snapshot_counters::SnapshotCounters;
 use crate::transport::{BoxSocket, ConnectionError, Event, TransportMessage};
-use crate::{GroupId, MemberId};
 use bytes::BytesMut;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -46,7 +45,9 @@ pub(super) fn admit<M>(
     permits.try_acquire_owned().map_err(|_| {
         // A transfer that is dropped counts as failed.
         drop(context.peers.snapshots_from(origin.named).start());
-        HttpResponse::error(503, "too many snapshots")
+        let max = context.config.snapshot_limits.receiving_max;
+        let cause = format!("the limit is {max} at once (SnapshotLimits::receiving_max)");
+        origin.refusal(503, "too many snapshots", &cause)
     })
 }
 
@@ -89,16 +90,14 @@ async fn save_and_deliver<M: TransportMessage>(
         body: incoming.body,
         timeout: &mut BodyTimeout::new(incoming.timeout),
     };
-    let (message, piece) =
-        receive_envelope(context, context.pool_for(origin.is_peer), body).await?;
+    let (message, piece) = receive_envelope(context, origin, body).await?;
     let from = origin.named.unwrap_or_else(|| message.head().from);
     let refused = |(status, reason)| {
         HttpResponse::error(status, &format!("failed to process raft message ({reason})"))
     };
     // etcd checks this only after it has saved the database.
     context.check(from, &message).map_err(refused)?;
-    let message =
-        save_database(context, from, origin.group, message, piece, incoming, counters).await?;
+    let message = save_database(context, from, origin, message, piece, incoming, counters).await?;
     if context.deliver(from, origin.group, message).await.map_err(refused)? {
         context.emit(&Event::Delivered { peer: from });
     }
@@ -108,12 +107,13 @@ async fn save_and_deliver<M: TransportMessage>(
 /// Reads the `MsgSnap`. Also returns the first bytes of the database. The error is the response.
 async fn receive_envelope<M: TransportMessage>(
     context: &TaskContext<M>,
-    pool: Pool,
+    origin: Origin,
     mut body: BodyReader<'_>,
 ) -> Result<(M, BytesMut), HttpResponse> {
     let mut codec = context.config.codec.clone();
-    codec.limits.message_bytes_max = context.config.snapshot_limits.message_bytes_max;
-    let mut receiver = MessageReceiver::<M>::new(codec, pool);
+    let bytes_max = context.config.snapshot_limits.message_bytes_max;
+    codec.limits.message_bytes_max = bytes_max;
+    let mut receiver = MessageReceiver::<M>::new(codec, context.pool_for(origin.is_peer));
     let mut piece = BytesMut::new();
     let message = receiver.receive_frame(&mut piece, &mut body).await.map_err(|error| {
         let text = match error {
@@ -123,9 +123,17 @@ async fn receive_envelope<M: TransportMessage>(
                 kind: DecodeErrorKind::Truncated | DecodeErrorKind::Overrun,
                 ..
             }) => "unexpected EOF".to_owned(),
-            ConnectionError::Decode(DecodeError {
-                kind: DecodeErrorKind::Limit { .. }, ..
-            }) => "rafthttp: error limit exceeded".to_owned(),
+            ConnectionError::Decode(
+                error @ DecodeError { kind: DecodeErrorKind::Limit { limit, .. }, .. },
+            ) => {
+                let setting = if limit == bytes_max {
+                    "SnapshotLimits::message_bytes_max"
+                } else {
+                    CODEC_LIMITS
+                };
+                let text = "failed to decode raft message (rafthttp: error limit exceeded)";
+                return origin.refusal(400, text, &explain_undecodable(&error, setting));
+            }
             error => error.to_string(),
         };
         undecodable(&text)
@@ -148,7 +156,7 @@ fn undecodable(text: &str) -> HttpResponse {
 async fn save_database<M: TransportMessage>(
     context: &TaskContext<M>,
     from: MemberId,
-    group: GroupId,
+    origin: Origin,
     message: M,
     piece: BytesMut,
     Incoming { socket, unparsed, body, timeout }: Incoming<'_>,
@@ -158,7 +166,7 @@ async fn save_database<M: TransportMessage>(
     let (_waiting, canceled) = oneshot::channel();
     let limits = &context.config.snapshot_limits;
     let mut reader = SnapshotReader {
-        group,
+        group: origin.group,
         socket: std::mem::replace(socket, Box::new(tokio::io::empty())),
         unparsed: std::mem::take(unparsed),
         body: std::mem::replace(body, Body::until_close()),
@@ -191,6 +199,13 @@ async fn save_database<M: TransportMessage>(
         false => saving(),
     };
     (*socket, *unparsed, *body) = (reader.socket, reader.unparsed, reader.body);
-    saved.map_err(failed)?;
+    saved.map_err(|error| match is_too_large(&error) {
+        true => {
+            let max = limits.database_bytes_max;
+            let cause = format!("the limit is {max} bytes (SnapshotLimits::database_bytes_max)");
+            origin.refusal(500, &format!("failed to save KV snapshot ({error})"), &cause)
+        }
+        false => failed(error),
+    })?;
     Ok(message)
 }

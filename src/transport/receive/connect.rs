@@ -4,6 +4,7 @@ use crate::http::Body;
 use crate::transport::client::{HttpClient, check_stream_response, stream_request};
 use crate::transport::context::TaskContext;
 use crate::transport::peer::Peer;
+use crate::transport::remotes::announced_urls;
 use crate::transport::stream_codec::StreamCodec;
 use crate::transport::{BoxSocket, ConnectionError, PeerUrl};
 use bytes::Bytes;
@@ -33,6 +34,7 @@ pub(super) async fn connect<M>(
         _ => client.text(&head, config.timeouts.head).await.0,
     };
     check_stream_response(&head, &text, identity, codec)?;
+    announced_urls(&head.headers).inspect(|urls| peer.announced(urls));
     let HttpClient { socket, received } = client;
     Ok(Connected { codec, socket, body: head.body("GET")?, received: received.freeze() })
 }

@@ -9,7 +9,7 @@ use super::etcd_2::{self, connect};
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::failures::Failures;
 use crate::transport::peer::Peer;
-use crate::transport::{ConnectionError, Direction, Event, StreamKind, TransportMessage};
+use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
 use rustc_hash::FxBuildHasher;
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -37,18 +37,22 @@ impl<M: TransportMessage> StreamReader<M> {
         loop {
             let url = self.peer.urls().current();
             let connected = match &url {
-                Some(url) => connect(&self.context, &self.peer, codec, url).await,
+                Some(url) => {
+                    let connecting = connect(&self.context, &self.peer, codec, url);
+                    self.peer.while_at(url, connecting).await.and_then(|connected| connected)
+                }
                 None => Err(ConnectionError::NoUrl),
             };
             match connected {
                 Ok(stream) => {
                     failures = Failures::default();
                     let start = Instant::now();
-                    self.deliver(stream).await;
-                    if start.elapsed() >= redial.wait_max {
+                    self.deliver(stream, url.as_slice()).await;
+                    if start.elapsed() >= redial.wait_max || self.peer.has_left(url.as_slice()) {
                         wait = Duration::ZERO;
                     }
                 }
+                Err(ConnectionError::Moved) => wait = Duration::ZERO,
                 Err(error) => {
                     self.peer.failed(&error);
                     if let Some(url) = &url {
@@ -74,8 +78,8 @@ impl<M: TransportMessage> StreamReader<M> {
         }
     }
 
-    /// Delivers the messages of an open stream until it ends.
-    async fn deliver(&self, stream: Connected) {
+    /// Delivers the messages of an open stream until it ends, or the peer leaves the address `at`.
+    async fn deliver(&self, stream: Connected, at: &[PeerUrl]) {
         let Self { context, peer, kind } = self;
         let (connection, _open) = peer.counters(*kind).open_incoming();
         let mut open = OpenStream::new(context, peer, *kind, Direction::Incoming, connection);
@@ -84,7 +88,9 @@ impl<M: TransportMessage> StreamReader<M> {
         let delivery = Delivery::new(context, peer, *kind, stream).run();
         #[cfg(feature = "etcd-2")]
         let delivery = etcd_2::deliver(peer, codec, delivery);
-        open.error = delivery.await;
+        let moved = |peer: &Peer| peer.has_left(at).then_some(ConnectionError::Moved);
+        let (Ok(error) | Err(error)) = peer.unless(moved, delivery).await;
+        open.error = error;
         if let ConnectionError::Decode(_) = open.error {
             peer.counters(*kind).rejected();
         }

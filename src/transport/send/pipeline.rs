@@ -168,9 +168,12 @@ impl<M: TransportMessage> Attached<M> {
             };
             if url != self.url {
                 self.queue().set_encoder(self.number, encoder(&self.context, &self.peer, &url));
-                self.url = url;
+                (self.url, self.client) = (url.clone(), None);
             }
-            let (error, is_answered) = match self.send_batch().await {
+            let peer = self.peer.clone();
+            // After a move only this batch is lost. The others go to the new address.
+            let sent = peer.while_at(&url, self.send_batch()).await;
+            let (error, is_answered) = match sent.unwrap_or_else(|moved| Ok(Some(moved))) {
                 Ok(None) => {
                     (*failures, self.was_answered) = (Failures::default(), true);
                     continue;

@@ -72,6 +72,8 @@ struct State {
     connections: u64,
     /// Set if the last connection ended because the peer was silent for this long.
     silent_for: Option<Duration>,
+    /// Whether the last connection ended because the peer moved.
+    has_moved: bool,
     lanes: [Lane; 2],
     urgent_in_a_row: u32,
     /// Unused batches. The most recently used one is last.
@@ -323,7 +325,7 @@ impl SendQueue {
             return None;
         }
         let replaced = self.detach(&mut state);
-        state.silent_for = None;
+        (state.silent_for, state.has_moved) = (None, false);
         state.connections += 1;
         let number = state.connections;
         state.connection =
@@ -490,6 +492,15 @@ impl SendQueue {
         wake(writer);
     }
 
+    /// Ends the connection, because the peer has left the address from which it dialed.
+    pub(crate) fn end_moved(&self) {
+        let mut state = self.state();
+        state.has_moved = true;
+        let writer = self.detach(&mut state);
+        drop(state);
+        wake(writer);
+    }
+
     /// Detaches the connection and drops its queued messages. Returns the waker of its writer.
     fn detach(&self, state: &mut State) -> Option<Waker> {
         let connection = state.connection.take()?;
@@ -513,6 +524,7 @@ impl SendQueue {
         match state.closed {
             Some(_) => ConnectionError::Stopped,
             None if state.connections > number => ConnectionError::Replaced,
+            None if state.has_moved => ConnectionError::Moved,
             None => state.silent_for.map_or(ConnectionError::Aborted, ConnectionError::ReadTimeout),
         }
     }

@@ -319,7 +319,10 @@ async fn refuses_a_database_above_the_limit_and_tells_the_sender() {
         assert_eq!(outcome(&one).await, "lost", "{len} bytes");
         assert_eq!(two.recorder.databases(), [Err(ErrorKind::FileTooLarge)]);
     }
-    let text = "failed to save KV snapshot (the database is larger than this member allows)";
+    let text = format!(
+        "failed to save KV snapshot (the database is larger than this member allows): \
+         the limit is {PIECE} bytes (SnapshotLimits::database_bytes_max)"
+    );
     let expected = format!("post to 2 failed: Status(500, {text:?})");
     assert_eq!(one.recorder.events("post to 2"), [&expected[..]; 2]);
 }

@@ -163,17 +163,25 @@ async fn send<M: TransportMessage>(
     body: SnapshotBody,
     has_parts: &mut bool,
 ) -> Result<u64, ConnectionError> {
-    let url = target.peer.urls().current().ok_or(ConnectionError::NoUrl)?;
+    let peer = target.peer;
+    let (url, opened) = loop {
+        let url = peer.urls().current().ok_or(ConnectionError::NoUrl)?;
+        if !target.context.config.snapshot_limits.sends_parts {
+            break (url, Ok(None));
+        }
+        // No byte of the body is read yet, so the snapshot can follow a peer that moves.
+        if let Ok(opened) = peer.while_at(&url, parts::open(target, id, &url)).await {
+            break (url, opened);
+        }
+    };
     let result = async {
-        if target.context.config.snapshot_limits.sends_parts
-            && let Some(client) = parts::open(target, id, &url).await?
-        {
+        if let Some(client) = opened? {
             *has_parts = true;
             return parts::send(target, id, (client, url.clone()), envelope, body).await;
         }
-        whole::send(target, &url, envelope, body).await
+        peer.while_at(&url, whole::send(target, &url, envelope, body)).await?
     };
-    result.await.inspect_err(|_| target.peer.urls().failed(&url))
+    result.await.inspect_err(|_| peer.urls().failed(&url))
 }
 
 /// Runs `work`. Stops early if the snapshot is canceled, the peer is removed, the transport stops, or `cut_peer` is called.

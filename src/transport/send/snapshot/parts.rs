@@ -73,7 +73,10 @@ pub(super) async fn send<M: TransportMessage>(
     let mut client = Ok(client);
     loop {
         let failure = match client {
-            Ok(client) => sender.send_on(client, &url).await,
+            Ok(client) => {
+                let sent = peer.while_at(&url, sender.send_on(client, &url)).await;
+                sent.unwrap_or_else(|moved| Err(Failure::Broken(moved)))
+            }
             Err(error) => Err(Failure::Broken(error)),
         };
         let error = match failure {
@@ -88,7 +91,7 @@ pub(super) async fn send<M: TransportMessage>(
         peer.urls().failed(&url);
         sleep(context.config.redial.wait_min).await;
         url = peer.urls().current().ok_or(ConnectionError::NoUrl)?;
-        client = HttpClient::dial(context, peer, &url).await;
+        client = peer.while_at(&url, HttpClient::dial(context, peer, &url)).await.and_then(|it| it);
     }
 }
 
