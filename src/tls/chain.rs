@@ -152,12 +152,17 @@ impl<'a> Check<'a> {
         is_root: bool,
         below: usize,
     ) -> Result<(), CertificateError> {
-        let algorithms =
-            self.algorithms.iter().filter(|it| Some(it.signature_alg_id()) == child.algorithm);
-        if child.algorithm.is_none() {
+        let Some(algorithm) = child.algorithm else {
             let text = "its signature is weak or unknown, such as one with SHA-1. Issue it again with SHA-256";
             return Err(refusal(text.into()));
+        };
+        if issuer.key.needs_other(self.algorithms, algorithm) {
+            return Err(refusal(format!(
+                "the provider for rustls lacks the algorithm with which {} has signed. Use aws-lc-rs, or a CA with P-256 and SHA-256",
+                name(issuer)
+            )));
         }
+        let algorithms = self.algorithms.iter().filter(|it| it.signature_alg_id() == algorithm);
         // A short key fails below, with a better reason.
         if !issuer.key.is_short && !issuer.key.has_signed(algorithms, &child.body, &child.signature)
         {

@@ -22,9 +22,14 @@ pub enum TlsError {
     /// `version_min` is above `version_max`.
     Versions,
     /// The certificate could not be generated.
+    #[cfg(feature = "tls")]
     Generate(rcgen::Error),
     /// TLS 1.2 is the only version, and all cipher suites are for TLS 1.3.
     NoCipherSuite,
+    /// The feature `tls` is off, and the process has no default provider for rustls.
+    NoProvider,
+    /// The provider has no cipher suite or no key exchange for the allowed versions.
+    Provider(rustls::Error),
 }
 
 impl TlsError {
@@ -54,7 +59,15 @@ impl fmt::Display for TlsError {
                 f.write_str("none of the cipher suites can be used with TLS 1.2")
             }
             Self::Versions => f.write_str("the lowest TLS version is above the highest"),
+            #[cfg(feature = "tls")]
             Self::Generate(error) => write!(f, "cannot generate a certificate: {error}"),
+            Self::NoProvider => f.write_str(
+                "rustls has no provider: pass one to Tls::with_provider, call CryptoProvider::install_default first, \
+                 or turn on raftwire's feature tls",
+            ),
+            Self::Provider(error) => {
+                write!(f, "the provider for rustls does not fit the allowed TLS versions: {error}")
+            }
         }
     }
 }

@@ -13,14 +13,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{
-    CipherSuite, ClientConfig, InconsistentKeys, ServerConfig, SupportedCipherSuite, version,
-};
+use tokio_rustls::rustls::{ClientConfig, InconsistentKeys, ServerConfig, version};
 
 /// The shortest time between two reads of the files.
 pub(super) const RELOAD_PERIOD: Duration = Duration::from_secs(1);
@@ -69,9 +67,12 @@ impl Files {
     pub(super) fn parse(
         &self,
         config: &TlsConfig,
+        provider: &Arc<CryptoProvider>,
         revoked: &Arc<Revoked>,
     ) -> Result<Sides, TlsError> {
-        let provider = Arc::new(provider(config)?);
+        if config.version_min > config.version_max {
+            return Err(TlsError::Versions);
+        }
         let versions: Vec<_> =
             [(TlsVersion::V1_2, &version::TLS12), (TlsVersion::V1_3, &version::TLS13)]
                 .into_iter()
@@ -88,12 +89,12 @@ impl Files {
 
         let server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
-            .map_err(|_| TlsError::Versions)?;
+            .map_err(TlsError::Provider)?;
         let server = match &roots {
             Some(roots) => server.with_client_cert_verifier(verifier(Some(roots.clone()))),
             None => server.with_no_client_auth(),
         };
-        let mut server = server.with_cert_resolver(self.key_pair(&config.certificate, &provider)?);
+        let mut server = server.with_cert_resolver(self.key_pair(&config.certificate, provider)?);
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.alpn_protocols.clone_from(&protocols);
@@ -108,10 +109,10 @@ impl Files {
             let pair = config.client_certificate.as_ref().unwrap_or(&config.certificate);
             let mut client = ClientConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&versions)
-                .map_err(|_| TlsError::Versions)?
+                .map_err(TlsError::Provider)?
                 .dangerous()
                 .with_custom_certificate_verifier(verifier)
-                .with_client_cert_resolver(self.key_pair(pair, &provider)?);
+                .with_client_cert_resolver(self.key_pair(pair, provider)?);
             client.resumption = Resumption::disabled();
             client.alpn_protocols = protocols;
             Ok(Arc::new(client))
@@ -178,31 +179,4 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let is_too_large = file.metadata()?.len() > FILE_BYTES_MAX
         || file.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents)? as u64 > FILE_BYTES_MAX;
     if is_too_large { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(contents) }
-}
-
-/// Returns the cryptography, with the cipher suites that the settings allow.
-///
-/// aws-lc-rs and not ring, because the keys that etcd generates for `--peer-auto-tls` are on the curve P-521.
-fn provider(config: &TlsConfig) -> Result<CryptoProvider, TlsError> {
-    let mut provider = aws_lc_rs::default_provider();
-    // Prefer Go's favourite, so that members use the same suite whether they are etcd or not.
-    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
-    let wanted = &config.cipher_suites;
-    if wanted.is_empty() {
-        return Ok(provider);
-    }
-    let is_named = |suite: &SupportedCipherSuite, wanted: &String| {
-        let name = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
-        // etcd also accepts the names of the ChaCha20 suites without their hash.
-        *wanted == name || Some(wanted.as_str()) == name.strip_suffix("_SHA256")
-    };
-    let suites = &mut provider.cipher_suites;
-    if let Some(unknown) = wanted.iter().find(|name| !suites.iter().any(|it| is_named(it, name))) {
-        return Err(TlsError::CipherSuite(unknown.clone()));
-    }
-    suites.retain(|it| it.tls13().is_some() || wanted.iter().any(|name| is_named(it, name)));
-    if config.version_max == TlsVersion::V1_2 && suites.iter().all(|it| it.tls13().is_some()) {
-        return Err(TlsError::NoCipherSuite);
-    }
-    Ok(provider)
 }

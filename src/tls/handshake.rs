@@ -4,7 +4,7 @@ use super::address::check_address;
 use super::files::{Files, RELOAD_PERIOD, Sides};
 use super::revoked::Revoked;
 use super::x509::Parsed;
-use super::{TlsConfig, TlsError};
+use super::{TlsConfig, TlsError, provider};
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, InvalidMessage};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -56,14 +57,30 @@ impl Tls {
     /// If they become invalid, the next handshake fails with a [`TlsError`]. Later ones use the last valid files.
     /// The [list of revoked certificates](TlsConfig::crl) is the exception: all handshakes fail while it is invalid.
     ///
+    /// The cryptography is aws-lc-rs if any crate of the program turns on the feature `tls`. Otherwise it is
+    /// [the default of the process](CryptoProvider::install_default).
+    ///
     /// # Errors
     ///
-    /// Fails if a setting or a file is invalid.
+    /// Fails if a setting or a file is invalid, or if there is no provider.
     pub fn new(config: TlsConfig) -> Result<Self, TlsError> {
+        Self::with_provider(config, provider::default().ok_or(TlsError::NoProvider)?)
+    }
+
+    /// Like [`new`](Self::new), with your own cryptography, such as `rustls::crypto::ring::default_provider()`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting or a file is invalid, or if the provider lacks what they need.
+    pub fn with_provider(
+        config: TlsConfig,
+        provider: impl Into<Arc<CryptoProvider>>,
+    ) -> Result<Self, TlsError> {
         let at = Instant::now();
         let files = Files::read(&config)?;
         let revoked = Arc::new(Revoked::new(config.crl.clone())?);
-        let sides = Mutex::new(files.parse(&config, &revoked)?);
+        let provider = provider::restrict(Arc::unwrap_or_clone(provider.into()), &config)?;
+        let sides = Mutex::new(files.parse(&config, &provider.into(), &revoked)?);
         let last_read = Mutex::new(LastRead { at, files: Some(files) });
         Ok(Self(Arc::new(Shared { config, sides, revoked, last_read })))
     }
@@ -126,7 +143,8 @@ impl Tls {
         if last.files.as_ref() == Some(&files) {
             return Ok(());
         }
-        let parsed = files.parse(config, &self.0.revoked);
+        let provider = lock(&self.0.sides).server.crypto_provider().clone();
+        let parsed = files.parse(config, &provider, &self.0.revoked);
         last.files = Some(files);
         *lock(&self.0.sides) = parsed?;
         Ok(())

@@ -1,4 +1,4 @@
-//! TLS for servers and members, with etcd's settings. Needs the feature `tls`.
+//! TLS for servers and members, with etcd's settings. Needs the feature `tls` or `tls-no-provider`.
 //!
 //! [`TlsConfig`] names the files and the checks. [`Tls`] uses them to accept and to open connections. It knows
 //! nothing of raft, so it serves the port for members and the port for clients alike.
@@ -12,6 +12,15 @@
 //! let tls = Tls::new(config)?;
 //! # Ok::<(), raftwire::tls::TlsError>(())
 //! ```
+//!
+//! # The provider of cryptography
+//!
+//! The feature `tls` builds aws-lc-rs. If your application has rustls with another provider, turn on only
+//! `tls-no-provider`, and pass the provider to [`Tls::with_provider`]. With two providers among its features, rustls
+//! panics in `ClientConfig::builder()` unless the application has installed a default.
+//!
+//! No provider accepts more certificates than aws-lc-rs, but one may accept fewer. ring lacks the curve P-521, which
+//! etcd uses for `--peer-auto-tls`, and ECDSA with SHA-512.
 //!
 //! # Which certificates are accepted
 //!
@@ -38,7 +47,9 @@ mod error;
 mod files;
 mod handshake;
 mod pem;
+mod provider;
 mod revoked;
+#[cfg(feature = "tls")]
 mod self_signed;
 mod verify;
 mod x509;

@@ -114,8 +114,11 @@ macro_rules! signature_methods {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let key = parse(certificate)?.key.der.into();
-            verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+            let key = parse(certificate)?.key;
+            if key.is_weak() {
+                return Err(CertificateError::BadSignature.into());
+            }
+            verify_tls13_signature_with_raw_key(message, &key.der.into(), signed, &self.algorithms)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,19 +1,30 @@
 //! The public key of a certificate.
+//!
+//! The limits in this file hold for each provider of cryptography. They are those of aws-lc and Go.
 
 use super::Flaw;
+use super::curve::Curve;
 use super::schema::{KeyInfo, RsaKey};
 use asn1::{Tlv, parse_single};
-use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ECDSA_P521_SHA512_ASN1, ParsedPublicKey,
+use tokio_rustls::rustls::pki_types::{
+    AlgorithmIdentifier, SignatureVerificationAlgorithm, alg_id,
 };
-use tokio_rustls::rustls::pki_types::{SignatureVerificationAlgorithm, alg_id};
 
 /// aws-lc verifies no signature of a shorter key.
 const RSA_BITS_MIN: usize = 2048;
 /// Go refuses a longer key.
 const RSA_BITS_MAX: usize = 8192;
-/// The first byte of a point that is not compressed. Go reads no other form.
-const UNCOMPRESSED: u8 = 4;
+
+const ECDSA_SIGNATURES: &[AlgorithmIdentifier] =
+    &[alg_id::ECDSA_SHA256, alg_id::ECDSA_SHA384, alg_id::ECDSA_SHA512];
+const RSA_SIGNATURES: &[AlgorithmIdentifier] = &[
+    alg_id::RSA_PKCS1_SHA256,
+    alg_id::RSA_PKCS1_SHA384,
+    alg_id::RSA_PKCS1_SHA512,
+    alg_id::RSA_PSS_SHA256,
+    alg_id::RSA_PSS_SHA384,
+    alg_id::RSA_PSS_SHA512,
+];
 
 /// A key of a type that both Go and rustls know.
 #[derive(Debug)]
@@ -22,6 +33,8 @@ pub(in crate::tls) struct PublicKey {
     pub(in crate::tls) der: Vec<u8>,
     /// Whether it is an RSA key that is too short to be used.
     pub(in crate::tls) is_short: bool,
+    /// The signatures that count for this key. A weak key has none.
+    signatures: &'static [AlgorithmIdentifier],
     algorithm: Vec<u8>,
     key: Vec<u8>,
 }
@@ -31,23 +44,20 @@ impl PublicKey {
         let info: KeyInfo<'_> = der.parse()?;
         info.algorithm.parse::<asn1::Sequence<'_>>()?;
         let (algorithm, key) = (info.algorithm.data(), info.key.as_bytes());
-        let curves = [
-            (alg_id::ECDSA_P256, &ECDSA_P256_SHA256_ASN1),
-            (alg_id::ECDSA_P384, &ECDSA_P384_SHA384_ASN1),
-            (alg_id::ECDSA_P521, &ECDSA_P521_SHA512_ASN1),
-        ];
         let mut is_short = false;
-        let is_valid = if let Some((_, curve)) = curves.iter().find(|(id, _)| **id == *algorithm) {
-            key.first() == Some(&UNCOMPRESSED) && ParsedPublicKey::new(*curve, key).is_ok()
+        let (is_valid, signatures) = if let Some(curve) = Curve::of(algorithm) {
+            (curve.contains(key), ECDSA_SIGNATURES)
         } else if *alg_id::RSA_ENCRYPTION == *algorithm {
             let RsaKey { modulus, exponent } = parse_single(key)?;
             let modulus = modulus.as_bytes();
             let zeros = modulus.first().map_or(0, |byte| byte.leading_zeros() as usize);
             let bits = 8 * modulus.len() - zeros;
             is_short = bits < RSA_BITS_MIN;
-            (1..=RSA_BITS_MAX).contains(&bits) && exponent > 0
+            let is_odd = exponent % 2 == 1 && modulus.last().is_some_and(|byte| byte % 2 == 1);
+            let signatures = if is_odd && exponent > 1 && !is_short { RSA_SIGNATURES } else { &[] };
+            ((1..=RSA_BITS_MAX).contains(&bits) && exponent > 0, signatures)
         } else {
-            *alg_id::ED25519 == *algorithm && key.len() == 32
+            (*alg_id::ED25519 == *algorithm && key.len() == 32, &[alg_id::ED25519][..])
         };
         if !is_valid || info.key.padding_bits() != 0 {
             return Err(Flaw(
@@ -55,7 +65,27 @@ impl PublicKey {
             ));
         }
         let (der, algorithm, key) = (der.full_data().to_vec(), algorithm.to_vec(), key.to_vec());
-        Ok(Self { der, is_short, algorithm, key })
+        Ok(Self { der, is_short, signatures, algorithm, key })
+    }
+
+    /// Returns whether all signatures of this key are refused.
+    pub(in crate::tls) const fn is_weak(&self) -> bool {
+        self.signatures.is_empty()
+    }
+
+    /// Returns whether this key can make such a signature, and none of the `algorithms` can verify it.
+    pub(in crate::tls) fn needs_other(
+        &self,
+        algorithms: &[&dyn SignatureVerificationAlgorithm],
+        signature: AlgorithmIdentifier,
+    ) -> bool {
+        self.signatures.contains(&signature)
+            && !algorithms.iter().any(|it| it.signature_alg_id() == signature && self.fits(*it))
+    }
+
+    fn fits(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
+        *algorithm.public_key_alg_id() == *self.algorithm
+            && self.signatures.contains(&algorithm.signature_alg_id())
     }
 
     /// Verifies a signature with the first of the `algorithms` that is for this type of key.
@@ -65,7 +95,7 @@ impl PublicKey {
         message: &[u8],
         signature: &[u8],
     ) -> bool {
-        let found = algorithms.into_iter().find(|it| *it.public_key_alg_id() == *self.algorithm);
+        let found = algorithms.into_iter().find(|it| self.fits(**it));
         found.is_some_and(|it| it.verify_signature(&self.key, message, signature).is_ok())
     }
 }

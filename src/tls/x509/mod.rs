@@ -9,6 +9,7 @@
 
 mod algorithm;
 mod constraints;
+mod curve;
 mod extensions;
 mod key;
 mod list;

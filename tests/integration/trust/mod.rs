@@ -4,5 +4,6 @@ mod case;
 mod compare;
 mod draft;
 mod examples;
+mod providers;
 mod quirks;
 mod random;
