@@ -127,9 +127,11 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Returns [`TransportError::Config`] if a setting is invalid.
+    /// Returns [`TransportError::Config`] if a setting is invalid, and [`TransportError::Cleartext`] if an own URL
+    /// is refused.
     pub fn new(config: TransportConfig) -> Result<Self, TransportError> {
         config.check()?;
+        config.check_urls(config.id, &config.urls)?;
         let pacer = Arc::new(Pacer::new(config.snapshot_limits.bytes_per_second));
         let (peers, handlers, tasks) = Default::default();
         Ok(Self { config: Arc::new(config), peers, pacer, handlers, tasks })
@@ -198,12 +200,16 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Fails if the transport is not running, or if TLS is needed and the settings have none.
+    /// Fails if the transport is not running, or if TLS is needed and the settings have none. See also
+    /// [`Cleartext`](super::Cleartext).
     pub fn listen(&self, listener: Listener, needs_tls: bool) -> Result<(), TransportError> {
         if needs_tls && !self.config.has_tls() {
             return Err(TransportError::Config(
                 "a listener needs TLS, and there is no certificate",
             ));
+        }
+        if !needs_tls {
+            self.tasks.check_plain_listener(&self.config)?;
         }
         // The task must not keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
@@ -225,12 +231,13 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Fails if the transport is not running.
+    /// Fails if the transport is not running, or [refuses](super::Cleartext) a socket without TLS.
     pub fn accept(
         &self,
         socket: BoxSocket,
         from: Option<SocketAddr>,
     ) -> Result<(), TransportError> {
+        self.tasks.check_accepted(&self.config, &socket)?;
         self.tasks.serve(socket, from, false, false)
     }
 
@@ -243,8 +250,9 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Fails if `peer` is this member or 0, or if the transport was stopped.
+    /// Fails if `peer` is this member or 0, if a URL is [refused](super::Cleartext), or if the transport was stopped.
     pub fn add_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(peer, urls)?;
         let mut state = self.state_to_add(peer)?;
         match (self.peers.add(peer, urls, &self.config), &state.phase) {
             (Some(added), Phase::Started { .. }) => state.spawn_peer(&added),
@@ -334,8 +342,9 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Fails if `remote` is this member or 0, or if the transport was stopped.
+    /// Fails if `remote` is this member or 0, if a URL is [refused](super::Cleartext), or if the transport was stopped.
     pub fn add_remote(&self, remote: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(remote, urls)?;
         let mut state = self.state_to_add(remote)?;
         self.peers.add_remote(remote, urls, &self.config);
         match (self.peers.receiver(remote), &state.phase) {
@@ -377,8 +386,9 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Fails if there is no such peer.
+    /// Fails if there is no such peer, or if a URL is [refused](super::Cleartext).
     pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(peer, urls)?;
         self.peers.find(peer).ok_or(TransportError::UnknownPeer)?.update_urls(urls);
         Ok(())
     }

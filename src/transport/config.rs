@@ -1,6 +1,6 @@
 //! The settings of a transport.
 
-use super::{Dial, HttpHandler, PeerUrl, SocketOptions, TransportError, Version};
+use super::{Cleartext, Dial, HttpHandler, PeerUrl, SocketOptions, TransportError, Version};
 use crate::buf::Pool;
 use crate::codec;
 use crate::http::HeadLimits;
@@ -67,6 +67,9 @@ pub struct TransportConfig {
     /// peers whose URL begins with `https` or `unixs`.
     #[cfg(feature = "tls-no-provider")]
     pub tls: Option<crate::tls::Tls>,
+    /// What happens to a connection without TLS although `tls` is set, such as one to a peer with `http`.
+    /// [`Cleartext::Warn`] by default.
+    pub cleartext: Cleartext,
     /// Connects to peers. By default over TCP or a Unix socket, with the options in `socket`.
     pub dial: Option<Arc<dyn Dial>>,
     /// The options of all sockets that the transport itself dials and accepts.
@@ -106,6 +109,7 @@ impl TransportConfig {
             redial: Redial::default(),
             #[cfg(feature = "tls-no-provider")]
             tls: None,
+            cleartext: Cleartext::Warn,
             dial: None,
             socket: SocketOptions::default(),
             head: HeadLimits::default(),

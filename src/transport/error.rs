@@ -243,6 +243,8 @@ pub enum TransportError {
     Stopped,
     /// The listener cannot be used.
     Io(io::Error),
+    /// A URL, a listener or a socket does not fit the settings for TLS. See [`Cleartext`](super::Cleartext).
+    Cleartext(String),
 }
 
 impl fmt::Display for TransportError {
@@ -255,6 +257,7 @@ impl fmt::Display for TransportError {
             Self::Started => f.write_str("the transport has already been started"),
             Self::Stopped => f.write_str("the transport was stopped"),
             Self::Io(error) => write!(f, "cannot use the listener: {error}"),
+            Self::Cleartext(text) => f.write_str(text),
         }
     }
 }

@@ -242,6 +242,14 @@ pub enum Event<'a> {
         /// The error.
         error: &'a io::Error,
     },
+    /// A connection or a listener has no TLS, although the settings ask for it. See [`Cleartext`](super::Cleartext).
+    #[non_exhaustive]
+    Cleartext {
+        /// The peer, if this member has dialed it.
+        peer: Option<MemberId>,
+        /// What lacks TLS.
+        reason: &'a str,
+    },
 }
 
 impl Event<'_> {
@@ -299,6 +307,7 @@ impl fmt::Display for Event<'_> {
                 write!(f, ": {}", reason.trim_end())
             }
             Self::NotAccepted { error } => write!(f, "cannot accept connections: {error}"),
+            Self::Cleartext { reason, .. } => write!(f, "traffic is not encrypted: {reason}"),
         }
     }
 }

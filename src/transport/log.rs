@@ -41,6 +41,7 @@ impl EventLog {
         let is_allowed = match event {
             Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
             Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
+            Event::Cleartext { .. } => self.refusals.allow(),
             // These are at the level `debug`, which is usually off. They must not use up the limit.
             Event::Lost { .. } | Event::Dropped { .. } => true,
             _ => self.others.allow(),
@@ -123,6 +124,7 @@ fn write(event: &Event<'_>) {
             info!(from, status, reason = reason.trim_end(), "refused a request");
         }
         Event::NotAccepted { error } => warn!(%error, "cannot accept connections"),
+        Event::Cleartext { reason, .. } => warn!(reason, "traffic is not encrypted"),
     }
 }
 

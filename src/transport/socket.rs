@@ -26,6 +26,12 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     /// Returns the TCP socket that carries this one, which may be below TLS.
     #[doc(hidden)]
     fn carrier(&self) -> Option<&TcpStream>;
+
+    /// Returns whether the type of this socket is known to be TLS.
+    #[doc(hidden)]
+    fn has_tls(&self) -> bool {
+        false
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
@@ -44,7 +50,24 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
         }
         self.as_tcp()
     }
+
+    #[cfg(feature = "tls-no-provider")]
+    fn has_tls(&self) -> bool {
+        use tokio_rustls::{TlsStream, client, server};
+        fn is_around<T: 'static>(it: &dyn Any) -> bool {
+            it.is::<TlsStream<T>>()
+                || it.is::<client::TlsStream<T>>()
+                || it.is::<server::TlsStream<T>>()
+        }
+        is_around::<BoxSocket>(self) || is_around::<TcpStream>(self)
+    }
 }
+
+/// What a URL with `https` needs.
+pub(super) const TLS_SETTING: &str = match cfg!(feature = "tls-no-provider") {
+    true => "TransportConfig::tls",
+    false => "TransportConfig::tls, with raftwire's feature tls or tls-no-provider",
+};
 
 /// Prepares a socket to carry TLS. Without a buffer, rustls reads only 4 KiB with each system call.
 #[cfg(feature = "tls-no-provider")]
@@ -243,7 +266,7 @@ impl Dial for TcpDial {
                 let socket = below_tls(dialer.connect(&url).await?);
                 return Ok(Box::new(tls.connect(socket, url.host()).await?) as BoxSocket);
             }
-            let text = "a URL with https needs TransportConfig::tls";
+            let text = format!("a URL with https needs {TLS_SETTING}");
             Err(io::Error::new(io::ErrorKind::Unsupported, text))
         })
     }

@@ -55,16 +55,29 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole, Storage};
 use raftwire::raftpb::{Dialect, RaftMessage};
 use raftwire::transport::{
-    Burst, Event, MessageHandler, SnapshotBody, SnapshotReader, Transport, TransportConfig,
+    Burst, Cleartext, Event, MessageHandler, SnapshotBody, SnapshotReader, Transport,
+    TransportConfig,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
 use std::{fmt, io};
 
 /// Returns the default settings for a cluster in which all members use raft-rs.
+///
+/// Once you set `tls`, the transport [refuses](Cleartext::Refuse) all that lacks TLS, such as a peer with `http`.
+///
+/// ```
+/// use raftwire::{ClusterId, MemberId, transport::Cleartext};
+///
+/// let mut config = raftwire_raft_rs::config(MemberId(1), ClusterId(7));
+/// assert_eq!(config.cleartext, Cleartext::Refuse);
+/// // While the cluster moves from http to https:
+/// config.cleartext = Cleartext::Allow;
+/// ```
 #[must_use]
 pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     let mut config = TransportConfig::new(id, cluster);
     config.codec.dialect = Dialect::RaftRs;
+    config.cleartext = Cleartext::Refuse;
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.
     config.snapshot_limits.waiting_bytes_max = 64 << 20;
     config

@@ -28,11 +28,12 @@ pub(crate) struct HttpClient {
 
 impl HttpClient {
     /// Connects to `peer` at `url`.
-    pub(crate) async fn dial<M>(
+    pub(crate) async fn dial<M: 'static>(
         context: &TaskContext<M>,
         peer: &Peer,
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
+        context.check_dial(peer.id, url)?;
         let within = context.config.timeouts.connect;
         #[cfg(feature = "tls-no-provider")]
         let within = match context.config.tls.as_ref().filter(|_| url.is_tls()) {
@@ -43,6 +44,7 @@ impl HttpClient {
             .await
             .map_err(|_| ConnectionError::DialTimeout(within))?
             .map_err(ConnectionError::Dial)?;
+        context.check_dialed(peer.id, url, &socket)?;
         if let Some(address) = (*socket).carrier().and_then(|socket| socket.peer_addr().ok()) {
             peer.urls().reached(address.ip());
         }

@@ -19,7 +19,7 @@ pub(super) struct Connected {
 }
 
 /// Opens a stream from `peer` at `url`.
-pub(super) async fn connect<M>(
+pub(super) async fn connect<M: 'static>(
     context: &TaskContext<M>,
     peer: &Peer,
     codec: StreamCodec,

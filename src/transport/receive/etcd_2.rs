@@ -15,7 +15,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 /// Opens a stream from `peer` at `url`.
-pub(super) async fn connect<M>(
+pub(super) async fn connect<M: 'static>(
     context: &TaskContext<M>,
     peer: &Peer,
     codec: StreamCodec,

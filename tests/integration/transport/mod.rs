@@ -7,6 +7,7 @@
 mod accepting;
 mod calls;
 mod calls_wire;
+mod cleartext;
 mod config;
 mod delivery;
 mod dialing;
