@@ -5,7 +5,7 @@ use crate::directory::{self, Directory};
 use crate::fallback::Fallback;
 use raftwire::raftpb::Message;
 use raftwire::transport::{
-    GroupRouter, PeerUrl, QueueLimits, Transport, TransportConfig, TransportError,
+    GroupRouter, PeerUrl, QueueLimits, SnapshotLimits, Transport, TransportConfig, TransportError,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
 use std::io;
@@ -20,6 +20,7 @@ pub struct Host {
     pub url: PeerUrl,
     pub transport: Transport<Message>,
     pub runtime: Handle,
+    pub snapshot_limits: SnapshotLimits,
     pub(crate) queue: QueueLimits,
     pub(crate) fallback: Arc<Fallback>,
     pub(crate) directory: Arc<Directory>,
@@ -82,14 +83,24 @@ impl Host {
         let no_runtime = |_| TransportError::Config("start a host within a tokio runtime");
         let runtime = Handle::try_current().map_err(no_runtime)?;
         config.has_groups = true;
-        let queue = config.queue;
+        let (snapshot_limits, queue) = (config.snapshot_limits, config.queue);
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls()));
         let fallback = Arc::new(Fallback::new(transport.clone()));
         let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
         transport.start(router.clone(), &runtime)?;
         transport.serve(listener)?;
-        Ok(Self { id, url, transport, runtime, queue, fallback, directory, router })
+        Ok(Self {
+            id,
+            url,
+            transport,
+            runtime,
+            snapshot_limits,
+            queue,
+            fallback,
+            directory,
+            router,
+        })
     }
 
     pub fn remove(&self, group: GroupId) {

@@ -16,6 +16,7 @@ mod host;
 mod id;
 #[doc(hidden)]
 mod link;
+mod macros;
 #[doc(hidden)]
 mod release;
 #[doc(hidden)]

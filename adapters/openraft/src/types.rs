@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use openraft::type_config::alias::{CommittedLeaderIdOf, EntryPayloadOf};
 use openraft::vote::{RaftLeaderId, RaftTerm, leader_id_adv, leader_id_std};
-use openraft::{BasicNode, Entry, EntryPayload, NodeInfo, RaftTypeConfig};
+use openraft::{BasicNode, EmptyNode, Entry, EntryPayload, NodeInfo, RaftTypeConfig};
 use raftwire::MemberId;
 use raftwire::transport::SnapshotBody;
 use raftwire_openraft_core::{BoxError, Format, Raw, internal};
@@ -148,30 +148,7 @@ impl Format<Payload> for Raw {
     }
 }
 
-/// A node type that consists of an address and any other data. Memberships carry both.
-pub trait NodeAddress: Sized {
-    /// Returns `HOST:PORT`, or a URL such as `https://HOST:PORT`.
-    fn address(&self) -> &str;
-
-    /// Returns the rest of the node. By default there is none.
-    fn data(&self) -> Vec<u8> {
-        Vec::new()
-    }
-
-    /// Creates a node from its [`address`](Self::address) and its [`data`](Self::data). Returns `None` if they are
-    /// not valid.
-    fn from_parts(address: String, data: Vec<u8>) -> Option<Self>;
-}
-
-impl NodeAddress for BasicNode {
-    fn address(&self) -> &str {
-        &self.addr
-    }
-
-    fn from_parts(addr: String, _: Vec<u8>) -> Option<Self> {
-        Some(Self { addr })
-    }
-}
+raftwire_openraft_core::define_traits!();
 
 impl NodeAddress for NodeInfo {
     fn address(&self) -> &str {
@@ -184,60 +161,5 @@ impl NodeAddress for NodeInfo {
 
     fn from_parts(raft_addr: String, data: Vec<u8>) -> Option<Self> {
         Some(Self { raft_addr, data: String::from_utf8(data).ok()? })
-    }
-}
-
-/// The data of a snapshot, as a state machine has it.
-///
-/// The ready-made types hold a whole snapshot in memory, so set
-/// [`database_bytes_max`](raftwire::transport::SnapshotLimits::database_bytes_max) with them. For a large snapshot,
-/// implement this trait for a type that names a file.
-pub trait SnapshotData: Sized + Send + 'static {
-    /// Returns the bytes to send. This must not block, but the body's reader may.
-    ///
-    /// # Errors
-    ///
-    /// openraft tries again later.
-    fn into_body(self) -> io::Result<SnapshotBody>;
-
-    /// Receives a snapshot, on a thread that may block. `reader` ends only if the snapshot is complete.
-    ///
-    /// # Errors
-    ///
-    /// The leader gets the error's text.
-    fn receive(reader: &mut dyn Read) -> io::Result<Self>;
-}
-
-impl SnapshotData for Bytes {
-    fn into_body(self) -> io::Result<SnapshotBody> {
-        let bytes = self.len() as u64;
-        Ok(SnapshotBody::new(Cursor::new(self), bytes))
-    }
-
-    fn receive(reader: &mut dyn Read) -> io::Result<Self> {
-        Vec::receive(reader).map(Self::from)
-    }
-}
-
-impl SnapshotData for Vec<u8> {
-    fn into_body(self) -> io::Result<SnapshotBody> {
-        Bytes::from(self).into_body()
-    }
-
-    fn receive(reader: &mut dyn Read) -> io::Result<Self> {
-        let mut bytes = Self::new();
-        reader.read_to_end(&mut bytes)?;
-        Ok(bytes)
-    }
-}
-
-/// All of its bytes are sent, whatever its position.
-impl SnapshotData for Cursor<Vec<u8>> {
-    fn into_body(self) -> io::Result<SnapshotBody> {
-        self.into_inner().into_body()
-    }
-
-    fn receive(reader: &mut dyn Read) -> io::Result<Self> {
-        Vec::receive(reader).map(Self::new)
     }
 }

@@ -16,7 +16,7 @@ type LogId = LogIdOf<Types>;
 type Vote = openraft::Vote<LeaderId<u64, u64>>;
 
 fn codec() -> Codec<Alpha<Types>> {
-    Codec { commands: Coder::of::<Raw>(), ids: Coder::of::<Raw>(), nodes: crate::host::nodes() }
+    Codec { commands: Coder::of::<Raw>(), ids: Coder::of::<Raw>(), nodes: crate::types::nodes() }
 }
 
 fn write(request: &AppendEntriesRequest<Types>) -> Message {

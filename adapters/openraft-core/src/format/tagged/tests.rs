@@ -119,7 +119,7 @@ fn refuses_a_length_beyond_the_end() {
 
 proptest! {
     #[test]
-    fn any_value_arrives_unchanged(value: Vec<(u8, Option<Option<u8>>, i128, String, Vec<u8>)>) {
+    fn any_value_arrives_unchanged(value: [(u8, Option<Option<u8>>, i128, String, Vec<u8>); 2]) {
         prop_assert_eq!(read(&write(&value).unwrap()), Ok(value));
     }
 

@@ -1,0 +1,93 @@
+//! The calls that one node makes to another.
+
+use crate::appends::append;
+use crate::snapshots::{self, Chunks, Snapshots};
+use crate::types::RaftTypes;
+use crate::wire::{self, MetaOf, Nine, RpcError};
+use openraft::error::{
+    Fatal, InstallSnapshotError, RaftError, RemoteError, ReplicationClosed, SnapshotMismatch,
+    StreamingError,
+};
+use openraft::network::{RPCOption, RaftNetwork};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::{RPCTypes, Snapshot, SnapshotSegmentId, Vote};
+use raftwire::raftpb::MessageType;
+use raftwire_openraft_core::internal::{Ballot, Codec, Target};
+use std::marker::PhantomData;
+
+/// Sends the requests of one group to one node. openraft creates it through a [`Network`](crate::Network).
+#[derive(Debug)]
+pub struct Client<C: RaftTypes, S = Chunks> {
+    pub(crate) target: Target<Nine<C>>,
+    snapshots: PhantomData<S>,
+}
+
+impl<C: RaftTypes, S> Client<C, S> {
+    pub(crate) const fn new(target: Target<Nine<C>>) -> Self {
+        Self { target, snapshots: PhantomData }
+    }
+}
+
+impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<C>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<C::NodeId>, RpcError<C, RaftError<C::NodeId>>> {
+        let response = append(&self.target, request, option.hard_ttl()).await;
+        response.map_err(|fault| wire::error(RPCTypes::AppendEntries, fault))
+    }
+
+    async fn vote(
+        &mut self,
+        VoteRequest { vote, last_log_id: last }: VoteRequest<C::NodeId>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C::NodeId>, RpcError<C, RaftError<C::NodeId>>> {
+        let ballot = Ballot { vote, last, flag: false };
+        let request = self.target.link.codec.vote_request(MessageType::VOTE, ballot);
+        match self.target.call(request, option.soft_ttl(), Codec::read_vote_answer).await {
+            Ok(Ballot { vote, last, flag }) => Ok(VoteResponse::new(vote, last, flag)),
+            Err(fault) => Err(wire::error(RPCTypes::Vote, fault)),
+        }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        chunk: InstallSnapshotRequest<C>,
+        option: RPCOption,
+    ) -> Result<
+        InstallSnapshotResponse<C::NodeId>,
+        RpcError<C, RaftError<C::NodeId, InstallSnapshotError>>,
+    > {
+        let (MetaOf::<C> { snapshot_id: id, .. }, offset) = (chunk.meta.clone(), chunk.offset);
+        match snapshots::send_chunk(&self.target, chunk, &option).await {
+            Ok(Some(vote)) => Ok(InstallSnapshotResponse { vote }),
+            Ok(None) => {
+                let at = |offset| SnapshotSegmentId { id: id.clone(), offset };
+                let mismatch = SnapshotMismatch { expect: at(0), got: at(offset) };
+                let error = RaftError::APIError(mismatch.into());
+                Err(RemoteError::new(self.target.node.clone(), error).into())
+            }
+            Err(fault) => Err(wire::error(RPCTypes::InstallSnapshot, fault)),
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote<C::NodeId>,
+        snapshot: Snapshot<C>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<C::NodeId>, StreamingError<C, Fatal<C::NodeId>>> {
+        tokio::select! {
+            biased;
+            closed = cancel => Err(closed.into()),
+            vote = S::send(self, vote, snapshot, option) => {
+                vote.map(SnapshotResponse::new).map_err(|it| wire::error(RPCTypes::InstallSnapshot, it))
+            }
+        }
+    }
+}

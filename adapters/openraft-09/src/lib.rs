@@ -1,0 +1,75 @@
+//! The network for [openraft] 0.9, on raftwire's transport. It works with all of openraft's features but `singlethreaded`.
+//!
+//! A [`Host`] owns the port and the connections of a process. Each raft group gets a [`Network`] from it:
+//!
+//! ```
+//! # #[path = "../tests/openraft_09/store.rs"] mod store;
+//! # use store::{Command, Store};
+//! use openraft::{BasicNode, Raft};
+//! use raftwire_openraft_09::{ClusterId, GroupId, Host, MemoryLog, Serde};
+//! use std::collections::BTreeMap;
+//! use std::io::Cursor;
+//!
+//! openraft::declare_raft_types!(pub Types: D = Command, R = Option<String>);
+//!
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let host = Host::listen(1, ClusterId(7), "127.0.0.1:0")?;
+//! let network = host.network_with(GroupId(0), Serde);
+//! // `Store` is your `RaftStateMachine`.
+//! let raft = Raft::<Types>::new(1, Default::default(), network.clone(), MemoryLog::new(), Store::default()).await?;
+//! network.serve(&raft);
+//!
+//! raft.initialize(BTreeMap::from([(1, BasicNode::new(host.url()))])).await?;
+//! raft.wait(None).current_leader(1, "an election").await?;
+//! raft.client_write(Command::Put { key: "color".into(), value: "blue".into() }).await?;
+//! raft.shutdown().await?;
+//! host.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Types
+//!
+//! | method of the host | commands | ids | nodes |
+//! |---|---|---|---|
+//! | [`network`](Host::network) | `Bytes`, without a copy | integers | [`NodeAddress`] |
+//! | [`network_with`](Host::network_with) | any [`Format`] | integers | [`NodeAddress`] |
+//! | [`network_with_nodes`](Host::network_with_nodes) | any [`Format`] | the same format | the same format |
+//!
+//! Received `Bytes` are a slice of a block of 256 KiB, and keep that block alive. All blocks together have a
+//! [budget](raftwire::buf::PoolConfig). When it is used up, the host receives nothing. So a state machine and a
+//! log in memory must copy the `Bytes` that they keep. `MemoryLog` does.
+//!
+//! # Snapshots
+//!
+//! A network sends [`Chunks`] by default. With openraft's feature `generic-snapshot-data`, a snapshot may be of any type. Then
+//! implement [`SnapshotData`] for it, and call [`Network::with_full_snapshots`].
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+mod appends;
+mod client;
+mod follower;
+mod host;
+#[cfg(feature = "storage-v2")]
+mod memory_log;
+mod network;
+mod server;
+mod snapshots;
+mod types;
+mod wire;
+
+pub use client::Client;
+pub use host::Host;
+#[cfg(feature = "storage-v2")]
+pub use memory_log::MemoryLog;
+pub use network::Network;
+#[cfg(feature = "tls-no-provider")]
+pub use raftwire::tls;
+pub use raftwire::{ClusterId, GroupId};
+#[cfg(feature = "serde")]
+pub use raftwire_openraft_core::Serde;
+pub use raftwire_openraft_core::{BoxError, Format, HostConfig, Prost, Raw, member_of};
+pub use snapshots::{Chunks, Full, Snapshots};
+pub use types::{NodeAddress, RaftTypes, SnapshotData};

@@ -1,0 +1,69 @@
+//! The network of one group.
+
+use crate::client::Client;
+use crate::server::Server;
+use crate::snapshots::{Chunks, Full, Snapshots};
+use crate::types::RaftTypes;
+use crate::wire::Nine;
+use openraft::{LogIndexOptionExt, Raft, RaftNetworkFactory};
+use raftwire_openraft_core::internal::{Link, Target};
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+/// The network of one raft group. `S` is its way to send snapshots.
+#[derive(Clone, Debug)]
+pub struct Network<C: RaftTypes, S = Chunks> {
+    link: Arc<Link<Nine<C>>>,
+    snapshots: PhantomData<S>,
+}
+
+impl<C: RaftTypes> Network<C> {
+    pub(crate) const fn new(link: Arc<Link<Nine<C>>>) -> Self {
+        Self { link, snapshots: PhantomData }
+    }
+
+    /// Sends each snapshot as [one stream](Full) instead of in chunks.
+    #[must_use]
+    pub fn with_full_snapshots(self) -> Network<C, Full> {
+        Network { link: self.link, snapshots: PhantomData }
+    }
+}
+
+impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
+    /// Passes the requests of other nodes to `raft`. Until this call they get an error.
+    ///
+    /// From now on the host also follows the addresses in the membership of `raft`.
+    pub fn serve(&self, raft: &Raft<C>) {
+        let link = &self.link;
+        link.serve(Server::<C, S>::new(link.clone(), raft.clone()));
+        link.host.runtime.spawn(follow_addresses(link.clone(), raft));
+    }
+}
+
+/// Passes each current membership to the host, until the raft stops.
+fn follow_addresses<C: RaftTypes>(
+    link: Arc<Link<Nine<C>>>,
+    raft: &Raft<C>,
+) -> impl Future<Output = Option<()>> + use<C> {
+    let (mut metrics, mut server) = (raft.metrics(), raft.server_metrics());
+    async move {
+        loop {
+            let committed = link.committed();
+            metrics.wait_for(|it| it.last_log_index.next_index() >= committed).await.ok()?;
+            let membership = server.borrow_and_update().membership_config.clone();
+            link.learn(membership.membership());
+            tokio::select! {
+                changed = server.changed() => changed.ok()?,
+                () = link.new_leader() => {}
+            }
+        }
+    }
+}
+
+impl<C: RaftTypes, S: Snapshots<C>> RaftNetworkFactory<C> for Network<C, S> {
+    type Network = Client<C, S>;
+
+    async fn new_client(&mut self, target: C::NodeId, node: &C::Node) -> Client<C, S> {
+        Client::new(Target::new(self.link.clone(), target, node))
+    }
+}

@@ -1,0 +1,98 @@
+//! Passes the requests of other nodes to the raft of a group, and sends its answers.
+
+use crate::follower::Follower;
+use crate::snapshots::Snapshots;
+use crate::types::RaftTypes;
+use crate::wire::{self, Nine};
+use openraft::Raft;
+use openraft::raft::{VoteRequest, VoteResponse};
+use raftwire::MemberId;
+use raftwire::raftpb::{Message, MessageType};
+use raftwire::transport::{Event, MessageHandler, SnapshotReader};
+use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, failure, not_valid};
+use std::io::{self, Read};
+use std::marker::PhantomData;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The handler of a group with its raft.
+pub(crate) struct Server<C: RaftTypes, S> {
+    link: Arc<Link<Nine<C>>>,
+    raft: Raft<C>,
+    follower: Arc<Follower<C>>,
+    /// The id of the last snapshot, and how many of its bytes have arrived.
+    received: Mutex<(String, u64)>,
+    snapshots: PhantomData<S>,
+}
+
+impl<C: RaftTypes, S> Server<C, S> {
+    pub(crate) fn new(link: Arc<Link<Nine<C>>>, raft: Raft<C>) -> Self {
+        let follower = Follower::new(link.clone(), raft.clone());
+        Self { link, raft, follower, received: Mutex::default(), snapshots: PhantomData }
+    }
+
+    fn vote(&self, caller: Caller, Ballot { vote, last, .. }: Ballot<Nine<C>>) {
+        let (link, raft) = (self.link.clone(), self.raft.clone());
+        self.link.spawn(caller, async move {
+            let answer = |VoteResponse { vote, last_log_id: last, vote_granted: flag }| {
+                link.codec.vote_answer(Ballot { vote, last, flag })
+            };
+            let response = raft.vote(VoteRequest::new(vote, last)).await;
+            link.answer(caller, response.map_or_else(failure, answer));
+        });
+    }
+
+    fn received(&self) -> MutexGuard<'_, (String, u64)> {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
+    fn message(&self, peer: MemberId, message: Message) {
+        let (link, caller) = (&self.link, Caller { peer, number: message.to });
+        match message.message_type {
+            ANSWER => link.calls.answer(peer, message),
+            // `save_snapshot` has installed it.
+            MessageType::SNAP => {}
+            MessageType::APP | MessageType::HEARTBEAT => self.follower.receive(caller, message),
+            MessageType::VOTE => match link.codec.read_vote_request(peer, &message) {
+                Ok(ballot) => self.vote(caller, ballot),
+                Err(error) => link.answer(caller, failure(not_valid(error))),
+            },
+            _ => link.answer(caller, failure(not_valid("openraft 0.9 does not know its type"))),
+        }
+    }
+
+    /// Passes the snapshot or the chunk to raft before it returns. So the transport reports no success earlier.
+    fn save_snapshot(
+        &self,
+        peer: MemberId,
+        request: &Message,
+        reader: &mut SnapshotReader,
+    ) -> io::Result<()> {
+        let Self { link, raft, .. } = self;
+        let read = link.codec.read_snapshot_request(peer, request);
+        let (vote, meta) = read.map_err(|error| io::Error::other(not_valid(error)))?;
+        let (id, offset) = (meta.id.clone(), request.index);
+        // openraft seeks to any offset, and a snapshot in memory would then grow to that size.
+        let follows = |(last, end): &(String, u64)| *last == id && offset <= *end;
+        let mut taken = None;
+        if offset == 0 || follows(&self.received()) {
+            let bytes_max = link.host.snapshot_limits.database_bytes_max;
+            if offset > bytes_max {
+                let text = format!("the snapshot exceeds database_bytes_max of {bytes_max} bytes");
+                return Err(io::Error::other(text));
+            }
+            let (head, mut counted) =
+                ((vote.clone(), wire::snapshot_meta(meta), request), reader.take(u64::MAX));
+            taken = S::receive(raft, &link.host.runtime, head, &mut counted)?;
+            *self.received() = (id, offset.saturating_add(u64::MAX - counted.limit()));
+        }
+        let ballot = Ballot { flag: taken.is_some(), vote: taken.unwrap_or(vote), last: None };
+        link.answer(Caller { peer, number: request.to }, link.codec.vote_answer(ballot));
+        Ok(())
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        self.link.event(event);
+    }
+}

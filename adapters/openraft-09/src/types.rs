@@ -1,0 +1,13 @@
+//! What the network needs to know of an application's types.
+
+use bytes::Bytes;
+use openraft::{BasicNode, EmptyNode, Entry, RaftTypeConfig};
+use raftwire::transport::SnapshotBody;
+use std::io::{self, Cursor, Read};
+
+/// The types that a network can carry. It is implemented for every `declare_raft_types!` that keeps the default `Entry`.
+pub trait RaftTypes: RaftTypeConfig<Entry = Entry<Self>> {}
+
+impl<C: RaftTypeConfig<Entry = Entry<C>>> RaftTypes for C {}
+
+raftwire_openraft_core::define_traits!();

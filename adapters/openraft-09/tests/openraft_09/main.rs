@@ -1,0 +1,9 @@
+//! The adapter with real rafts over loopback.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod node;
+mod snapshots;
+#[allow(unreachable_pub, reason = "the documentation uses the module too")]
+mod store;
+mod types;

@@ -1,0 +1,91 @@
+//! Starts nodes and groups.
+
+use crate::store::{Command, Kv, Store};
+use openraft::impls::OneshotResponder;
+use openraft::{BasicNode, Config, Raft, SnapshotPolicy, TokioRuntime};
+use raftwire_openraft_09::{
+    ClusterId, GroupId, Host, HostConfig, MemoryLog, Network, Serde, Snapshots,
+};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io::Cursor;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT: Option<Duration> = Some(MINUTE);
+
+openraft::declare_raft_types!(pub(crate) Types: D = Command, R = Option<String>);
+
+pub(crate) trait Tested:
+    Kv<Responder = OneshotResponder<Self>, AsyncRuntime = TokioRuntime>
+{
+}
+
+impl<C: Kv<Responder = OneshotResponder<C>, AsyncRuntime = TokioRuntime>> Tested for C {}
+
+pub(crate) struct Node<C: Tested = Types> {
+    pub(crate) raft: Raft<C>,
+    pub(crate) store: Store<C>,
+}
+
+pub(crate) fn host(id: impl Display) -> Host {
+    Host::bind(HostConfig::new(&id, ClusterId(7)), "127.0.0.1:0").unwrap()
+}
+
+pub(crate) fn put(key: &str, value: &str) -> Command {
+    Command::Put { key: key.into(), value: value.into() }
+}
+
+/// Starts a node that holds an election only when it is told to.
+pub(crate) async fn start<C: Tested, S: Snapshots<C> + Clone>(
+    id: C::NodeId,
+    network: &Network<C, S>,
+) -> Node<C> {
+    let config = Config {
+        heartbeat_interval: 1000,
+        election_timeout_min: 60_000,
+        election_timeout_max: 61_000,
+        enable_elect: false,
+        install_snapshot_timeout: 60_000,
+        snapshot_max_chunk_size: 1 << 20,
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: 0,
+        ..Config::default()
+    };
+    let store = Store::default();
+    let raft = Raft::new(id, Arc::new(config), network.clone(), MemoryLog::new(), store.clone());
+    let raft = raft.await.unwrap();
+    network.serve(&raft);
+    Node { raft, store }
+}
+
+/// Starts a group with a node on each host. The ids begin with 0, which leads.
+pub(crate) async fn group(hosts: &[Host], group: u64) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for (id, host) in (0..).zip(hosts) {
+        nodes.push(start(id, &host.network_with(GroupId(group), Serde)).await);
+    }
+    nodes[0]
+        .found((0..).zip(hosts.iter().map(|host| BasicNode::new(host.url().authority()))))
+        .await;
+    nodes
+}
+
+impl<C: Tested> Node<C> {
+    /// Founds a cluster, and waits until this node leads it.
+    pub(crate) async fn found(&self, members: impl IntoIterator<Item = (C::NodeId, C::Node)>) {
+        self.raft.initialize(BTreeMap::from_iter(members)).await.unwrap();
+        self.raft.wait(WAIT).state(openraft::ServerState::Leader, "an election").await.unwrap();
+    }
+
+    /// Puts a pair, and returns its index.
+    pub(crate) async fn put(&self, key: &str, value: &str) -> u64 {
+        self.raft.client_write(put(key, value)).await.unwrap().log_id.index
+    }
+
+    pub(crate) async fn pairs_at(&self, index: u64) -> BTreeMap<String, String> {
+        self.raft.wait(WAIT).applied_index_at_least(Some(index), "the entry").await.unwrap();
+        self.store.0.lock().unwrap().pairs.clone()
+    }
+}

@@ -1,0 +1,83 @@
+//! An application's own commands, ids and nodes.
+
+use crate::node::{group, host, start};
+use crate::store::Command;
+use raftwire_openraft_09::{GroupId, Serde};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::io::Cursor;
+
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+struct Place {
+    rack: u8,
+    slot: u8,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.rack, self.slot)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Addresses {
+    api: String,
+    raft: String,
+}
+
+openraft::declare_raft_types!(
+    Own: D = Command, R = Option<String>, NodeId = Place, Node = Addresses
+);
+openraft::declare_raft_types!(Small: D = Command, R = Option<String>, NodeId = u32);
+
+#[tokio::test]
+async fn replicates_more_entries_than_one_message_holds() {
+    let hosts = [0, 1, 2].map(host);
+    let nodes = group(&hosts, 0).await;
+    let large = "v".repeat(700 << 10);
+    let put = |key| nodes[0].put(key, &large);
+    tokio::join!(put("a"), put("b"), put("c"), put("d"), put("e"));
+    let deleted = nodes[0].raft.client_write(Command::Delete("a".into())).await.unwrap();
+    assert!(deleted.data.as_ref() == Some(&large));
+    for node in &nodes {
+        let pairs = node.pairs_at(deleted.log_id.index).await;
+        assert!(pairs.keys().eq(["b", "c", "d", "e"]) && pairs["e"] == large);
+    }
+}
+
+#[tokio::test]
+async fn ids_and_nodes_may_be_structs() {
+    let places = [1, 2, 3].map(|slot| Place { rack: 7, slot });
+    let (mut nodes, mut members) = (Vec::new(), Vec::new());
+    for place in places {
+        let host = host(place);
+        let network = host.network_with_nodes(GroupId(0), Serde, |it: &Addresses| it.raft.clone());
+        nodes.push(start::<Own, _>(place, &network).await);
+        members.push((place, Addresses { api: place.to_string(), raft: host.url().to_string() }));
+    }
+    nodes[1].found(members.clone()).await;
+    let index = nodes[1].put("color", "blue").await;
+    for node in &nodes {
+        assert_eq!(node.pairs_at(index).await["color"], "blue");
+        let membership = node.raft.metrics().borrow().membership_config.clone();
+        assert!(membership.nodes().eq(members.iter().map(|(id, node)| (id, node))));
+    }
+}
+
+#[tokio::test]
+async fn groups_with_different_types_share_the_hosts() {
+    let hosts = [0, 1].map(host);
+    let first = group(&hosts, 0).await;
+    let second = |id: u32| {
+        let network = hosts[id as usize].network_with(GroupId(1), Serde);
+        async move { start::<Small, _>(id, &network).await }
+    };
+    let second = [second(0).await, second(1).await];
+    second[1].found((0..).zip(hosts.iter().map(|it| openraft::BasicNode::new(it.url())))).await;
+    let (a, b) = (first[0].put("group", "first").await, second[1].put("group", "second").await);
+    assert_eq!(first[1].pairs_at(a).await["group"], "first");
+    assert_eq!(second[0].pairs_at(b).await["group"], "second");
+    assert_eq!(hosts[0].transport().stats().len(), 1);
+}
