@@ -672,7 +672,8 @@ fn snapshot_parts(seeds: &Seeds) -> Result<()> {
 
 /// Adds frames of calls. The target expands the four bytes of `piece` to 16 KiB.
 fn call_frames(seeds: &Seeds) -> Result<()> {
-    let begin = |kind, id: u64, len: u32| [&[kind][..], &id.to_be_bytes(), &len.to_be_bytes()].concat();
+    let begin =
+        |kind, id: u64, len: u32| [&[kind][..], &id.to_be_bytes(), &len.to_be_bytes()].concat();
     let request = |id, len| [&begin(1, id, len)[..], &9_u64.to_be_bytes(), b"\x04echo"].concat();
     let answer = |id, len, status| [begin(2, id, len), vec![status]].concat();
     let (piece, cancel) = ([0xff; 4], [4, 0, 0, 0, 0, 0, 0, 0, 2]);
