@@ -9,6 +9,7 @@
 //! | [`wal`] | records and options for tests of the log | |
 //! | `fuzzing` | the fuzz targets of the storage, which tests also run over the committed corpus | `fuzzing` |
 //! | `authority` | certificates | `net` |
+//! | `links` | a network in memory with slow links | `net` |
 //! | `port` | reserves a port for a member that starts later | `net` |
 //! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
 //! | `group` | a raft group in one thread | `raft` |
@@ -38,6 +39,8 @@ pub mod fuzzing;
 pub mod group;
 pub mod history;
 pub mod linearize;
+#[cfg(feature = "net")]
+pub mod links;
 #[cfg(feature = "net")]
 pub mod port;
 mod process;
