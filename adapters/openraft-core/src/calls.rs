@@ -3,13 +3,25 @@
 //! Each call has a number that is never used again. So the answer to a dropped call reaches nobody.
 
 use raftwire::MemberId;
-use raftwire::raftpb::Message;
+use raftwire::raftpb::{Message, MessageType};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 /// How many requests of a call may be unanswered.
 pub const REQUESTS_MAX: usize = 256;
+
+/// The type of the message that tells a call of appends that a connection has ended. No peer can send it.
+pub(crate) const INTERRUPTED: MessageType = MessageType::UNREACHABLE;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// One request, with a short timeout.
+    Request,
+    Appends,
+    /// A snapshot has its own connection, so it survives the loss of other messages.
+    Snapshot,
+}
 
 /// The open calls of a group.
 #[derive(Debug)]
@@ -24,8 +36,7 @@ struct State {
 #[derive(Debug)]
 struct Waiting {
     peer: MemberId,
-    /// A snapshot has its own connection, so it survives the loss of other messages.
-    is_snapshot: bool,
+    kind: Kind,
     answers: mpsc::Sender<Message>,
 }
 
@@ -48,12 +59,12 @@ impl Calls {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn open(self: &Arc<Self>, peer: MemberId, is_snapshot: bool) -> Call {
+    pub(crate) fn open(self: &Arc<Self>, peer: MemberId, kind: Kind) -> Call {
         let (sender, answers) = mpsc::channel(REQUESTS_MAX);
         let mut state = self.state();
         state.last_number += 1;
         let number = state.last_number;
-        state.open.insert(number, Waiting { peer, is_snapshot, answers: sender });
+        state.open.insert(number, Waiting { peer, kind, answers: sender });
         Call { calls: self.clone(), number, answers }
     }
 
@@ -67,7 +78,21 @@ impl Calls {
 
     /// Ends the calls to a peer, because one of their requests may be lost.
     pub(crate) fn fail(&self, peer: MemberId) {
-        self.state().open.retain(|_, waiting| waiting.peer != peer || waiting.is_snapshot);
+        self.state()
+            .open
+            .retain(|_, waiting| waiting.peer != peer || waiting.kind == Kind::Snapshot);
+    }
+
+    /// Tells the appends to a peer that a connection has ended. It may have lost what was already written.
+    pub(crate) fn interrupt(&self, peer: MemberId) {
+        let state = self.state();
+        for waiting in state.open.values().filter(|it| it.peer == peer && it.kind == Kind::Appends)
+        {
+            // A full channel has all answers.
+            let _ = waiting
+                .answers
+                .try_send(Message { message_type: INTERRUPTED, ..Message::default() });
+        }
     }
 }
 

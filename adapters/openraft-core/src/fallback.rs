@@ -1,22 +1,38 @@
 //! Handles what belongs to no group of a host, so that a caller learns why its call has failed.
 
+use crate::calls::Calls;
 use crate::wire;
 use raftwire::raftpb::Message;
-use raftwire::transport::{Event, MessageHandler, Transport};
+use raftwire::transport::{Direction, Event, MessageHandler, StreamKind, Transport};
 use raftwire::{GroupId, MemberId};
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 #[derive(Debug)]
 pub(crate) struct Fallback {
     transport: Transport<Message>,
     /// The last error of the requests to each peer. It is removed when a stream opens.
     errors: Mutex<HashMap<MemberId, String>>,
+    /// The calls of all groups. The router does not tell a group that a stream has ended.
+    calls: Mutex<Vec<Weak<Calls>>>,
 }
 
 impl Fallback {
     pub(crate) fn new(transport: Transport<Message>) -> Self {
-        Self { transport, errors: Mutex::default() }
+        Self { transport, errors: Mutex::default(), calls: Mutex::default() }
+    }
+
+    fn calls(&self) -> MutexGuard<'_, Vec<Weak<Calls>>> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Interrupts these calls whenever a stream ends that carries appends or their answers.
+    pub(crate) fn watch(&self, calls: &Arc<Calls>) {
+        let mut all = self.calls();
+        if all.len() == all.capacity() {
+            all.retain(|calls| calls.strong_count() > 0);
+        }
+        all.push(Arc::downgrade(calls));
     }
 
     fn errors(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
@@ -50,6 +66,17 @@ impl MessageHandler<Message> for Fallback {
                 errors.insert(*peer, error.to_string());
             }
             Event::Opened { peer, .. } => drop(self.errors().remove(peer)),
+            Event::Ended {
+                peer, kind: StreamKind::MsgApp, direction: Direction::Outgoing, ..
+            }
+            | Event::Ended {
+                peer,
+                kind: StreamKind::Message,
+                direction: Direction::Incoming,
+                ..
+            } => {
+                self.calls().iter().filter_map(Weak::upgrade).for_each(|it| it.interrupt(*peer));
+            }
             _ => {}
         }
     }

@@ -8,8 +8,11 @@
 #[doc(hidden)]
 mod calls;
 mod config;
+mod deadline;
 mod directory;
 mod fallback;
+#[doc(hidden)]
+mod flight;
 mod format;
 #[doc(hidden)]
 mod host;
@@ -36,6 +39,7 @@ pub use id::member_of;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::calls::{Call, Calls, REQUESTS_MAX};
+    pub use crate::flight::{Answered, Flight, Sent};
     pub use crate::format::Coder;
     pub use crate::host::Host;
     pub use crate::id::{NodeId, member_id};

@@ -51,6 +51,7 @@ impl<R: Release> Link<R> {
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
         });
+        host.fallback.watch(&link.calls);
         host.router.insert(group, Arc::new(Idle(link.clone())));
         link
     }

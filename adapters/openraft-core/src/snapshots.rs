@@ -1,5 +1,6 @@
-//! Sends a snapshot within its deadline.
+//! Sends a snapshot. It has no deadline of its own: the transport ends a transfer that stands still.
 
+use crate::calls::Kind;
 use crate::format::BoxError;
 use crate::release::Release;
 use crate::target::{Fault, Target};
@@ -10,8 +11,9 @@ use raftwire::transport::{SentSnapshot, SnapshotBody};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The node sends its answer before it confirms the transfer of a snapshot. After this long, that answer is lost.
-const SNAPSHOT_ANSWER: Duration = Duration::from_secs(5);
+/// The node sends its answer before it confirms the transfer of a snapshot. That answer gets at least this long.
+const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl<R: Release> Target<R> {
     /// Sends a snapshot or a chunk of one. Returns what `read` finds in the answer, which the node sends once it has
@@ -25,15 +27,14 @@ impl<R: Release> Target<R> {
     ) -> Result<T, Fault<R::Id>> {
         self.check()?;
         let link = &*self.link;
-        let mut call = link.calls.open(self.member, true);
+        let mut call = link.calls.open(self.member, Kind::Snapshot);
         request.to = MemberId(call.number);
         let sent = link.host.transport.send_snapshot_in(link.group, self.member, &request, body);
         let sent = CancelOnDrop(sent.map_err(|error| self.unreachable(error))?);
-        let answer = async {
-            sent.0.outcome().await.map_err(|error| self.unreachable(error))?;
-            Ok(timeout(SNAPSHOT_ANSWER, call.answers.recv()).await.ok().flatten())
-        };
-        let answer = timeout(within, answer).await.map_err(|_| self.timed_out(within))??;
+        sent.0.outcome().await.map_err(|error| self.unreachable(error))?;
+        let within = within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
+        let answer =
+            timeout(within, call.answers.recv()).await.map_err(|_| self.timed_out(within))?;
         self.read_answer(answer, read)
     }
 }

@@ -1,6 +1,6 @@
 //! The node that a client of openraft calls.
 
-use crate::calls::Call;
+use crate::calls::{Call, Kind};
 use crate::format::BoxError;
 use crate::id::{from_number, member, member_id};
 use crate::link::Link;
@@ -11,7 +11,7 @@ use raftwire::raftpb::Message;
 use raftwire::transport::{QueueLimits, SendError};
 use std::fmt::{self, Display};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -35,6 +35,8 @@ pub struct Target<R: Release> {
     pub member: MemberId,
     /// Whether the transport has accepted the node as a peer. A wrong address may be mended while a client lives.
     is_peer: AtomicBool,
+    /// How many calls of appends have timed out.
+    pub(crate) timeouts: AtomicU32,
 }
 
 impl<R: Release> Target<R> {
@@ -44,11 +46,11 @@ impl<R: Release> Target<R> {
         let _ =
             link.host.directory.learn(Some(link.group), &id, &link.codec.address(node), is_newer);
         let is_peer = link.host.directory.dial(&id).is_ok().into();
-        Self { link, member: member(&id), node: id, is_peer }
+        Self { link, member: member(&id), node: id, is_peer, timeouts: AtomicU32::new(0) }
     }
 
     pub fn open(&self) -> Call {
-        self.link.calls.open(self.member, false)
+        self.link.calls.open(self.member, Kind::Request)
     }
 
     /// Returns [`Fault::Broken`] only if the queue is full.

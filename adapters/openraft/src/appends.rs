@@ -1,37 +1,29 @@
 //! The leader's side of a stream of appends.
 //!
 //! The stream has no task. It sends while openraft polls it for results, so nothing is sent after it is dropped.
+//!
+//! openraft makes a request without entries whenever its commit index rises. That is a *notice*.
 
 use crate::types::RaftTypes;
 use crate::wire::{self, Alpha, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::type_config::alias::LogIdOf;
 use openraft::{RPCTypes, RaftTypeConfig};
 use raftwire::raftpb::MessageType;
-use raftwire_openraft_core::internal::{Call, Codec, Encoded, Fault, REQUESTS_MAX, Target};
-use std::collections::VecDeque;
-use std::ops::ControlFlow;
+use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Target};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep_until};
 
-/// No further request is sent while as many bytes are unanswered as the window has. It grows with each answer. So a
-/// stream that runs into its timeout leaves little in the queue, in front of the next one.
-const WINDOW_BYTES_MIN: usize = 256 << 10;
-const WINDOW_BYTES_MAX: usize = 8 << 20;
+/// On a busy stream a notice waits this long. If an append follows, it carries the commit index instead. That saves a
+/// write in each direction.
+const NOTICE_DELAY: Duration = Duration::from_millis(1);
 
-type Item<C> = Result<StreamAppendResult<C>, Fault<<C as RaftTypeConfig>::NodeId>>;
-
-/// A request that waits for its answer.
-struct Unanswered<C: RaftTypes> {
-    prev: Option<LogIdOf<C>>,
-    last: Option<LogIdOf<C>>,
-    bytes: usize,
-}
+type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
 
 pub(crate) struct Appends<'a, C: RaftTypes, S> {
     target: &'a Target<Alpha<C>>,
@@ -39,14 +31,17 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     /// `None` once it has ended.
     input: Option<S>,
     /// The rest of a request that was divided, or that found no room in the queue.
-    rest: VecDeque<AppendEntriesRequest<C>>,
-    call: Call,
-    unanswered: VecDeque<Unanswered<C>>,
-    unanswered_bytes: usize,
-    window_bytes: usize,
-    timeout: Duration,
-    /// When the next answer is due.
-    deadline: Pin<Box<Sleep>>,
+    rest: Option<AppendEntriesRequest<C>>,
+    flight: Flight<Alpha<C>>,
+    /// The highest log id of all results.
+    reported: Option<LogIdOf<C>>,
+    /// The notice that waits for an append.
+    notice: Option<AppendEntriesRequest<C>>,
+    /// When the delay of the first notice after the last append ends.
+    notice_due: Option<Instant>,
+    notice_timer: Option<Pin<Box<Sleep>>>,
+    /// Whether the last notice was followed by an append within its delay.
+    is_busy: bool,
 }
 
 impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
@@ -62,13 +57,13 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             target,
             message_type,
             input: Some(input),
-            rest: VecDeque::new(),
-            call: target.open(),
-            unanswered: VecDeque::new(),
-            unanswered_bytes: 0,
-            window_bytes: WINDOW_BYTES_MIN,
-            timeout,
-            deadline: Box::pin(sleep(timeout)),
+            rest: None,
+            flight: Flight::new(target, timeout),
+            reported: None,
+            notice: None,
+            notice_due: None,
+            notice_timer: None,
+            is_busy: false,
         }
     }
 
@@ -85,93 +80,90 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         }))
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item<C>>> {
-        while self.unanswered.len() < REQUESTS_MAX
-            && self.unanswered_bytes < self.window_bytes
-            && let Some(request) = self.next_request(cx)
-        {
-            if self.send(request)?.is_break() {
-                break;
-            }
-        }
-        if self.unanswered.is_empty() {
-            return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
-        }
-        if let Poll::Ready(answer) = self.call.answers.poll_recv(cx) {
-            let (count, outcome) = self.target.read_answer(answer, Codec::read_append_answer)?;
-            return Poll::Ready(Some(self.answered(count, wire::append_result(outcome))));
-        }
-        ready!(self.deadline.as_mut().poll(cx));
-        Poll::Ready(Some(Err(self.target.timed_out(self.timeout))))
-    }
-
-    /// Returns the next request if there is one now.
-    fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
-        if !self.rest.is_empty() {
-            return self.rest.pop_front();
-        }
-        let Poll::Ready(next) = self.input.as_mut()?.poll_next_unpin(cx) else { return None };
-        if next.is_none() {
-            self.input = None;
-        }
-        next
-    }
-
-    fn send(
+    fn poll_next(
         &mut self,
-        mut request: AppendEntriesRequest<C>,
-    ) -> Result<ControlFlow<()>, Fault<C::NodeId>> {
-        let target = self.target;
-        let encoded = target.link.codec.append(self.message_type, wire::append(&request));
-        let Encoded { message, count, bytes } = encoded.map_err(|it| target.unreachable(it))?;
-        if count < request.entries.len() {
-            let entries = request.entries.split_off(count);
-            self.rest.push_front(AppendEntriesRequest {
-                vote: request.vote.clone(),
-                prev_log_id: wire::last_log_id(&request),
-                entries,
-                leader_commit: request.leader_commit.clone(),
-            });
-        }
-        match target.send(&self.call, message) {
-            // The queue is full. The next answer shows that it has room again.
-            Err(Fault::Broken(_)) if !self.unanswered.is_empty() => {
-                self.rest.push_front(request);
-                return Ok(ControlFlow::Break(()));
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<StreamAppendResult<C>, Failure<C>>>> {
+        loop {
+            while self.flight.has_room()
+                && let Some(request) = self.next_request(cx)
+                && self.send(request)?
+            {}
+            if self.flight.is_empty() {
+                return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
             }
-            sent => sent?,
+            let answered = ready!(self.flight.poll_answer(self.target, cx))?;
+            if let Some(result) = self.result(answered) {
+                return Poll::Ready(Some(Ok(result)));
+            }
         }
-        if self.unanswered.is_empty() {
-            self.renew_deadline();
-        }
-        let (last, prev) = (wire::last_log_id(&request), request.prev_log_id);
-        self.unanswered.push_back(Unanswered { prev, last, bytes });
-        self.unanswered_bytes += bytes;
-        Ok(ControlFlow::Continue(()))
     }
 
-    /// Checks that `result` belongs to the last of the next `count` requests. It does not if a message was lost.
-    fn answered(&mut self, count: u64, result: StreamAppendResult<C>) -> Item<C> {
-        let position = usize::try_from(count).ok().and_then(|count| count.checked_sub(1));
-        let request = position.and_then(|position| self.unanswered.get(position));
-        let fits = request.is_some_and(|request| match &result {
-            Ok(acked) => *acked == request.last,
-            Err(StreamAppendError::Conflict(log_id)) => Some(log_id) == request.prev.as_ref(),
-            Err(StreamAppendError::HigherVote(_)) => true,
-        });
-        let position =
-            position.filter(|_| fits).ok_or_else(|| self.target.broken("a message was lost"))?;
-        let bytes: usize = self.unanswered.drain(..=position).map(|it| it.bytes).sum();
-        self.unanswered_bytes -= bytes;
-        self.window_bytes = (self.window_bytes + bytes).min(WINDOW_BYTES_MAX);
-        self.renew_deadline();
-        Ok(result)
+    /// Returns the next request if one must be sent now.
+    fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
+        if self.rest.is_some() {
+            return self.rest.take();
+        }
+        while let Some(Poll::Ready(next)) = self.input.as_mut().map(|it| it.poll_next_unpin(cx)) {
+            let Some(request) = next else {
+                self.input = None;
+                return self.notice.take();
+            };
+            self.notice = None;
+            if !request.entries.is_empty() {
+                if let Some(due) = self.notice_due.take() {
+                    self.is_busy = Instant::now() <= due;
+                }
+                return Some(request);
+            }
+            self.notice_due.get_or_insert_with(|| Instant::now() + NOTICE_DELAY);
+            // The result of the newest request now waits for this one. That must not delay a commit.
+            let mut delays_commit = false;
+            if let Some(newest) = self.flight.newest() {
+                newest.is_repeated = true;
+                delays_commit = request.leader_commit < newest.last;
+            }
+            if delays_commit || !self.is_busy {
+                return Some(request);
+            }
+            self.notice = Some(request);
+        }
+        let due = self.notice.as_ref().and(self.notice_due)?;
+        let timer = self.notice_timer.get_or_insert_with(|| Box::pin(sleep_until(due)));
+        if timer.deadline() != due {
+            timer.as_mut().reset(due);
+        }
+        self.notice.take_if(|_| timer.as_mut().poll(cx).is_ready())
     }
 
-    fn renew_deadline(&mut self) {
-        // A timeout that is too long to add keeps the far deadline that `sleep` has chosen.
-        if let Some(deadline) = Instant::now().checked_add(self.timeout) {
-            self.deadline.as_mut().reset(deadline);
+    /// Sends a request, or its first part. Returns false if the queue is full.
+    fn send(&mut self, mut request: AppendEntriesRequest<C>) -> Result<bool, Failure<C>> {
+        let sent = self.flight.send(self.target, self.message_type, wire::append(&request))?;
+        if sent != Some(request.entries.len()) {
+            if let Some(last) = request.entries.drain(..sent.unwrap_or(0)).next_back() {
+                request.prev_log_id = Some(last.log_id);
+            }
+            self.rest = Some(request);
         }
+        Ok(sent.is_some())
+    }
+
+    /// Returns what openraft may learn from an answer.
+    ///
+    /// openraft takes a result as the answer to all requests that end with its log id, and as proof that it still led
+    /// when it made the newest one. An older answer does not prove that, and a read would be stale. So such an answer
+    /// only reports the log id before its request. The answer to a later request reports the rest.
+    fn result(&mut self, (outcome, sent): Answered<Alpha<C>>) -> Option<StreamAppendResult<C>> {
+        let Outcome::Accepted(mut accepted) = outcome else {
+            return Some(wire::append_result(outcome));
+        };
+        if sent.is_repeated {
+            if sent.prev == sent.last || sent.prev <= self.reported {
+                return None;
+            }
+            accepted = sent.prev;
+        }
+        self.reported.clone_from(&accepted);
+        Some(Ok(accepted))
     }
 }

@@ -14,7 +14,7 @@ use crate::release::{Content, Release};
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, EntryType, Message, MessageType, RaftMessage};
 
-/// A request is divided after this many bytes, so that the follower answers within the timeout.
+/// A request is divided after this many bytes, so that the follower works while the rest is on its way.
 pub const REQUEST_BYTES: usize = 1 << 20;
 
 /// How many bytes are counted for an entry in addition to its payload.

@@ -1,0 +1,139 @@
+//! The appends of one call that wait for their answers.
+
+use crate::calls::{self, Call, Kind, REQUESTS_MAX};
+use crate::deadline::Deadline;
+use crate::release::Release;
+use crate::target::{Fault, Target};
+use crate::wire::Codec;
+use crate::wire::append::{Append, Encoded, Outcome};
+use raftwire::raftpb::MessageType;
+use std::collections::VecDeque;
+use std::fmt;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+/// No further request is sent while as many bytes are unanswered as the window has. It grows with each answer. So a
+/// call that fails leaves little in the queue, in front of the next one.
+const WINDOW_BYTES_MIN: usize = 256 << 10;
+const WINDOW_BYTES_MAX: usize = 8 << 20;
+
+pub struct Flight<R: Release> {
+    call: Call,
+    unanswered: VecDeque<Sent<R>>,
+    bytes: usize,
+    window_bytes: usize,
+    deadline: Deadline,
+}
+
+/// A request that was sent.
+#[derive(Debug)]
+pub struct Sent<R: Release> {
+    pub prev: Option<R::LogId>,
+    pub last: Option<R::LogId>,
+    /// Whether openraft has since made a request without entries, which ends with the same log id.
+    pub is_repeated: bool,
+    bytes: usize,
+}
+
+/// An outcome, and the last request that it covers.
+pub type Answered<R> = (Outcome<R>, Sent<R>);
+
+impl<R: Release> Flight<R> {
+    /// `timeout` is the least time that the node gets for an answer.
+    pub fn new(target: &Target<R>, timeout: Duration) -> Self {
+        Self {
+            call: target.link.calls.open(target.member, Kind::Appends),
+            unanswered: VecDeque::new(),
+            bytes: 0,
+            window_bytes: WINDOW_BYTES_MIN,
+            deadline: Deadline::new(target, timeout),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.unanswered.is_empty()
+    }
+
+    /// Returns how many bytes are not answered.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.unanswered.len() < REQUESTS_MAX && self.bytes < self.window_bytes
+    }
+
+    /// Returns the newest request that is not answered.
+    pub fn newest(&mut self) -> Option<&mut Sent<R>> {
+        self.unanswered.back_mut()
+    }
+
+    /// Sends one message with the first entries of `append`, and returns their number.
+    ///
+    /// Returns `None` if the queue is full. The next answer shows that it has room again.
+    pub fn send(
+        &mut self,
+        target: &Target<R>,
+        message_type: MessageType,
+        append: Append<'_, R>,
+    ) -> Result<Option<usize>, Fault<R::Id>> {
+        // A connection may have ended while the call was idle. That lost nothing of it.
+        if self.is_empty() && (self.call.answers.is_closed() || !self.call.answers.is_empty()) {
+            self.call = target.link.calls.open(target.member, Kind::Appends);
+        }
+        let (prev, entries) = (append.prev.cloned(), append.entries);
+        let encoded = target.link.codec.append(message_type, append);
+        let Encoded { message, count, bytes } = encoded.map_err(|it| target.unreachable(it))?;
+        match target.send(&self.call, message) {
+            Err(Fault::Broken(_)) if !self.is_empty() => return Ok(None),
+            sent => sent?,
+        }
+        if self.is_empty() {
+            self.deadline.renew();
+        }
+        let last = entries[..count].last().map(|entry| R::split_entry(entry).0);
+        let last = last.or(prev.as_ref()).cloned();
+        self.unanswered.push_back(Sent { prev, last, is_repeated: false, bytes });
+        self.bytes += bytes;
+        Ok(Some(count))
+    }
+
+    /// Waits for the next answer. Call this only while a request is not answered.
+    pub fn poll_answer(
+        &mut self,
+        target: &Target<R>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Answered<R>, Fault<R::Id>>> {
+        let Poll::Ready(answer) = self.call.answers.poll_recv(cx) else {
+            let waited = ready!(self.deadline.poll(target, self.bytes, cx));
+            return Poll::Ready(Err(target.timed_out(waited)));
+        };
+        if answer.as_ref().is_some_and(|answer| answer.message_type == calls::INTERRUPTED) {
+            return Poll::Ready(Err(target.broken("a connection has ended before the answer")));
+        }
+        let (count, outcome) = target.read_answer(answer, Codec::read_append_answer)?;
+        let sent = self.remove(count, &outcome).ok_or_else(|| target.broken("a message was lost"));
+        Poll::Ready(sent.map(|sent| (outcome, sent)))
+    }
+
+    /// Removes the next `count` requests if `outcome` belongs to the last one. It does not if a message was lost.
+    fn remove(&mut self, count: u64, outcome: &Outcome<R>) -> Option<Sent<R>> {
+        let position = usize::try_from(count).ok()?.checked_sub(1)?;
+        self.unanswered.get(position).filter(|request| match outcome {
+            Outcome::Accepted(last) => *last == request.last,
+            Outcome::Conflict(log_id) => Some(log_id) == request.prev.as_ref(),
+            Outcome::HigherVote(_) => true,
+        })?;
+        let bytes: usize = self.unanswered.range(..=position).map(|it| it.bytes).sum();
+        self.bytes -= bytes;
+        self.window_bytes = (self.window_bytes + bytes).min(WINDOW_BYTES_MAX);
+        self.deadline.renew();
+        self.unanswered.drain(..=position).next_back()
+    }
+}
+
+impl<R: Release> fmt::Debug for Flight<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Flight").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}
