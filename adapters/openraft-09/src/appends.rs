@@ -1,40 +1,185 @@
 //! The leader's side of appends and heartbeats.
+//!
+//! openraft drops a call after `heartbeat_interval`, and calls again with the same entries. It sends no heartbeat
+//! meanwhile. So a transfer outlives its call, and each later call sends a heartbeat instead of the entries.
 
 use crate::types::RaftTypes;
 use crate::wire::Nine;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::{LogId, Vote};
 use raftwire::raftpb::MessageType;
-use raftwire_openraft_core::internal::{Append, Codec, Encoded, Fault, Outcome, Target};
+use raftwire_openraft_core::internal::{Append, Codec, Fault, Flight, Outcome, Target};
+use std::future::poll_fn;
 use std::time::Duration;
+use tokio::time::{Instant, timeout};
 
-/// Sends as many entries as fit into one message. openraft sends the rest after a partial success.
-pub(crate) async fn append<C: RaftTypes>(
+/// With this many bytes already the first call sends a heartbeat. If the entries are late, openraft then sees no error.
+const LARGE_BYTES: usize = 64 << 10;
+
+/// A call with entries returns this long before openraft would drop it.
+const MARGIN: Duration = Duration::from_millis(3);
+
+type Response<C> = Result<
+    AppendEntriesResponse<<C as openraft::RaftTypeConfig>::NodeId>,
+    Fault<<C as openraft::RaftTypeConfig>::NodeId>,
+>;
+
+/// The appends to one node.
+#[derive(Debug)]
+pub(crate) struct Appends<C: RaftTypes>(Option<Transfer<C>>);
+
+#[derive(Debug)]
+struct Transfer<C: RaftTypes> {
+    vote: Vote<C::NodeId>,
+    flight: Flight<Nine<C>>,
+    /// What the node has accepted, and openraft does not know yet.
+    accepted: Option<LogId<C::NodeId>>,
+}
+
+impl<C: RaftTypes> Appends<C> {
+    pub(crate) const fn new() -> Self {
+        Self(None)
+    }
+
+    /// openraft drops the call after `within`. It sends the rest of the entries after a partial success.
+    pub(crate) async fn append(
+        &mut self,
+        target: &Target<Nine<C>>,
+        request: AppendEntriesRequest<C>,
+        within: Duration,
+    ) -> Response<C> {
+        if request.entries.is_empty() {
+            let outcome = heartbeat(target, &request, within).await?;
+            return response(target, &request, outcome);
+        }
+        self.0.take_if(|transfer| transfer.vote != request.vote);
+        let transfer = self.0.get_or_insert_with(|| Transfer {
+            vote: request.vote.clone(),
+            flight: Flight::new(target, within),
+            accepted: None,
+        });
+        let outcome = transfer.go_on(target, &request, within).await;
+        if !matches!(outcome, Ok(Some(Outcome::Accepted(_)) | None)) {
+            self.0 = None;
+        }
+        response(target, &request, outcome?.ok_or_else(|| target.timed_out(within))?)
+    }
+}
+
+impl<C: RaftTypes> Transfer<C> {
+    /// Sends the entries, unless earlier ones are on their way. Returns `None` if nothing was answered in time.
+    ///
+    /// openraft takes a success as proof that it still led when it called. So a success needs an answer to a message of
+    /// this call.
+    async fn go_on(
+        &mut self,
+        target: &Target<Nine<C>>,
+        request: &AppendEntriesRequest<C>,
+        within: Duration,
+    ) -> Result<Option<Outcome<Nine<C>>>, Fault<C::NodeId>> {
+        let (prev, begin) = (&request.prev_log_id, Instant::now());
+        let is_new = self.flight.is_empty() && self.accepted <= *prev;
+        if is_new {
+            self.accepted = None;
+            self.send(target, request)?;
+        }
+        let within =
+            within.saturating_sub(begin.elapsed() + MARGIN.min(within / 4)).max(within / 2);
+        let needs_heartbeat = !is_new || self.flight.bytes() >= LARGE_BYTES;
+        let answers = timeout(within, self.answers(target));
+        let (answered, confirmed) = if needs_heartbeat {
+            // An error does not wait for the heartbeat.
+            let answers = async { answers.await.ok().transpose() };
+            let confirmed = async { Ok(heartbeat(target, request, within).await) };
+            let (answered, confirmed) = tokio::try_join!(answers, confirmed)?;
+            (answered, Some(confirmed))
+        } else {
+            (answers.await.ok().transpose()?, None)
+        };
+        match (answered.flatten(), confirmed) {
+            (Some(refusal), _) if is_new => return Ok(Some(refusal)),
+            (_, Some(Ok(refusal @ (Outcome::Conflict(_) | Outcome::HigherVote(_))))) => {
+                return Ok(Some(refusal));
+            }
+            // The refusal belongs to an earlier call.
+            (Some(_), _) => return Err(target.broken("the node has refused earlier entries")),
+            (None, Some(Ok(_))) => {}
+            (None, _) if is_new && self.accepted.is_some() => {}
+            (None, None | Some(Err(Fault::Timeout { .. } | Fault::Broken(_)))) => return Ok(None),
+            (None, Some(Err(fault))) => return Err(fault),
+        }
+        let last = request.entries.last().map(|entry| entry.log_id.clone());
+        let accepted = self.accepted.take().min(last).max(prev.clone());
+        // openraft panics at a partial success without a log id.
+        Ok(accepted.is_some().then_some(Outcome::Accepted(accepted)))
+    }
+
+    /// Sends as many entries as the window allows.
+    fn send(
+        &mut self,
+        target: &Target<Nine<C>>,
+        request: &AppendEntriesRequest<C>,
+    ) -> Result<(), Fault<C::NodeId>> {
+        let (mut prev, mut entries) = (request.prev_log_id.as_ref(), &request.entries[..]);
+        while !entries.is_empty() && self.flight.has_room() {
+            let append = Append { prev, entries, ..without_entries(request) };
+            let Some(count) = self.flight.send(target, MessageType::APP, append)? else { break };
+            let (sent, rest) = entries.split_at(count);
+            (prev, entries) = (sent.last().map(|entry| &entry.log_id), rest);
+        }
+        Ok(())
+    }
+
+    /// Waits until all entries are accepted, or returns the refusal.
+    async fn answers(
+        &mut self,
+        target: &Target<Nine<C>>,
+    ) -> Result<Option<Outcome<Nine<C>>>, Fault<C::NodeId>> {
+        while !self.flight.is_empty() {
+            match poll_fn(|cx| self.flight.poll_answer(target, cx)).await?.0 {
+                Outcome::Accepted(last) => self.accepted = last,
+                refusal => return Ok(Some(refusal)),
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn without_entries<C: RaftTypes>(request: &AppendEntriesRequest<C>) -> Append<'_, Nine<C>> {
+    let AppendEntriesRequest { vote, prev_log_id: prev, leader_commit: commit, .. } = request;
+    Append { vote, prev: prev.as_ref(), entries: &[], commit: commit.as_ref() }
+}
+
+/// Sends `request` without its entries. It takes another stream than they do, so it does not wait for them.
+async fn heartbeat<C: RaftTypes>(
     target: &Target<Nine<C>>,
-    request: AppendEntriesRequest<C>,
+    request: &AppendEntriesRequest<C>,
     within: Duration,
-) -> Result<AppendEntriesResponse<C::NodeId>, Fault<C::NodeId>> {
-    let AppendEntriesRequest { vote, prev_log_id: prev, entries, leader_commit: commit } = request;
-    // Heartbeats take another stream than entries.
-    let message_type = if entries.is_empty() { MessageType::HEARTBEAT } else { MessageType::APP };
-    let append =
-        Append { vote: &vote, prev: prev.as_ref(), entries: &entries, commit: commit.as_ref() };
-    let encoded = target.link.codec.append(message_type, append);
-    let Encoded { message, count, .. } = encoded.map_err(|error| target.unreachable(error))?;
-    let last = entries.iter().take(count).next_back().map(|entry| &entry.log_id);
-    let (last, is_all) = (last.or(prev.as_ref()).cloned(), count == entries.len());
-    drop(entries);
-    // openraft panics at an answer that does not fit its request.
-    match target.call(Ok(message), within, Codec::read_append_answer).await?.1 {
-        Outcome::Accepted(acked) if acked == last && is_all => Ok(AppendEntriesResponse::Success),
-        Outcome::Accepted(acked) if acked == last => {
-            Ok(AppendEntriesResponse::PartialSuccess(last))
-        }
-        Outcome::Conflict(log_id) if Some(&log_id) == prev.as_ref() => {
-            Ok(AppendEntriesResponse::Conflict)
-        }
-        Outcome::HigherVote(other) if other.leader_id > vote.leader_id => {
+) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
+    let encoded = target.link.codec.append(MessageType::HEARTBEAT, without_entries(request));
+    match target.call(encoded.map(|it| it.message), within, Codec::read_append_answer).await?.1 {
+        Outcome::Accepted(last) if last != request.prev_log_id => Err(target.broken(MISFIT)),
+        outcome => Ok(outcome),
+    }
+}
+
+const MISFIT: &str = "the answer does not fit the request";
+
+/// openraft panics at a response that does not fit its request.
+fn response<C: RaftTypes>(
+    target: &Target<Nine<C>>,
+    request: &AppendEntriesRequest<C>,
+    outcome: Outcome<Nine<C>>,
+) -> Response<C> {
+    let prev = request.prev_log_id.as_ref();
+    let last = request.entries.last().map(|entry| &entry.log_id).or(prev);
+    match outcome {
+        Outcome::Accepted(acked) if acked.as_ref() == last => Ok(AppendEntriesResponse::Success),
+        Outcome::Accepted(acked) => Ok(AppendEntriesResponse::PartialSuccess(acked)),
+        Outcome::Conflict(log_id) if Some(&log_id) == prev => Ok(AppendEntriesResponse::Conflict),
+        Outcome::HigherVote(other) if other.leader_id > request.vote.leader_id => {
             Ok(AppendEntriesResponse::HigherVote(other))
         }
-        _ => Err(target.broken("the answer does not fit the request")),
+        _ => Err(target.broken(MISFIT)),
     }
 }

@@ -1,6 +1,6 @@
 //! The calls that one node makes to another.
 
-use crate::appends::append;
+use crate::appends::Appends;
 use crate::snapshots::{self, Chunks, Snapshots};
 use crate::types::RaftTypes;
 use crate::wire::{self, MetaOf, Nine, RpcError};
@@ -22,12 +22,13 @@ use std::marker::PhantomData;
 #[derive(Debug)]
 pub struct Client<C: RaftTypes, S = Chunks> {
     pub(crate) target: Target<Nine<C>>,
+    appends: Appends<C>,
     snapshots: PhantomData<S>,
 }
 
 impl<C: RaftTypes, S> Client<C, S> {
     pub(crate) const fn new(target: Target<Nine<C>>) -> Self {
-        Self { target, snapshots: PhantomData }
+        Self { target, appends: Appends::new(), snapshots: PhantomData }
     }
 }
 
@@ -37,7 +38,7 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C::NodeId>, RpcError<C, RaftError<C::NodeId>>> {
-        let response = append(&self.target, request, option.hard_ttl()).await;
+        let response = self.appends.append(&self.target, request, option.hard_ttl()).await;
         response.map_err(|fault| wire::error(RPCTypes::AppendEntries, fault))
     }
 

@@ -53,15 +53,12 @@ impl<C: RaftTypes> Follower<C> {
             leader_commit: commit,
         };
         let outcome = match (raft.append_entries(request).await, prev) {
-            (Ok(AppendEntriesResponse::Success), _) => {
-                link.follow(caller.peer);
-                Outcome::Accepted(last)
-            }
+            (Ok(AppendEntriesResponse::Success), _) => Outcome::Accepted(last),
             (Ok(AppendEntriesResponse::Conflict), Some(prev)) => Outcome::Conflict(prev),
             (Ok(AppendEntriesResponse::HigherVote(vote)), _) => Outcome::HigherVote(vote),
             (Ok(other), _) => return link.answer(caller, failure(other)),
             (Err(error), _) => return link.answer(caller, failure(error)),
         };
-        link.answer(caller, link.codec.append_answer(1, &outcome));
+        link.answer_append(caller, 1, &outcome);
     }
 }

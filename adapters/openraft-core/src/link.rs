@@ -3,7 +3,7 @@
 use crate::calls::Calls;
 use crate::host::Host;
 use crate::release::Release;
-use crate::wire::append::Received;
+use crate::wire::append::{Outcome, Received};
 use crate::wire::{self, Codec};
 use raftwire::raftpb::Message;
 use raftwire::transport::{Event, MessageHandler};
@@ -91,6 +91,14 @@ impl<R: Release> Link<R> {
     pub fn answer(&self, Caller { peer, number }: Caller, mut answer: Message) {
         answer.to = number;
         let _ = self.host.transport.send_in(self.group, peer, &answer);
+    }
+
+    /// Answers `count` appends. Also at a conflict, raft has accepted the caller as its leader.
+    pub fn answer_append(&self, caller: Caller, count: u64, outcome: &Outcome<R>) {
+        if !matches!(outcome, Outcome::HigherVote(_)) {
+            self.follow(caller.peer);
+        }
+        self.answer(caller, self.codec.append_answer(count, outcome));
     }
 
     /// Opens the streams with a leader that raft has accepted. Until then, each message is an HTTP request.

@@ -30,7 +30,8 @@ impl<R: Release> Target<R> {
         let mut call = link.calls.open(self.member, Kind::Snapshot);
         request.to = MemberId(call.number);
         let sent = link.host.transport.send_snapshot_in(link.group, self.member, &request, body);
-        let sent = CancelOnDrop(sent.map_err(|error| self.unreachable(error))?);
+        let explain = |error| self.unreachable(link.host.transport.explain(self.member, error));
+        let sent = CancelOnDrop(sent.map_err(explain)?);
         sent.0.outcome().await.map_err(|error| self.unreachable(error))?;
         let within = within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
         let answer =

@@ -54,11 +54,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         let Self { link, raft, .. } = &*self;
         let (prev, last) = (request.prev_log_id.clone(), wire::last_log_id(&request));
         let result = raft.append_entries(request).await;
-        let outcome = result.map(|response| wire::outcome(response.into_stream_result(prev, last)));
-        if let Ok(Outcome::Accepted(_)) = outcome {
-            link.follow(caller.peer);
+        match result.map(|response| wire::outcome(response.into_stream_result(prev, last))) {
+            Ok(outcome) => link.answer_append(caller, 1, &outcome),
+            Err(error) => link.answer(caller, failure(error)),
         }
-        link.answer(caller, outcome.map_or_else(failure, |it| link.codec.append_answer(1, &it)));
     }
 
     /// Adds an append to the stream of its call. The first append of a call replaces the stream of the last one.
@@ -112,9 +111,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
                 None => results.next().await,
             };
         }
-        if let Some(refused) = next {
-            let answer = |result| link.codec.append_answer(1, &wire::outcome(result));
-            link.answer(caller, refused.map_or_else(failure, answer));
+        match next {
+            Some(Ok(refusal)) => link.answer_append(caller, 1, &wire::outcome(refusal)),
+            Some(Err(error)) => link.answer(caller, failure(error)),
+            None => {}
         }
         self.streams().retain(|_, (_, stream)| !stream.is_closed());
     }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod node;
+mod simulation;
 mod snapshots;
 #[allow(unreachable_pub, reason = "the documentation uses the module too")]
 mod store;
