@@ -103,6 +103,22 @@ impl ReceiveBuffer {
     /// [`wait_max`](super::PoolConfig::wait_max). [`DecodeErrorKind::Limit`] if the lists of one
     /// frame need more than the whole budget.
     pub fn space(&mut self, needed: Need, now: Instant) -> Result<Space<'_>, DecodeError> {
+        self.find_space(needed, Some(now))
+    }
+
+    /// Like [`space`](Self::space), but needs no clock and never returns [`Space::Wait`].
+    ///
+    /// Use this on `wasm32-unknown-unknown`, where `Instant::now` panics.
+    ///
+    /// # Errors
+    ///
+    /// As `space`, but [`DecodeErrorKind::Budget`] comes as soon as the budget has no memory.
+    pub fn space_without_wait(&mut self, needed: Need) -> Result<Space<'_>, DecodeError> {
+        self.find_space(needed, None)
+    }
+
+    #[inline]
+    fn find_space(&mut self, needed: Need, now: Option<Instant>) -> Result<Space<'_>, DecodeError> {
         let needed = match needed {
             Need::Bytes(needed) => needed,
             Need::Memory(list_bytes) => return self.memory(list_bytes, now),
@@ -118,7 +134,11 @@ impl ReceiveBuffer {
     }
 
     /// Checks whether the budget has room for lists of this size.
-    fn memory(&mut self, list_bytes: usize, now: Instant) -> Result<Space<'_>, DecodeError> {
+    fn memory(
+        &mut self,
+        list_bytes: usize,
+        now: Option<Instant>,
+    ) -> Result<Space<'_>, DecodeError> {
         let budget = self.slicer.pool.config().budget_bytes;
         if list_bytes > budget {
             let (announced, limit) = (list_bytes as u64, budget as u64);
@@ -265,16 +285,17 @@ impl ReceiveBuffer {
         true
     }
 
-    fn wait(&mut self, now: Instant) -> Result<Space<'_>, DecodeError> {
+    fn wait(&mut self, now: Option<Instant>) -> Result<Space<'_>, DecodeError> {
+        let position = self.slicer.position;
+        let error = |waited| {
+            DecodeError::new(DecodeErrorKind::Budget { waited }, "memory budget", position)
+        };
+        let now = now.ok_or_else(|| error(Duration::ZERO))?;
         let since = *self.waiting.get_or_insert(now);
         let wait_max = self.slicer.pool.config().wait_max;
         let waited = now.saturating_duration_since(since);
         if waited >= wait_max {
-            return Err(DecodeError::new(
-                DecodeErrorKind::Budget { waited },
-                "memory budget",
-                self.slicer.position,
-            ));
+            return Err(error(waited));
         }
         // The configured wait may be too long to add.
         let until = since.checked_add(wait_max).unwrap_or(now + Duration::from_secs(3600));

@@ -139,6 +139,18 @@ fn a_budget_error_has_the_offset_in_the_stream() {
 }
 
 #[test]
+fn a_reader_without_a_clock_does_not_wait() {
+    let pool = pool(64 << 10);
+    let mut stream = Stream::new(&pool, CodecConfig::default());
+    assert!(stream.received.space_without_wait(stream.decoder.needed()).unwrap().room().is_some());
+    assert_eq!(stream.receive(&with_context(100 << 10).1), Outcome::Waits);
+    for needed in [stream.decoder.needed(), Need::Memory(64 << 10)] {
+        let error = stream.received.space_without_wait(needed).unwrap_err();
+        assert_eq!(error.kind, DecodeErrorKind::Budget { waited: Duration::ZERO });
+    }
+}
+
+#[test]
 fn can_wait_for_memory_without_limit() {
     let mut config = *pool(64 << 10).config();
     config.wait_max = Duration::MAX;
