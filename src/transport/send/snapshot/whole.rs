@@ -127,6 +127,10 @@ impl RequestWriter<'_> {
     }
 
     /// Writes a file. A TCP socket takes it from the page cache, without a copy in this process.
+    #[cfg_attr(
+        not(any(target_os = "linux", target_os = "android")),
+        expect(unused_mut, reason = "only sendfile changes them")
+    )]
     async fn write_file(&mut self, mut file: File, mut left: u64) -> Result<(), ConnectionError> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
         if (*self.client.socket).as_tcp().is_some() {
