@@ -51,6 +51,7 @@
 mod appends;
 mod client;
 mod follower;
+mod forwarder;
 mod host;
 #[cfg(feature = "storage-v2")]
 mod memory_log;
@@ -61,15 +62,18 @@ mod types;
 mod wire;
 
 pub use client::Client;
+pub use forwarder::Forwarder;
 pub use host::Host;
 #[cfg(feature = "storage-v2")]
 pub use memory_log::MemoryLog;
 pub use network::Network;
 #[cfg(feature = "tls-no-provider")]
 pub use raftwire::tls;
-pub use raftwire::{ClusterId, GroupId};
+pub use raftwire::{ClusterId, GroupId, transport};
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
-pub use raftwire_openraft_core::{BoxError, Format, HostConfig, Prost, Raw, member_of};
+pub use raftwire_openraft_core::{
+    BoxError, Error, Format, HostConfig, Method, Prost, Raw, member_of,
+};
 pub use snapshots::{Chunks, Full, Snapshots};
 pub use types::{NodeAddress, RaftTypes, SnapshotData};

@@ -1,12 +1,15 @@
 //! The network of one group.
 
 use crate::client::Client;
+use crate::forwarder::{Forwarder, Own};
 use crate::server::Server;
 use crate::snapshots::{Chunks, Full, Snapshots};
 use crate::types::RaftTypes;
 use crate::wire::Nine;
+use openraft::impls::OneshotResponder;
 use openraft::{LogIndexOptionExt, Raft, RaftNetworkFactory};
-use raftwire_openraft_core::internal::{Link, Target};
+use raftwire_openraft_core::Format;
+use raftwire_openraft_core::internal::{self, Coder, Link, Target};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -37,6 +40,17 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
         let link = &self.link;
         link.serve(Server::<C, S>::new(link.clone(), raft.clone()));
         link.host.runtime.spawn(follow_addresses(link.clone(), raft));
+    }
+
+    /// Returns the [`Forwarder`] of this node, whose responses have a [`Format`].
+    ///
+    /// Call this on all nodes, because it also lets `raft` take the writes and reads of the others.
+    pub fn forwarder<F: Format<C::R>>(&self, raft: &Raft<C>, _format: F) -> Forwarder<C>
+    where
+        C: RaftTypes<Responder = OneshotResponder<C>>,
+    {
+        let local = Arc::new(Own(raft.clone()));
+        Forwarder { inner: internal::Forwarder::new(self.link.clone(), local, Coder::of::<F>()) }
     }
 }
 

@@ -11,6 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// How many addresses of one node are tried while groups disagree on it.
 const URLS_MAX: usize = 4;
 
+const NO_ADDRESS: &str = "no membership has its address: call Host::add_node";
+
 #[derive(Debug)]
 pub(crate) struct Directory {
     transport: Transport<Message>,
@@ -27,6 +29,8 @@ struct Known {
     urls: Vec<PeerUrl>,
     /// Why the last address cannot be used.
     fault: Option<String>,
+    /// Whether the transport got `urls` for a call. It then ignores the address in the node's requests.
+    is_remote: bool,
 }
 
 /// Reads `HOST:PORT` or a URL.
@@ -60,6 +64,7 @@ impl Directory {
             named: HashMap::new(),
             urls: Vec::new(),
             fault: None,
+            is_remote: false,
         });
         // Groups may have different types for the same id.
         match known.id.downcast_ref::<I>().filter(|other| *other != node) {
@@ -84,7 +89,9 @@ impl Directory {
     ) -> Result<(), String> {
         self.with(node, |member, known| {
             let before = known.named.get(&group);
-            if group.is_none() || before.is_none_or(|before| is_newer && before != address) {
+            let is_news = before.is_none_or(|before| is_newer && before != address);
+            // A node without an address, such as `EmptyNode`, leaves it to the application.
+            if group.is_none() || is_news && !address.is_empty() {
                 if known.named.insert(group, address.to_owned()).is_some() || group.is_none() {
                     known.urls.clear();
                 }
@@ -96,6 +103,9 @@ impl Directory {
                         known.fault = None;
                     }
                     Err(fault) => known.fault = Some(fault),
+                }
+                if known.is_remote && self.transport.peer(member).is_none() {
+                    self.set_remote(member, known);
                 }
             }
             if self.transport.peer(member).is_some() {
@@ -112,9 +122,45 @@ impl Directory {
             _ if member == self.local => {
                 Err(format!("the id {node:?} is member {member}, which is this host"))
             }
-            _ if known.named.is_empty() => Ok(()),
+            _ if self.lacks_address(member, known) => Err(NO_ADDRESS.to_owned()),
             _ => self.set_peer(member, known),
         })
+    }
+
+    /// Prepares a call to a node. It opens no streams, because the node may not know this one.
+    pub(crate) fn reach<I: NodeId>(&self, node: &I) -> Result<MemberId, String> {
+        self.with(node, |member, known| {
+            if member == self.local {
+                return Ok(member);
+            }
+            if !known.is_remote && !known.urls.is_empty() {
+                self.set_remote(member, known);
+            }
+            match &known.fault {
+                Some(fault) => Err(fault.clone()),
+                None if self.lacks_address(member, known) => Err(NO_ADDRESS.to_owned()),
+                None => Ok(member),
+            }
+        })
+    }
+
+    /// Accepts the streams of a candidate that this host has called. If it has moved, only they can carry the answer.
+    pub(crate) fn hear_candidate(&self, member: MemberId) {
+        if self.nodes().get(&member).is_some_and(|known| known.is_remote) {
+            let _ = self.transport.adopt_remote(member);
+        }
+    }
+
+    fn set_remote(&self, member: MemberId, known: &mut Known) {
+        known.is_remote = true;
+        if !known.urls.is_empty() {
+            let added = self.transport.add_remote(member, &known.urls);
+            known.fault = added.err().map(|error| error.to_string());
+        }
+    }
+
+    fn lacks_address(&self, member: MemberId, known: &Known) -> bool {
+        known.urls.is_empty() && known.fault.is_none() && self.transport.peer(member).is_none()
     }
 
     fn set_peer(&self, member: MemberId, known: &mut Known) -> Result<(), String> {

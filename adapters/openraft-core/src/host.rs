@@ -1,11 +1,17 @@
 //! The port and the connections of a process.
 
 use crate::config::HostConfig;
-use crate::directory::{self, Directory};
+use crate::directory::Directory;
 use crate::fallback::Fallback;
+use crate::groups::Groups;
+use crate::link::Link;
+use crate::release::Release;
+use crate::wire::Codec;
+use crate::wire::forwarded::{Answer, READ, WRITE};
 use raftwire::raftpb::Message;
 use raftwire::transport::{
-    GroupRouter, PeerUrl, QueueLimits, SnapshotLimits, Transport, TransportConfig, TransportError,
+    Call, Cleartext, GroupRouter, PeerUrl, QueueLimits, SnapshotLimits, Transport, TransportConfig,
+    TransportError,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
 use std::io;
@@ -25,6 +31,7 @@ pub struct Host {
     pub(crate) fallback: Arc<Fallback>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) router: Arc<GroupRouter<Message>>,
+    pub(crate) groups: Arc<Groups>,
 }
 
 impl Host {
@@ -41,32 +48,25 @@ impl Host {
                     or Host::bind with HostConfig::address";
         let mut config = HostConfig::new(&node, cluster).transport;
         config.urls = vec![url.ok_or(TransportError::Config(text))?];
-        Self::start(config, listener)
+        Self::start(config, Some(listener))
     }
 
     pub fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
-        let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidInput, text);
         let addresses: Vec<_> = address.to_socket_addrs()?.collect();
         let listener = TcpListener::bind(&addresses[..]).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot listen at {addresses:?}: {error}"))
         })?;
-        let (has_tls, local) = (config.has_tls(), listener.local_addr()?);
-        let HostConfig { mut transport, address } = config;
-        if address.is_some() || transport.urls.is_empty() {
-            if address.is_none() && local.ip().is_unspecified() {
-                return Err(invalid(format!(
-                    "other hosts cannot dial {local}: set HostConfig::address"
-                )));
-            }
-            let address = address.unwrap_or_else(|| local.to_string());
-            transport.urls = vec![directory::parse(&address, has_tls).map_err(invalid)?];
-        }
-        Self::start(transport, listener).map_err(|error| invalid(error.to_string()))
+        let config = config.finish(Some(listener.local_addr()?)).map_err(invalid)?;
+        Self::start(config, Some(listener)).map_err(invalid)
+    }
+
+    pub fn unbound(config: HostConfig) -> io::Result<Self> {
+        Self::start(config.finish(None).map_err(invalid)?, None).map_err(invalid)
     }
 
     pub fn start(
         mut config: TransportConfig,
-        listener: TcpListener,
+        listener: Option<TcpListener>,
     ) -> Result<Self, TransportError> {
         if config.id == MemberId(0) {
             return Err(TransportError::Config(
@@ -83,13 +83,34 @@ impl Host {
         let no_runtime = |_| TransportError::Config("start a host within a tokio runtime");
         let runtime = Handle::try_current().map_err(no_runtime)?;
         config.has_groups = true;
+        if config.cleartext == Cleartext::Warn {
+            config.cleartext = Cleartext::Refuse;
+        }
         let (snapshot_limits, queue) = (config.snapshot_limits, config.queue);
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls()));
         let fallback = Arc::new(Fallback::new(transport.clone()));
         let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
+        let groups = Arc::<Groups>::default();
         transport.start(router.clone(), &runtime)?;
-        transport.serve(listener)?;
+        if let Err(error) = listener.map_or(Ok(()), |listener| transport.serve(listener)) {
+            // The handler refers to the transport, so dropping it would not end its tasks.
+            runtime.spawn(async move { transport.stop().await });
+            return Err(error);
+        }
+        for name in [WRITE, READ] {
+            let groups = groups.clone();
+            transport.answer_calls(name, move |Call { group, request, .. }| {
+                let forwarded = groups.all().get(&group).cloned().flatten();
+                async move {
+                    let Some(forwarded) = forwarded else {
+                        let text = format!("group {} has not called Network::forwarder", group.0);
+                        return Ok(Answer::refused(text, false).into_bytes());
+                    };
+                    forwarded.answer((name == WRITE).then_some(request)).await
+                }
+            });
+        }
         Ok(Self {
             id,
             url,
@@ -100,11 +121,35 @@ impl Host {
             fallback,
             directory,
             router,
+            groups,
         })
     }
 
+    /// Replaces an earlier network of the group.
+    pub fn link<R: Release>(&self, group: GroupId, codec: Codec<R>) -> Arc<Link<R>> {
+        self.groups.all().insert(group, None);
+        Link::new(self, group, codec)
+    }
+
+    /// Call this for each valid request for a vote.
+    pub fn hear_candidate(&self, peer: MemberId) {
+        self.directory.hear_candidate(peer);
+    }
+
     pub fn remove(&self, group: GroupId) {
+        self.groups.all().remove(&group);
         self.router.remove(group);
         self.directory.forget(group);
     }
+
+    pub async fn stop(&self) {
+        self.transport.stop().await;
+        // Each group refers to its raft, and the raft to this host.
+        let groups = std::mem::take(&mut *self.groups.all());
+        groups.into_keys().for_each(|group| self.remove(group));
+    }
+}
+
+fn invalid(error: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, error.to_string())
 }

@@ -5,6 +5,7 @@ use std::any::Any;
 use std::fmt::{Debug, Display};
 
 /// What all releases demand of the id of a node.
+#[doc(hidden)]
 pub trait NodeId: Clone + Ord + Debug + Display + Send + Sync + 'static {}
 
 impl<I: Clone + Ord + Debug + Display + Send + Sync + 'static> NodeId for I {}

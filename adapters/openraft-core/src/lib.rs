@@ -10,16 +10,22 @@ mod calls;
 mod config;
 mod deadline;
 mod directory;
+mod error;
 mod fallback;
 #[doc(hidden)]
 mod flight;
 mod format;
+#[doc(hidden)]
+mod forwarder;
+#[doc(hidden)]
+mod groups;
 #[doc(hidden)]
 mod host;
 mod id;
 #[doc(hidden)]
 mod link;
 mod macros;
+mod method;
 #[doc(hidden)]
 mod release;
 #[doc(hidden)]
@@ -30,10 +36,12 @@ mod target;
 mod wire;
 
 pub use config::HostConfig;
+pub use error::Error;
 #[cfg(feature = "serde")]
 pub use format::Serde;
 pub use format::{BoxError, Format, Prost, Raw};
 pub use id::member_of;
+pub use method::Method;
 
 /// Only the adapters use these items. They may change with any version.
 #[doc(hidden)]
@@ -41,6 +49,8 @@ pub mod internal {
     pub use crate::calls::{Call, Calls, REQUESTS_MAX};
     pub use crate::flight::{Answered, Flight, Sent};
     pub use crate::format::Coder;
+    pub use crate::forwarder::{Forwarder, Local, NotWritten};
+    pub use crate::groups::BoxFuture;
     pub use crate::host::Host;
     pub use crate::id::{NodeId, member_id};
     pub use crate::link::{Caller, Link};

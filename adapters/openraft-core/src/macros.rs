@@ -45,10 +45,23 @@ macro_rules! define_host {
                 $crate::internal::Host::bind(config, address).map(|inner| Self { inner })
             }
 
+            /// Starts a host without a port of its own. It needs [`HostConfig::address`].
+            ///
+            /// Pass each connection to [`accept`](Transport::accept) of the [`transport`](Self::transport), and set
+            /// [`dial`](TransportConfig::dial) for the other direction. So an application can share its port, or use its own
+            /// TLS or its own check of peers.
+            ///
+            /// # Errors
+            ///
+            /// A setting is invalid.
+            pub fn unbound(config: HostConfig) -> io::Result<Self> {
+                $crate::internal::Host::unbound(config).map(|inner| Self { inner })
+            }
+
             /// Starts a host with a listener of your own. It runs on the current tokio runtime.
             ///
             /// The id in `config` is the [`member_of`](crate::member_of) the node, and `urls` are the addresses at which others reach it. The
-            /// host turns `has_groups` on.
+            /// host turns `has_groups` on. It refuses connections without TLS if the settings have TLS, unless `cleartext` is `Allow`.
             ///
             /// # Errors
             ///
@@ -57,7 +70,7 @@ macro_rules! define_host {
                 config: TransportConfig,
                 listener: TcpListener,
             ) -> Result<Self, TransportError> {
-                $crate::internal::Host::start(config, listener).map(|inner| Self { inner })
+                $crate::internal::Host::start(config, Some(listener)).map(|inner| Self { inner })
             }
 
             /// Returns the address of this host, for its node in a membership.
@@ -72,14 +85,56 @@ macro_rules! define_host {
                 &self.inner.transport
             }
 
+            /// Answers the calls of `method` from now on. Each call runs in its own task, which is dropped if the caller gives up.
+            ///
+            /// The caller gets the text of an error. For typed errors, let the answer be a `Result`.
+            pub fn answer<Q: 'static, A: 'static, F>(
+                &self,
+                method: $crate::Method<Q, A>,
+                handler: impl Fn(Q) -> F + Send + Sync + 'static,
+            ) where
+                F: Future<Output = Result<A, $crate::BoxError>> + Send + 'static,
+            {
+                self.inner.answer(method, handler);
+            }
+
+            /// Calls `method` at a node, which may be this one. It never sends a request twice.
+            ///
+            /// # Errors
+            ///
+            /// The node cannot be reached, its handler has failed, or the timeout has passed. Or the request or the answer exceeds
+            /// [`call_bytes_max`](TransportConfig::call_bytes_max).
+            pub async fn call<I: $crate::internal::NodeId, Q, A>(
+                &self,
+                node: &I,
+                method: $crate::Method<Q, A>,
+                request: &Q,
+                timeout: std::time::Duration,
+            ) -> Result<A, $crate::Error> {
+                self.inner.call(node, method, request, timeout).await
+            }
+
+            /// Sets the `HOST:PORT` or the URL of a node that no membership names here, such as the node at which this one joins.
+            ///
+            /// # Errors
+            ///
+            /// The address is invalid, or lacks the TLS of this host.
+            pub fn add_node<I: $crate::internal::NodeId>(
+                &self,
+                node: &I,
+                address: impl ToString,
+            ) -> Result<(), $crate::Error> {
+                self.inner.add_node(node, &address.to_string())
+            }
+
             /// Forgets a group. Call this after its raft has shut down.
             pub fn remove(&self, group: GroupId) {
                 self.inner.remove(group);
             }
 
-            /// Closes the port and all connections. Dropping a host does not, because its handlers refer to it.
+            /// Closes the port and all connections, and forgets all groups. Dropping a host does not, because its handlers refer to it.
             pub async fn stop(&self) {
-                self.inner.transport.stop().await;
+                self.inner.stop().await;
             }
         }
     };
@@ -188,6 +243,69 @@ macro_rules! define_traits {
 
             fn receive(reader: &mut dyn Read) -> io::Result<Self> {
                 Vec::receive(reader).map(Self::new)
+            }
+        }
+    };
+}
+
+/// Defines `Forwarder`. `$release` implements `Release`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! define_forwarder {
+    ($release:ident) => {
+        /// Writes and reads on any node, through the leader. [`Network::forwarder`](crate::Network::forwarder) creates it.
+        ///
+        /// Each call waits for a leader, and follows a change of the leader where that is safe. Dropping its future cancels it, but
+        /// a command may still be applied.
+        #[derive(Clone, Debug)]
+        pub struct Forwarder<C: RaftTypes> {
+            pub(crate) inner: $crate::internal::Forwarder<$release<C>, C::R>,
+        }
+
+        impl<C: RaftTypes> Forwarder<C> {
+            /// Sets the time that each call may take. It is 10 s by default.
+            #[must_use]
+            pub fn with_timeout(mut self, timeout: std::time::Duration) -> Self {
+                self.inner.timeout = timeout;
+                self
+            }
+
+            /// Commits a command, and returns the response of the leader's state machine. This node may apply the command later.
+            ///
+            /// The command is sent again only if it is certain to be in no log. So it is never applied twice.
+            ///
+            /// # Errors
+            ///
+            /// No leader has committed the command in time, or the leader has failed meanwhile. Or the command exceeds
+            /// [`call_bytes_max`](raftwire::transport::TransportConfig::call_bytes_max).
+            /// [`may_have_run`](crate::Error::may_have_run) tells whether it may still be applied.
+            pub async fn write(
+                &self,
+                command: C::D,
+            ) -> Result<ClientWriteResponse<C>, $crate::Error> {
+                let (log_id, data) = self.inner.write(command).await?;
+                Ok(ClientWriteResponse { log_id, data, membership: None })
+            }
+
+            /// Waits until this node has applied all that was committed before the call.
+            ///
+            /// A read of the local state machine is then linearizable. The leader confirms its leadership with a quorum, so
+            /// this depends on no clock.
+            ///
+            /// # Errors
+            ///
+            /// No leader has reached a quorum in time, or this node lags behind.
+            pub async fn ensure_linearizable(&self) -> Result<(), $crate::Error> {
+                self.inner.ensure_linearizable().await
+            }
+
+            /// Waits until this node knows a leader, and returns it. Another node may have replaced it already.
+            ///
+            /// # Errors
+            ///
+            /// There is no leader in time, or the raft has stopped.
+            pub async fn leader(&self) -> Result<C::NodeId, $crate::Error> {
+                self.inner.leader().await
             }
         }
     };

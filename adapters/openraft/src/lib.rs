@@ -61,6 +61,7 @@
 mod appends;
 mod client;
 mod follower;
+mod forwarder;
 mod host;
 mod memory_log;
 mod network;
@@ -69,15 +70,18 @@ mod types;
 mod wire;
 
 pub use client::Client;
+pub use forwarder::Forwarder;
 pub use host::Host;
 pub use memory_log::MemoryLog;
 pub use network::Network;
 #[cfg(feature = "tls-no-provider")]
 pub use raftwire::tls;
-pub use raftwire::{ClusterId, GroupId};
+pub use raftwire::{ClusterId, GroupId, transport};
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
-pub use raftwire_openraft_core::{BoxError, Format, HostConfig, Prost, Raw, member_of};
+pub use raftwire_openraft_core::{
+    BoxError, Error, Format, HostConfig, Method, Prost, Raw, member_of,
+};
 pub use types::{
     LeaderIdParts, NodeAddress, Payload, RaftTypes, SnapshotData, TypeConfig, member_id,
 };

@@ -1,6 +1,7 @@
 //! The network of one group.
 
 use crate::client::Client;
+use crate::forwarder::{Forwarder, Own};
 use crate::server::Server;
 use crate::types::{RaftTypes, SnapshotData};
 use crate::wire::Alpha;
@@ -9,7 +10,8 @@ use openraft::storage::RaftStateMachine;
 use openraft::{LogIndexOptionExt, Raft, RaftNetworkFactory};
 use raftwire::GroupId;
 use raftwire::raftpb::MessageType;
-use raftwire_openraft_core::internal::{Link, Target};
+use raftwire_openraft_core::Format;
+use raftwire_openraft_core::internal::{self, Coder, Link, Target};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -52,6 +54,18 @@ impl<C: RaftTypes, D: SnapshotData> Network<C, D> {
         let link = self.link();
         link.serve(Server::new(link.clone(), raft.clone()));
         link.host.runtime.spawn(follow_addresses(link.clone(), raft));
+    }
+
+    /// Returns the [`Forwarder`] of this node, whose responses have a [`Format`].
+    ///
+    /// Call this on all nodes, because it also lets `raft` take the writes and reads of the others.
+    pub fn forwarder<S, F>(&self, raft: &Raft<C, S>, _format: F) -> Forwarder<C>
+    where
+        S: RaftStateMachine<C>,
+        F: Format<C::R>,
+    {
+        let local = Arc::new(Own(raft.clone()));
+        Forwarder { inner: internal::Forwarder::new(self.link(), local, Coder::of::<F>()) }
     }
 }
 

@@ -10,7 +10,7 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Codec, Link, failure, not_valid};
+use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, failure, not_valid};
 use std::io;
 use std::sync::Arc;
 
@@ -30,13 +30,14 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Server<C, S> {
 /// Returns the answer to a request for a vote, a pre-vote or a transfer.
 async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
     raft: &Raft<C, S>,
-    codec: &Codec<Alpha<C>>,
+    Link { host, codec, .. }: &Link<Alpha<C>>,
     peer: MemberId,
     message: Message,
 ) -> Result<Message, BoxError> {
     match message.message_type {
         MessageType::VOTE | MessageType::PRE_VOTE => {
             let ballot = codec.read_vote_request(peer, &message).map_err(not_valid)?;
+            host.hear_candidate(peer);
             let mut request = VoteRequest::new(ballot.vote, ballot.last);
             request.leadership_transfer = ballot.flag;
             let response = match message.message_type {
@@ -69,7 +70,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: SnapshotData>> MessageHa
             _ => {
                 let (link, raft) = (self.link.clone(), self.raft.clone());
                 self.link.spawn(caller, async move {
-                    let answer = answer(&raft, &link.codec, peer, message).await;
+                    let answer = answer(&raft, &link, peer, message).await;
                     link.answer(caller, answer.unwrap_or_else(failure));
                 });
             }

@@ -1,21 +1,13 @@
-//! Starts nodes and groups.
+//! Starts nodes and groups with any types.
 
-use crate::store::{Command, Kv, Store};
+pub(crate) use crate::Types;
+pub(crate) use crate::shared::cluster::{MINUTE, WAIT, put};
+use crate::store::{Kv, Store};
 use openraft::impls::OneshotResponder;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy, TokioRuntime};
-use raftwire_openraft_09::{
-    ClusterId, GroupId, Host, HostConfig, MemoryLog, Network, Serde, Snapshots,
-};
+use raftwire_openraft_09::{GroupId, Host, MemoryLog, Network, Serde, Snapshots};
 use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::io::Cursor;
 use std::sync::Arc;
-use std::time::Duration;
-
-pub(crate) const MINUTE: Duration = Duration::from_secs(60);
-pub(crate) const WAIT: Option<Duration> = Some(MINUTE);
-
-openraft::declare_raft_types!(pub(crate) Types: D = Command, R = Option<String>);
 
 pub(crate) trait Tested:
     Kv<Responder = OneshotResponder<Self>, AsyncRuntime = TokioRuntime>
@@ -27,14 +19,6 @@ impl<C: Kv<Responder = OneshotResponder<C>, AsyncRuntime = TokioRuntime>> Tested
 pub(crate) struct Node<C: Tested = Types> {
     pub(crate) raft: Raft<C>,
     pub(crate) store: Store<C>,
-}
-
-pub(crate) fn host(id: impl Display) -> Host {
-    Host::bind(HostConfig::new(&id, ClusterId(7)), "127.0.0.1:0").unwrap()
-}
-
-pub(crate) fn put(key: &str, value: &str) -> Command {
-    Command::Put { key: key.into(), value: value.into() }
 }
 
 /// Starts a node that holds an election only when it is told to.

@@ -1,6 +1,8 @@
 //! Both ways to send a snapshot.
 
-use crate::node::{MINUTE, Tested, Types, WAIT, host, start};
+use crate::Types;
+use crate::node::{Tested, start};
+use crate::shared::cluster::{MINUTE, WAIT, host};
 use openraft::error::{RPCError, RaftError};
 use openraft::network::{RPCOption, RaftNetwork};
 use openraft::raft::InstallSnapshotRequest;

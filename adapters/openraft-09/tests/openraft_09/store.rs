@@ -31,8 +31,9 @@ pub trait Kv: RaftTypes<D = Command, R = Option<String>, SnapshotData: Data> {}
 
 impl<C: RaftTypes<D = Command, R = Option<String>, SnapshotData: Data>> Kv for C {}
 
+/// It applies nothing while a test holds the second lock.
 #[derive(Clone, Default)]
-pub struct Store<C: Kv>(pub Arc<Mutex<State<C>>>);
+pub struct Store<C: Kv>(pub Arc<Mutex<State<C>>>, pub Arc<tokio::sync::RwLock<()>>);
 
 #[derive(Default)]
 pub struct State<C: Kv> {
@@ -55,6 +56,7 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
     where
         I: IntoIterator<Item = Entry<C>> + Send,
     {
+        let _open = self.1.read().await;
         let mut state = self.0.lock().unwrap();
         let apply = |Entry { log_id, payload }: Entry<C>| {
             state.meta.last_log_id = Some(log_id.clone());

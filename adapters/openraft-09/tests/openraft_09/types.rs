@@ -1,6 +1,7 @@
 //! An application's own commands, ids and nodes.
 
-use crate::node::{group, host, start};
+use crate::node::{group, start};
+use crate::shared::cluster::host;
 use crate::store::Command;
 use raftwire_openraft_09::{GroupId, Serde};
 use serde::{Deserialize, Serialize};

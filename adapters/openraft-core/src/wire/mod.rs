@@ -5,6 +5,7 @@
 
 pub(crate) mod append;
 mod details;
+pub(crate) mod forwarded;
 mod parts;
 
 use crate::format::{BoxError, Coder, Format};
@@ -98,7 +99,11 @@ pub fn not_valid(error: impl Display) -> String {
 /// Returns the text of a [`failure`], without control characters.
 pub(crate) fn read_failure(answer: &Message) -> Option<String> {
     answer.context.as_ref()?;
-    Some(read_details(answer).ok()?.error?.chars().filter(|char| !char.is_control()).collect())
+    Some(one_line(&read_details(answer).ok()?.error?))
+}
+
+fn one_line(text: &str) -> String {
+    text.chars().filter(|char| !char.is_control()).take(FAILURE_CHARS_MAX).collect()
 }
 
 impl<R: Release> Codec<R> {

@@ -1,0 +1,38 @@
+//! The error of a call between nodes.
+
+use std::fmt::{self, Display};
+
+/// Why a write, a read or a call has failed. The text names the node.
+#[derive(Clone, Debug)]
+pub struct Error {
+    pub(crate) text: String,
+    may_have_run: bool,
+}
+
+impl Error {
+    pub(crate) fn new(node: &impl Display, reason: impl Display, may_have_run: bool) -> Self {
+        Self { text: format!("node {node}: {reason}"), may_have_run }
+    }
+
+    /// Returns an error that concerns no other node.
+    pub(crate) fn local(reason: impl Display) -> Self {
+        Self { text: reason.to_string(), may_have_run: false }
+    }
+
+    /// Returns whether the command may be applied in spite of the error, now or later. For a call: whether the handler may have run.
+    ///
+    /// If this is false, it is safe to try again.
+    #[must_use]
+    pub const fn may_have_run(&self) -> bool {
+        self.may_have_run
+    }
+}
+
+impl Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        f.write_str(if self.may_have_run { " (the request may have taken effect)" } else { "" })
+    }
+}
+
+impl std::error::Error for Error {}

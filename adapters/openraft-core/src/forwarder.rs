@@ -1,0 +1,216 @@
+//! Sends writes and reads to the leader.
+//!
+//! The leader calls itself as any other node does. So no command enters the log that cannot be encoded and decoded, or that
+//! exceeds the limit for calls. Such an entry would stop the replication for good.
+
+use crate::error::Error;
+use crate::format::{BoxError, Coder};
+use crate::groups::{BoxFuture, Forwarded};
+use crate::link::Link;
+use crate::release::Release;
+use crate::wire::forwarded::{Answer, READ, WRITE};
+use bytes::Bytes;
+use raftwire::transport::CallErrorKind;
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause before the next attempt at the same leader doubles within these limits.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+const STOPPED: &str = "the raft of this node has stopped";
+
+/// The raft of this node, whose responses are of type `T`.
+pub trait Local<R: Release, T>: Send + Sync {
+    /// Waits for a leader other than `old`. Returns `None` if the raft has stopped.
+    fn leader<'a>(&'a self, old: Option<&'a R::Id>) -> BoxFuture<'a, Option<R::Id>>;
+
+    fn write(&self, command: R::Command) -> BoxFuture<'_, Result<(R::LogId, T), NotWritten>>;
+
+    /// Confirms the leadership. Returns how many entries a node must apply before it reads.
+    fn read(&self) -> BoxFuture<'_, Result<u64, BoxError>>;
+
+    /// Waits until so many entries are applied. Returns `None` if the raft has stopped.
+    fn applied(&self, count: u64) -> BoxFuture<'_, Option<()>>;
+}
+
+#[derive(Debug)]
+pub enum NotWritten {
+    /// The command is in no log.
+    Refused(String),
+    /// Another leader may still commit the command.
+    Unknown(String),
+}
+
+/// The inside of the `Forwarder` of each adapter, which documents the methods.
+pub struct Forwarder<R: Release, T> {
+    link: Arc<Link<R>>,
+    local: Arc<dyn Local<R, T>>,
+    responses: Coder<T>,
+    pub timeout: Duration,
+}
+
+/// A failed attempt.
+enum Failure {
+    Final(Error),
+    /// Another attempt is safe, and may succeed.
+    Passing(Error),
+}
+
+impl<R: Release, T: 'static> Forwarder<R, T> {
+    /// From now on the group also takes the requests of other nodes.
+    pub fn new(link: Arc<Link<R>>, local: Arc<dyn Local<R, T>>, responses: Coder<T>) -> Self {
+        let forwarder = Self { link, local, responses, timeout: TIMEOUT };
+        let Link { host, group, .. } = &*forwarder.link;
+        if let Some(forwarded) = host.groups.all().get_mut(group) {
+            *forwarded = Some(Arc::new(forwarder.clone()));
+        }
+        forwarder
+    }
+
+    pub async fn leader(&self) -> Result<R::Id, Error> {
+        let leader = timeout(self.timeout, self.local.leader(None)).await;
+        let leader = leader.map_err(|_| self.timed_out("this node knows no leader"))?;
+        leader.ok_or_else(|| Error::local(STOPPED))
+    }
+
+    pub async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
+        let encoded = (self.link.codec.commands.encode)(&command)
+            .map_err(|error| Error::local(format_args!("cannot encode the command: {error}")))?;
+        drop(command);
+        let (leader, answer) = self.ask_leader(Some(encoded), Instant::now()).await?;
+        let written = self.link.codec.read_written(answer);
+        let written = written.and_then(|(id, bytes)| Ok((id, (self.responses.decode)(bytes)?)));
+        written.map_err(|it| Error::new(&leader, format!("cannot decode the response: {it}"), true))
+    }
+
+    pub async fn ensure_linearizable(&self) -> Result<(), Error> {
+        let start = Instant::now();
+        let (leader, Answer { applied, .. }) = self.ask_leader(None, start).await?;
+        match timeout(self.left(start), self.local.applied(applied)).await {
+            Ok(applied) => applied.ok_or_else(|| Error::local(STOPPED)),
+            Err(_) => Err(self.timed_out(format_args!(
+                "this node has not applied the {applied} entries of its leader, node {leader}"
+            ))),
+        }
+    }
+
+    /// Sends a command or a read until a leader takes it.
+    async fn ask_leader(
+        &self,
+        command: Option<Bytes>,
+        start: Instant,
+    ) -> Result<(R::Id, Answer), Error> {
+        let (mut leader, mut pause) = (self.leader().await?, PAUSE_MIN);
+        loop {
+            let attempt = tokio::select! {
+                biased;
+                attempt = self.ask(&leader, command.clone(), self.left(start)) => attempt,
+                // An old leader may never answer. Only a read can be sent to the next one meanwhile.
+                Some(next) = self.local.leader(Some(&leader)), if command.is_none() => {
+                    let reason = format!("node {next} has replaced it as the leader");
+                    Err(Failure::Passing(Error::new(&leader, reason, false)))
+                }
+            };
+            let error = match attempt {
+                Ok(answer) => return Ok((leader, answer)),
+                Err(Failure::Final(error)) => return Err(error),
+                Err(Failure::Passing(error)) => error,
+            };
+            let next = timeout(pause.min(self.left(start)), self.local.leader(Some(&leader)));
+            if let Ok(next) = next.await {
+                leader = next.ok_or_else(|| Error::local(STOPPED))?;
+            }
+            // An attempt without time would leave it open whether the command is applied.
+            if self.left(start) <= pause {
+                return Err(self.timed_out(error.text));
+            }
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    async fn ask(
+        &self,
+        leader: &R::Id,
+        command: Option<Bytes>,
+        within: Duration,
+    ) -> Result<Answer, Failure> {
+        use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Unsupported};
+        let (Link { host, group, .. }, is_write) = (&*self.link, command.is_some());
+        let failed = |reason: &dyn Display, may_have_run| Error::new(leader, reason, may_have_run);
+        let member = host.directory.reach(leader);
+        let member = member.map_err(|fault| Failure::Passing(failed(&fault, false)))?;
+        let name = if is_write { WRITE } else { READ };
+        let call =
+            host.transport.call_in(*group, member, name, command.unwrap_or_default(), within);
+        let answer = call.await.map_err(|error| match error.kind {
+            _ if is_write && error.may_have_run => Failure::Final(failed(&error.kind, true)),
+            NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
+                Failure::Final(failed(&error.kind, false))
+            }
+            _ => Failure::Passing(failed(&error.kind, false)),
+        })?;
+        match Answer::read(answer).map_err(|error| Failure::Final(failed(&error, is_write)))? {
+            Answer { refusal: Some(reason), is_final: true, .. } => {
+                Err(Failure::Final(failed(&reason, false)))
+            }
+            Answer { refusal: Some(reason), .. } => Err(Failure::Passing(failed(&reason, false))),
+            answer => Ok(answer),
+        }
+    }
+
+    fn left(&self, start: Instant) -> Duration {
+        self.timeout.saturating_sub(start.elapsed())
+    }
+
+    fn timed_out(&self, reason: impl Display) -> Error {
+        Error::local(format_args!("no success within {:?}: {reason}", self.timeout))
+    }
+}
+
+impl<R: Release, T: 'static> Forwarded for Forwarder<R, T> {
+    fn answer(&self, command: Option<Bytes>) -> BoxFuture<'_, Result<Bytes, BoxError>> {
+        let codec = &self.link.codec;
+        let write =
+            command.map(|bytes| (codec.commands.decode)(bytes).map(|it| self.local.write(it)));
+        Box::pin(async move {
+            let answer = match write {
+                None => match self.local.read().await {
+                    Ok(applied) => Answer::of_read(applied),
+                    Err(error) => Answer::refused(error.to_string(), false),
+                },
+                Some(Err(it)) => Answer::refused(format!("cannot decode the command: {it}"), true),
+                Some(Ok(write)) => match write.await {
+                    Ok((log_id, response)) => {
+                        let response = (self.responses.encode)(&response)
+                            .map_err(|error| format!("cannot encode the response: {error}"))?;
+                        codec.written(&log_id, response)?
+                    }
+                    Err(NotWritten::Refused(reason)) => Answer::refused(reason, false),
+                    Err(NotWritten::Unknown(reason)) => return Err(reason.into()),
+                },
+            };
+            Ok(answer.into_bytes())
+        })
+    }
+}
+
+impl<R: Release, T> Clone for Forwarder<R, T> {
+    fn clone(&self) -> Self {
+        Self { link: self.link.clone(), local: self.local.clone(), ..*self }
+    }
+}
+
+impl<R: Release, T> fmt::Debug for Forwarder<R, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Forwarder");
+        fields
+            .field("group", &self.link.group)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,133 @@
+//! Starts nodes and groups over loopback.
+
+use crate::adapter::{ClusterId, Forwarder, GroupId, Host, HostConfig, Method, Serde};
+use crate::store::{Command, Store};
+use crate::{Log, Raft, Types, log};
+use openraft::{BasicNode, ChangeMembers, Config, ServerState};
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT: Option<Duration> = Some(MINUTE);
+
+/// Returns the URL of the host.
+pub(crate) const URL: Method<(), String> = Method::new("url", Serde);
+
+pub(crate) fn settings(id: impl Display) -> HostConfig {
+    HostConfig::new(&id, ClusterId(7))
+}
+
+pub(crate) fn bind(config: HostConfig) -> Host {
+    let host = Host::bind(config, "127.0.0.1:0").unwrap();
+    let url = host.url().to_string();
+    host.answer(URL, move |()| std::future::ready(Ok(url.clone())));
+    host
+}
+
+pub(crate) fn host(id: impl Display) -> Host {
+    bind(settings(id))
+}
+
+pub(crate) fn address(host: &Host) -> BasicNode {
+    BasicNode::new(host.url().authority())
+}
+
+pub(crate) fn put(key: &str, value: &str) -> Command {
+    Command::Put { key: key.into(), value: value.into() }
+}
+
+/// A node holds no election until the test lets it. So a leader stays the leader on a slow machine.
+pub(crate) fn config() -> Config {
+    Config {
+        heartbeat_interval: 250,
+        election_timeout_min: 300,
+        election_timeout_max: 350,
+        enable_elect: false,
+        max_payload_entries: 1,
+        ..Config::default()
+    }
+}
+
+/// Repeats `attempt` until it succeeds.
+pub(crate) async fn until<T, E: Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
+    let start = Instant::now();
+    loop {
+        match attempt().await {
+            Ok(value) => return value,
+            Err(error) => assert!(start.elapsed() < MINUTE, "{error:?}"),
+        }
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+pub(crate) struct Node {
+    pub(crate) host: Host,
+    pub(crate) raft: Raft,
+    pub(crate) log: Log,
+    pub(crate) store: Store<Types>,
+    pub(crate) forwarder: Forwarder<Types>,
+}
+
+/// Starts a group with a node on each host. The ids begin with 0.
+pub(crate) async fn group(hosts: &[Host], group: u64, leader: usize) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for (id, host) in (0..).zip(hosts) {
+        nodes.push(Node::start(id, host, group, log()).await);
+    }
+    nodes[leader].found((0..).zip(hosts.iter().map(address))).await;
+    let index = nodes[leader].put("known", "to all").await;
+    for node in &nodes {
+        node.applied(index).await;
+    }
+    nodes
+}
+
+impl Node {
+    pub(crate) async fn start(id: u64, host: &Host, group: u64, log: Log) -> Self {
+        let (network, store) = (host.network_with(GroupId(group), Serde), Store::default());
+        let raft = Raft::new(id, Arc::new(config()), network.clone(), log.clone(), store.clone());
+        let raft = raft.await.unwrap();
+        network.serve(&raft);
+        let forwarder = network.forwarder(&raft, Serde).with_timeout(MINUTE);
+        Self { host: host.clone(), raft, log, store, forwarder }
+    }
+
+    pub(crate) async fn found(&self, members: impl IntoIterator<Item = (u64, BasicNode)>) {
+        self.raft.initialize(BTreeMap::from_iter(members)).await.unwrap();
+        self.lead().await;
+    }
+
+    /// Wins an election. The old leader must be silent.
+    pub(crate) async fn lead(&self) {
+        self.raft.runtime_config().elect(true);
+        self.raft.wait(WAIT).state(ServerState::Leader, "an election").await.unwrap();
+        self.raft.runtime_config().elect(false);
+    }
+
+    pub(crate) async fn stop(&self) {
+        self.host.stop().await;
+        self.raft.shutdown().await.unwrap();
+    }
+
+    pub(crate) async fn change(&self, change: ChangeMembers<u64, BasicNode>) {
+        until(async || self.raft.change_membership(change.clone(), false).await).await;
+    }
+
+    /// Puts a pair, and returns its index.
+    pub(crate) async fn put(&self, key: &str, value: &str) -> u64 {
+        self.forwarder.write(put(key, value)).await.unwrap().log_id.index
+    }
+
+    pub(crate) async fn applied(&self, index: u64) {
+        self.raft.wait(WAIT).applied_index_at_least(Some(index), "the entry").await.unwrap();
+    }
+
+    /// Reads a key linearizably.
+    pub(crate) async fn get(&self, key: &str) -> Option<String> {
+        self.forwarder.ensure_linearizable().await.unwrap();
+        self.store.0.lock().unwrap().pairs.get(key).cloned()
+    }
+}

@@ -1,0 +1,93 @@
+//! Writes and reads on a follower.
+
+use super::cluster::{Node, address, bind, group, host, put, settings, until};
+use crate::adapter::{GroupId, Serde};
+use crate::store::Command;
+use crate::{Network, log};
+use std::time::Duration;
+
+#[tokio::test]
+async fn any_node_writes_and_reads() {
+    let nodes = group(&[0, 1, 2].map(host), 0, 0).await;
+    let mut old = None;
+    for round in 0..9 {
+        let value = round.to_string().repeat(65 << 10);
+        let written = nodes[round % 3].forwarder.write(put("key", &value)).await.unwrap();
+        assert!(written.data == old.replace(value));
+        assert!(nodes[round / 3].get("key").await == old);
+    }
+    assert!(nodes[1].forwarder.write(Command::Delete("key".into())).await.unwrap().data == old);
+    assert_eq!((nodes[2].get("key").await, nodes[2].forwarder.leader().await.unwrap()), (None, 0));
+}
+
+#[tokio::test]
+async fn a_follower_that_lags_reads_nothing_stale() {
+    let nodes = group(&[0, 1, 2].map(host), 0, 0).await;
+    let closed = nodes[2].store.1.write().await;
+    nodes[0].put("color", "blue").await;
+    let hasty = nodes[2].forwarder.clone().with_timeout(Duration::from_millis(100));
+    let error = hasty.ensure_linearizable().await.unwrap_err().to_string();
+    assert!(error.contains("within 100ms") && error.contains("node 0"), "{error}");
+    drop(closed);
+    assert_eq!(nodes[2].get("color").await.unwrap(), "blue");
+}
+
+#[tokio::test]
+async fn a_write_and_a_read_wait_for_the_next_leader() {
+    let nodes = group(&[0, 1, 2].map(host), 0, 0).await;
+    nodes[0].stop().await;
+    let write = nodes[2].forwarder.write(put("color", "blue"));
+    let (written, read, ()) = tokio::join!(write, nodes[2].get("known"), nodes[1].lead());
+    assert_eq!((written.unwrap().data, read.unwrap().as_str()), (None, "to all"));
+}
+
+#[tokio::test]
+async fn a_write_whose_answer_is_lost_is_not_sent_again() {
+    let nodes = group(&[0, 1, 2].map(host), 0, 0).await;
+    let index = nodes[0].put("color", "red").await;
+    // The leader commits the command, and fails before it applies it.
+    let _closed = nodes[0].store.1.write().await;
+    let failure = async {
+        nodes[1].applied(index + 1).await;
+        nodes[0].host.stop().await;
+        nodes[1].lead().await;
+    };
+    let (written, ()) = tokio::join!(nodes[2].forwarder.write(put("color", "blue")), failure);
+    let error = written.unwrap_err();
+    assert!(error.may_have_run() && error.to_string().starts_with("node 0: "), "{error}");
+    // The first entry of the new leader lies between.
+    assert_eq!(nodes[1].put("shape", "round").await, index + 3);
+    assert_eq!(nodes[2].get("color").await.unwrap(), "blue");
+}
+
+#[tokio::test]
+async fn a_command_above_the_limit_enters_no_log() {
+    let hosts = [0, 1].map(|id| bind(settings(id).transport(|it| it.call_bytes_max = 5000)));
+    let nodes = group(&hosts, 0, 0).await;
+    for node in &nodes {
+        let error = node.forwarder.write(put("key", &"v".repeat(5000))).await.unwrap_err();
+        let text = error.to_string();
+        assert!(text.starts_with("node 0: ") && text.contains("limit is 5000"), "{text}");
+        assert!(!error.may_have_run() && node.get("key").await.is_none());
+    }
+}
+
+#[tokio::test]
+async fn the_error_says_why_no_leader_takes_a_write() {
+    let host = host(0);
+
+    let node = Node::start(0, &host, 0, log()).await;
+    let hasty = node.forwarder.clone().with_timeout(Duration::from_millis(10));
+    let error = hasty.write(put("color", "blue")).await.unwrap_err();
+    assert!(!error.may_have_run() && error.to_string().contains("knows no leader"), "{error}");
+
+    node.found([(0, address(&host))]).await;
+    // The new network has no forwarder.
+    let _network: Network = host.network_with(GroupId(0), Serde);
+    until(async || {
+        let error = hasty.write(put("color", "blue")).await.unwrap_err();
+        let is_explained = error.to_string().contains("node 0: group 0 has not called");
+        (is_explained && !error.may_have_run()).then_some(()).ok_or(error)
+    })
+    .await;
+}

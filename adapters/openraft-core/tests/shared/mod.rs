@@ -1,0 +1,7 @@
+//! The tests that both adapters pass. Each adapter includes this module, and brings `adapter`, `store` and `Types`.
+
+mod calls;
+pub(crate) mod cluster;
+mod forwarding;
+mod moves;
+mod tls;

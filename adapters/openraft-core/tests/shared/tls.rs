@@ -1,0 +1,63 @@
+//! TLS is never silently off.
+
+use super::cluster::{MINUTE, bind, group, settings};
+use crate::Network;
+use crate::adapter::tls::{Tls, TlsConfig};
+use crate::adapter::{GroupId, Host, Serde};
+use openraft::network::RPCOption;
+use openraft::raft::VoteRequest;
+use openraft::{BasicNode, RaftNetworkFactory, Vote};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use tempfile::TempDir;
+
+/// Returns settings that trust only their own certificate.
+fn certificate() -> (TempDir, TlsConfig) {
+    let folder = TempDir::new().unwrap();
+    let mut config = TlsConfig::self_signed(folder.path(), &["127.0.0.1"], 1).unwrap();
+    (config.ca, config.check_servers) = (Some(config.certificate.certificate.clone()), true);
+    (folder, config)
+}
+
+#[tokio::test]
+async fn an_address_without_a_scheme_has_the_tls_of_the_host() {
+    let (_folder, config) = certificate();
+    let hosts = [0, 1].map(|id| bind(settings(id).tls(Tls::new(config.clone()).unwrap())));
+    assert!(hosts[0].url().is_tls());
+    let nodes = group(&hosts, 0, 0).await;
+    nodes[1].put("color", "blue").await;
+    assert_eq!(nodes[1].get("color").await.unwrap(), "blue");
+}
+
+#[tokio::test]
+async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
+    use crate::RaftNetwork as _;
+
+    let (_folder, config) = certificate();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let with_tls = settings(1).tls(Tls::new(config).unwrap());
+    for (settings, scheme) in [(with_tls, "http"), (settings(1), "https")] {
+        let url = format!("{scheme}://{}", listener.local_addr().unwrap());
+        let error = Host::bind(settings.clone().address(&url), "127.0.0.1:0").unwrap_err();
+        assert!(error.to_string().contains(&url), "{error}");
+
+        let host = bind(settings);
+        let mut network: Network = host.network_with(GroupId(0), Serde);
+        let mut client = network.new_client(2, &BasicNode::new(&url)).await;
+        let vote = client.vote(VoteRequest::new(Vote::new(4, 1), None), RPCOption::new(MINUTE));
+        let added = host.add_node(&3u64, &url).unwrap_err().to_string();
+        for (error, node) in [(vote.await.unwrap_err().to_string(), "node 2"), (added, "node 3")] {
+            assert!(error.contains(node) && error.contains(&url), "{error}");
+        }
+    }
+    assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[tokio::test]
+async fn a_host_refuses_tls_that_trusts_nobody() {
+    let (_folder, mut config) = certificate();
+    config.ca = None;
+    let error = Host::bind(settings(1).tls(Tls::new(config).unwrap()), "127.0.0.1:0").unwrap_err();
+    assert!(error.to_string().contains("TlsConfig::ca"), "{error}");
+}
