@@ -40,10 +40,24 @@
 //! [budget](raftwire::buf::PoolConfig). When it is used up, the host receives nothing. So a state machine and a
 //! log in memory must copy the `Bytes` that they keep. `MemoryLog` does.
 //!
+//! # Writes, reads and calls on any node
+//!
+//! A [`Forwarder`] sends writes to the leader, and makes reads on a follower linearizable. [`Host::call`] makes your own calls.
+//! They all use the port and the TLS of the host. For TLS, see [`Host::bind`] and [`HostConfig`].
+//!
+//! # Addresses
+//!
+//! Each host follows the addresses in the memberships of its groups. To move a node, change it with `ChangeMembers::SetNodes`,
+//! or remove it and add it again.
+//!
 //! # Snapshots
 //!
 //! A network sends [`Chunks`] by default. With openraft's feature `generic-snapshot-data`, a snapshot may be of any type. Then
 //! implement [`SnapshotData`] for it, and call [`Network::with_full_snapshots`].
+//!
+//! # Timeouts
+//!
+//! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats and votes keep openraft's timeouts.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

@@ -33,27 +33,33 @@
 //!
 //! # Types
 //!
-//! Keep openraft's default types for ids, votes, memberships and entries. [`TypeConfig`] lists the required types.
+//! | method of the host | commands | ids | nodes |
+//! |---|---|---|---|
+//! | [`network`](Host::network) | bytes such as [`Payload`], without a copy | `u64` | [`NodeAddress`] |
+//! | [`network_with`](Host::network_with) | any [`Format`] | integers, `String` | [`NodeAddress`] |
+//! | [`network_with_nodes`](Host::network_with_nodes) | any [`Format`] | the same format | the same format |
 //!
-//! | your type | needs | ready-made |
-//! |---|---|---|
-//! | `D` | `AsRef<Bytes>` and `From<Bytes>` | [`Payload`] |
-//! | `Node` | [`NodeAddress`] | `BasicNode`, `NodeInfo` |
-//! | the state machine's `SnapshotData` | [`SnapshotData`] | `Bytes`, `Vec<u8>`, `Cursor<Vec<u8>>` |
+//! [`RaftTypes`] lists what else is required. The data of a snapshot implements [`SnapshotData`], as `Bytes`, `Vec<u8>` and
+//! `Cursor<Vec<u8>>` do. Ids that are neither `u64` nor a smaller unsigned integer cost some allocations for each message.
 //!
 //! A received payload is a slice of a block of 256 KiB, and keeps that block alive. All blocks together have a
 //! [budget](raftwire::buf::PoolConfig). When it is used up, the host receives nothing. So a state machine and a
 //! log in memory must copy the payloads that they keep. [`MemoryLog`] does.
 //!
+//! # Writes, reads and calls on any node
+//!
+//! A [`Forwarder`] sends writes to the leader, and makes reads on a follower linearizable. [`Host::call`] makes your own calls.
+//! They all use the port and the TLS of the host. For TLS, see [`Host::bind`] and [`HostConfig`].
+//!
+//! # Addresses
+//!
+//! Each host follows the addresses in the memberships of its groups. To move a node, change it with `ChangeMembers::SetNodes`,
+//! or remove it and add it again.
+//!
 //! # Timeouts
 //!
-//! The network keeps openraft's `soft_ttl`, which is three quarters of these settings:
-//!
-//! | call | setting | limits |
-//! |---|---|---|
-//! | appends, heartbeats | `heartbeat_interval` | the time to the next answer. A follower answers at least after each MiB |
-//! | a snapshot | `install_snapshot_timeout` | sending and installing all of it. **Raise its default of 200 ms** |
-//! | votes, transfers | `election_timeout_min` | the whole call |
+//! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats, votes and transfers keep openraft's
+//! timeouts.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
