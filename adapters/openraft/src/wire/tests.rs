@@ -145,6 +145,47 @@ fn all_other_calls_and_answers_arrive_unchanged() {
     }
 }
 
+#[test]
+fn writes_the_bytes_that_running_nodes_expect() {
+    let (codec, vote, last) = (codec(), Vote::new_committed(4, 1), Some(id(3, 2, 9)));
+    let last_membership = StoredMembership::new(last, joint());
+    let snapshot = openraft::SnapshotMeta { last_log_id: last, last_membership };
+    let refused = Err(TransferLeaderError::VoteChanged { expected: vote, actual: Vote::new(5, 0) });
+    let messages = [
+        write(&append_of(&[(2, 2); 3], Some(id(2, 2, 0)))),
+        write(&append_of(&[(0, 0), (1, 1), (1, 2), (2, 2)], Some(id(1, 1, 1)))),
+        codec.append_answer(7, &Outcome::Accepted(last)),
+        codec.append_answer(7, &Outcome::Conflict(id(3, 2, 9))),
+        codec.append_answer(7, &Outcome::HigherVote(vote)),
+        codec.vote_request(MessageType::VOTE, Ballot { vote, last, flag: true }).unwrap(),
+        codec.vote_answer(Ballot { vote, last, flag: false }),
+        codec.transfer_request(&vote, last.as_ref(), &3).unwrap(),
+        codec.transfer_answer(refusal(refused).as_ref()),
+        codec.snapshot_request(&vote, meta(snapshot)).unwrap(),
+        codec.vote_answer(Ballot { vote, last: None, flag: true }),
+    ];
+    let expected = [
+        "0803100018022002280030003a060800100218013a0b08001002180222037075743a0808001002180322004001500058\
+         006800",
+        "0803100018022002280030013a0b08001001180222037075743a0808001001180322003a4e08021002180422460a040a\
+         0200010a040a020102120b1201301a067261636b2037120d08011201311a067261636b2037120d08021201321a067261\
+         636b2037120d08031201331a067261636b203740025000580062170a06080210021801120022060801100118012a0301\
+         02026800",
+        "08041000180220002803300a4007500058006800",
+        "080410001800200028003000400750015800620812060803100218096800",
+        "08041000180020002800300040075001580062080a060804100118016800",
+        "08051000180020002800300140005000580062100a0608041001180112060803100218096800",
+        "08041000180020002800300040005001580062100a0608041001180112060803100218096800",
+        "080d1000180020002800300340005000580062100a0608041001180112060803100218096800",
+        "080410001800200028003000400050015800620c0a060804100118011a0208056800",
+        "08071000180020002800300040004a0a12080a022800100018005000580062600a060804100118011206080310021809\
+         220608031002180932460a040a0200010a040a020102120b1201301a067261636b2037120d08011201311a067261636b\
+         2037120d08021201321a067261636b2037120d08031201331a067261636b20376800",
+        "08041000180020002800300040005000580062080a060804100118016800",
+    ];
+    assert_eq!(messages.map(|it| format!("{:x}", Bytes::from(it.encode(Dialect::V3_6)))), expected);
+}
+
 proptest! {
     #[test]
     fn an_append_arrives_unchanged(
