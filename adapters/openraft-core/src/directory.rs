@@ -31,6 +31,16 @@ struct Known {
     fault: Option<String>,
     /// Whether the transport got `urls` for a call. It then ignores the address in the node's requests.
     is_remote: bool,
+    news: News,
+}
+
+/// What the transport's peer does not know yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum News {
+    None,
+    Address,
+    /// The node has left its old addresses.
+    Move,
 }
 
 /// Reads `HOST:PORT` or a URL.
@@ -65,6 +75,7 @@ impl Directory {
             urls: Vec::new(),
             fault: None,
             is_remote: false,
+            news: News::None,
         });
         // Groups may have different types for the same id.
         match known.id.downcast_ref::<I>().filter(|other| *other != node) {
@@ -94,13 +105,14 @@ impl Directory {
             if group.is_none() || is_news && !address.is_empty() {
                 if known.named.insert(group, address.to_owned()).is_some() || group.is_none() {
                     known.urls.clear();
+                    known.news = News::Move;
                 }
                 match parse(address, self.has_tls) {
                     Ok(url) if known.urls.contains(&url) => {}
                     Ok(url) => {
                         known.urls.truncate(URLS_MAX - 1);
                         known.urls.insert(0, url);
-                        known.fault = None;
+                        (known.fault, known.news) = (None, known.news.max(News::Address));
                     }
                     Err(fault) => known.fault = Some(fault),
                 }
@@ -164,13 +176,21 @@ impl Directory {
     }
 
     fn set_peer(&self, member: MemberId, known: &mut Known) -> Result<(), String> {
-        if !known.urls.is_empty() {
-            known.fault =
-                self.transport.set_peer(member, &known.urls).err().map(|it| it.to_string());
+        let is_peer = self.transport.peer(member).is_some();
+        let set = match std::mem::replace(&mut known.news, News::None) {
+            _ if known.urls.is_empty() => None,
+            News::None if is_peer => None,
+            // The address that a leader has announced may be the right one, so its streams must stay.
+            News::Address if is_peer => Some(self.transport.update_peer(member, &known.urls)),
+            _ => Some(self.transport.set_peer(member, &known.urls)),
+        };
+        if let Some(set) = set {
+            known.fault = set.err().map(|error| error.to_string());
         }
         let Some(fault) = &known.fault else { return Ok(()) };
         // The node has left its old address, even if the new one is wrong.
         let _ = self.transport.update_peer(member, &[]);
+        known.news = News::Move;
         Err(fault.clone())
     }
 

@@ -6,6 +6,9 @@ use crate::{Log, Raft, Types, log};
 use openraft::{BasicNode, ChangeMembers, Config, ServerState};
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -16,8 +19,25 @@ pub(crate) const WAIT: Option<Duration> = Some(MINUTE);
 /// Returns the URL of the host.
 pub(crate) const URL: Method<(), String> = Method::new("url", Serde);
 
+thread_local! {
+    /// Each test has its own cluster, because it may get a port that the nodes of another test still dial.
+    static CLUSTER: ClusterId = ClusterId(RandomState::new().hash_one(0) | 1 << 63);
+}
+
 pub(crate) fn settings(id: impl Display) -> HostConfig {
-    HostConfig::new(&id, ClusterId(7))
+    HostConfig::new(&id, CLUSTER.with(|cluster| *cluster))
+}
+
+/// Returns whether a node of this test has sent a request to `listener`.
+pub(crate) fn was_dialed(listener: &TcpListener) -> bool {
+    let cluster = CLUSTER.with(|cluster| format!("{:x}", cluster.0));
+    listener.set_nonblocking(true).unwrap();
+    listener.incoming().map_while(Result::ok).any(|mut socket| {
+        let mut request = Vec::new();
+        socket.set_nonblocking(true).unwrap();
+        let _ = socket.read_to_end(&mut request);
+        String::from_utf8_lossy(&request).contains(&cluster)
+    })
 }
 
 pub(crate) fn bind(config: HostConfig) -> Host {

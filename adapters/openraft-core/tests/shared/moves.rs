@@ -1,11 +1,10 @@
 //! Nodes that change their address.
 
-use super::cluster::{MINUTE, Node, URL, address, group, host, until};
+use super::cluster::{MINUTE, Node, URL, address, group, host, until, was_dialed};
 use crate::adapter::{Host, member_of};
 use crate::log;
 use openraft::{BasicNode, ChangeMembers};
 use raftwire::transport::StreamKind;
-use std::io::ErrorKind;
 use std::net::TcpListener;
 
 /// Waits until a call from `from` to node 2 arrives at `to`.
@@ -79,9 +78,20 @@ async fn a_group_with_the_old_address_does_not_bring_it_back() {
 }
 
 #[tokio::test]
+async fn a_leader_whose_address_is_wrong_can_mend_it() {
+    let old = TcpListener::bind("127.0.0.1:0").unwrap();
+    let leader = Node::start(2, &host(2), 0, log()).await;
+    let follower = Node::start(1, &host(1), 0, log()).await;
+    let wrong = BasicNode::new(old.local_addr().unwrap());
+    leader.found([(1, address(&follower.host)), (2, wrong)]).await;
+    follower.applied(leader.put("color", "blue").await).await;
+    leader.change(ChangeMembers::SetNodes([(2, address(&leader.host))].into())).await;
+    finds(&follower.host, &leader.host).await;
+}
+
+#[tokio::test]
 async fn old_entries_do_not_bring_an_old_address_back() {
     let old = TcpListener::bind("127.0.0.1:0").unwrap();
-    old.set_nonblocking(true).unwrap();
     let leader = Node::start(2, &host(2), 0, log()).await;
     leader.found([(2, BasicNode::new(old.local_addr().unwrap()))]).await;
     for round in 0..20 {
@@ -92,5 +102,5 @@ async fn old_entries_do_not_bring_an_old_address_back() {
     let learner = Node::start(1, &host(1), 0, log()).await;
     leader.change(ChangeMembers::AddNodes([(1, address(&learner.host))].into())).await;
     learner.applied(learner.put("color", "blue").await).await;
-    assert_eq!(old.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    assert!(!was_dialed(&old));
 }

@@ -1,13 +1,12 @@
 //! TLS is never silently off.
 
-use super::cluster::{MINUTE, bind, group, settings};
+use super::cluster::{MINUTE, bind, group, settings, was_dialed};
 use crate::Network;
 use crate::adapter::tls::{Tls, TlsConfig};
 use crate::adapter::{GroupId, Host, Serde};
 use openraft::network::RPCOption;
 use openraft::raft::VoteRequest;
 use openraft::{BasicNode, RaftNetworkFactory, Vote};
-use std::io::ErrorKind;
 use std::net::TcpListener;
 use tempfile::TempDir;
 
@@ -35,7 +34,6 @@ async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
 
     let (_folder, config) = certificate();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.set_nonblocking(true).unwrap();
     let with_tls = settings(1).tls(Tls::new(config).unwrap());
     for (settings, scheme) in [(with_tls, "http"), (settings(1), "https")] {
         let url = format!("{scheme}://{}", listener.local_addr().unwrap());
@@ -51,7 +49,7 @@ async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
             assert!(error.contains(node) && error.contains(&url), "{error}");
         }
     }
-    assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    assert!(!was_dialed(&listener));
 }
 
 #[tokio::test]
