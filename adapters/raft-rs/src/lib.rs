@@ -187,7 +187,11 @@ pub fn send<S: Storage>(
     node: &mut RawNode<S>,
     messages: impl IntoIterator<Item = Message>,
 ) {
-    send_in(&transport.burst(), GroupId(0), node, messages);
+    // Most lists of a `Ready` are empty, and the end of a burst visits all queues.
+    let mut messages = messages.into_iter().peekable();
+    if messages.peek().is_some() {
+        send_in(&transport.burst(), GroupId(0), node, messages);
+    }
 }
 
 /// Does what [`send`] does, for a node of `group`. The transport needs [`has_groups`](TransportConfig::has_groups).
