@@ -382,7 +382,8 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
     ///
-    /// Posted messages, snapshots, calls and new streams go to the new addresses at once.
+    /// Posted messages and snapshots that are on their way also end at the old address. Open calls fail. All else goes
+    /// to the new addresses at once.
     ///
     /// # Errors
     ///
@@ -396,12 +397,14 @@ impl<M: TransportMessage> Transport<M> {
     /// Adds a peer, or moves it if its addresses differ.
     ///
     /// Unlike [`update_peer`](Self::update_peer), this also ends the streams with the old address. If a process
-    /// still runs there and [announces](TransportConfig::urls) that address, it gets no new stream.
+    /// still runs there and [announces](TransportConfig::urls) that address, it gets no new stream while another
+    /// one answers at the new address.
     ///
     /// # Errors
     ///
     /// As [`add_peer`](Self::add_peer).
     pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(peer, urls)?;
         match self.peers.find(peer) {
             Some(known) if known.urls().all() == UrlPicker::new(urls).all() => Ok(()),
             Some(known) => {

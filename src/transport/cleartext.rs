@@ -42,7 +42,9 @@ impl TransportConfig {
         }
         let can_dial_tls = self.has_tls() || self.dial.is_some() || id == self.id;
         urls.iter().try_for_each(|url| match url.is_tls() {
-            false if self.has_tls() => Err(refusal(&plain_url(id, url), "Use https")),
+            false if self.has_tls() || self.has_tls_url() => {
+                Err(refusal(&self.plain_url(id, url), "Use https"))
+            }
             true if !can_dial_tls => Err(TransportError::Cleartext(format!(
                 "member {id} has the URL {url}, which needs {TLS_SETTING}"
             ))),
@@ -50,12 +52,22 @@ impl TransportConfig {
         })
     }
 
-    /// Returns whether a socket lacks the TLS that the settings or the `urls` ask for.
-    fn lacks_tls(&self, socket: &BoxSocket, urls: &[PeerUrl]) -> bool {
+    fn has_tls_url(&self) -> bool {
+        self.urls.iter().any(PeerUrl::is_tls)
+    }
+
+    fn plain_url(&self, id: MemberId, url: &PeerUrl) -> String {
+        let sign = if self.has_tls() { "a certificate" } else { "a URL with TLS" };
+        format!("member {id} has the URL {url} without TLS, although this member has {sign}")
+    }
+
+    /// Returns whether a socket lacks the TLS that the settings or the `dialed` URL ask for.
+    fn lacks_tls(&self, socket: &BoxSocket, dialed: Option<&PeerUrl>) -> bool {
+        let is_asked = self.has_tls_url() || dialed.is_some_and(PeerUrl::is_tls);
         match self.has_tls() {
             true => !(**socket).has_tls(),
             // The embedder may encrypt with any library, so only a bare socket is certain.
-            false => urls.iter().any(PeerUrl::is_tls) && (**socket).as_tcp().is_some(),
+            false => is_asked && (**socket).as_tcp().is_some(),
         }
     }
 }
@@ -85,7 +97,7 @@ impl<M: TransportMessage> Tasks<M> {
         config: &TransportConfig,
         socket: &BoxSocket,
     ) -> Result<(), TransportError> {
-        if !config.lacks_tls(socket, &config.urls) {
+        if !config.lacks_tls(socket, None) {
             return Ok(());
         }
         let fact = "Transport::accept got a socket that is no TlsStream";
@@ -126,16 +138,14 @@ impl<M: 'static> TaskContext<M> {
         socket: &BoxSocket,
     ) -> Result<(), ConnectionError> {
         let config = &self.config;
-        if config.cleartext == Cleartext::Allow
-            || !config.lacks_tls(socket, std::slice::from_ref(url))
-        {
+        if config.cleartext == Cleartext::Allow || !config.lacks_tls(socket, Some(url)) {
             return Ok(());
         }
         let fact = match url.is_tls() {
             true => {
                 format!("TransportConfig::dial returned no TlsStream for member {peer} at {url}")
             }
-            false => plain_url(peer, url),
+            false => config.plain_url(peer, url),
         };
         if config.cleartext == Cleartext::Refuse {
             return Err(not_dialed(refusal(
@@ -146,10 +156,6 @@ impl<M: 'static> TaskContext<M> {
         self.emit(&Event::Cleartext { peer: Some(peer), reason: &fact });
         Ok(())
     }
-}
-
-fn plain_url(id: MemberId, url: &PeerUrl) -> String {
-    format!("member {id} has the URL {url} without TLS, although this member has a certificate")
 }
 
 fn refusal(fact: &str, remedy: &str) -> TransportError {

@@ -44,6 +44,8 @@ pub(crate) struct Peer {
     urls: Mutex<UrlPicker>,
     /// The addresses from which the peer has moved, newest first.
     former_urls: Mutex<Vec<PeerUrl>>,
+    /// Whether the last response that opened a stream named the peer's addresses.
+    announces_urls: AtomicBool,
     urls_updated: Notify,
     /// Notified when the addresses change, and when the peer is cut or closed.
     changed: Notify,
@@ -121,6 +123,7 @@ impl Peer {
             added: Instant::now(),
             urls: Mutex::new(UrlPicker::new(urls)),
             former_urls: Mutex::default(),
+            announces_urls: AtomicBool::new(false),
             urls_updated: Notify::new(),
             changed: Notify::new(),
             // Only the streams give each group its share.
@@ -363,9 +366,18 @@ impl Peer {
         is_former && !urls.iter().any(|url| self.urls().contains(url))
     }
 
+    /// Whether another process has taken the place of the one that announces these addresses.
+    ///
+    /// That is certain only while the other one answers. The peer may have moved back, unknown to this member.
+    pub(crate) fn has_replaced(&self, urls: &[PeerUrl]) -> bool {
+        let answers = self.streams.iter().any(|(_, counters)| counters.is_incoming_open());
+        answers && self.announces_urls.load(Ordering::Relaxed) && self.has_left(urls)
+    }
+
     /// Records what the process at a current address announces. Behind a proxy, that may be a former address.
     pub(crate) fn announced(&self, urls: &[PeerUrl]) {
         self.former_urls().retain(|former| !urls.contains(former));
+        self.announces_urls.store(!urls.is_empty(), Ordering::Relaxed);
     }
 
     /// Runs `work` on a connection to `url`. Stops early if that is no longer an address of the peer.
@@ -375,6 +387,16 @@ impl Peer {
         work: impl Future<Output = T>,
     ) -> impl Future<Output = Result<T, ConnectionError>> {
         self.unless(|peer| (!peer.urls().contains(url)).then_some(ConnectionError::Moved), work)
+    }
+
+    /// Runs `work` on a connection to `url`. Stops early only if the peer [moves](Self::move_to) away from there.
+    pub(crate) fn until_moved<T>(
+        &self,
+        url: &PeerUrl,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<T, ConnectionError>> {
+        let urls = std::slice::from_ref(url);
+        self.unless(|peer| peer.has_left(urls).then_some(ConnectionError::Moved), work)
     }
 
     /// Runs `work` until `check` returns an error. It checks first, and then whenever the peer has changed.

@@ -42,6 +42,10 @@ impl StreamCounters {
         (connections, Open(&self.incoming_open))
     }
 
+    pub(crate) fn is_incoming_open(&self) -> bool {
+        self.incoming_open.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn wrote(&self, bytes: usize) {
         self.write_calls.fetch_add(1, Ordering::Relaxed);
         self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -111,7 +115,7 @@ impl StreamCounters {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StreamStats {
             kind,
-            is_incoming_open: self.incoming_open.load(Ordering::Relaxed),
+            is_incoming_open: self.is_incoming_open(),
             is_outgoing_open: outgoing,
             queue,
             write_calls: load(&self.write_calls),

@@ -222,7 +222,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 let is_from_peer = || self.is_peer || self.from.is_some_and(has_address);
                 let has_moved = || {
                     let announced = peers.find(id).zip(announced_urls(headers));
-                    announced.is_some_and(|(peer, urls)| peer.has_left(&urls))
+                    announced.is_some_and(|(peer, urls)| peer.has_replaced(&urls))
                 };
                 match peers.membership(id) {
                     Membership::Unknown => {
@@ -389,8 +389,14 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     /// Answers the calls of `caller`, whose limit is `bytes_max`, until the connection ends.
     async fn answer_calls(mut self, caller: MemberId, bytes_max: usize) -> Option<()> {
         let (context, from) = (self.context, self.from);
-        if context.peers.receiver(caller).is_some_and(|caller| caller.is_cut()) {
-            let response = HttpResponse::error(503, "the caller is cut off by cut_peer");
+        let refusal = if context.peers.receiver(caller).is_some_and(|caller| caller.is_cut()) {
+            Some((503, "the caller is cut off by cut_peer"))
+        } else {
+            // Otherwise anyone could fill the memory for calls on a member that has no use for them.
+            context.call_handlers.is_empty().then_some((404, "this member answers no calls"))
+        };
+        if let Some((status, text)) = refusal {
+            let response = HttpResponse::error(status, text).with_cluster(&context.identity);
             response.write(&http_date(Timestamp::now()), false, true, &mut self.responses);
             self.close().await;
             return None;

@@ -127,7 +127,9 @@ fn check_calls(
         return Err(HttpResponse::error(412, "to field mismatch"));
     }
     check_dialect(request, identity)?;
-    let Some(from) = sender(headers).filter(|from| from.0 != 0) else {
+    // A handler must be able to tell the calls of this member from those of the network.
+    let is_other = |from: &MemberId| from.0 != 0 && from.to_string() != identity.id_text;
+    let Some(from) = sender(headers).filter(is_other) else {
         return Err(HttpResponse::error(400, "invalid from"));
     };
     let is_upgrade = headers.get("Upgrade") == Some(CALLS_PROTOCOL.as_bytes());

@@ -24,9 +24,9 @@ use tokio::time::{self, Instant};
 impl<M: TransportMessage> Transport<M> {
     /// Sets the handler for the [calls](Self::call) with this name. It replaces an earlier one.
     ///
-    /// Each call runs in a task on the transport's runtime, and must not block. Its future is dropped if the caller
-    /// gives up or the connection breaks. The caller gets the text of an error. Names that begin with `raftwire.`
-    /// belong to the adapters.
+    /// A call of another member runs in a task on the transport's runtime, and one of this member runs in its caller.
+    /// The handler must not block. Its future is dropped if the caller gives up or the connection breaks. The caller
+    /// gets the text of an error. Names that begin with `raftwire.` belong to the adapters.
     ///
     /// The futures of a handler are not polled while 64 MiB of its answers wait to be written to the same caller. A
     /// handler that holds the transport forms a reference cycle, which [`stop`](Self::stop) breaks.

@@ -51,6 +51,11 @@ impl Handlers {
         self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        let handlers = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        handlers.as_ref().is_none_or(BTreeMap::is_empty)
+    }
+
     /// Drops all handlers, which may hold the transport, and accepts no new ones.
     pub(crate) fn close(&self) {
         let handlers = self.0.write().unwrap_or_else(PoisonError::into_inner).take();

@@ -175,6 +175,7 @@ pub(crate) fn check_calls_response(
     match response.status {
         101 => read_call_bytes_max(&response.headers).ok_or(CallErrorKind::Unsupported),
         200..300 | 404 | 405 if !knows_calls => Err(CallErrorKind::Unsupported),
+        404 => Err(CallErrorKind::NoHandler),
         410 => Err(ConnectionError::Removed.into()),
         412 => Err(precondition(text).into()),
         status => Err(ConnectionError::status(status, text).into()),

@@ -34,7 +34,7 @@ pub(super) async fn connect<M: 'static>(
         _ => client.text(&head, config.timeouts.head).await.0,
     };
     check_stream_response(&head, &text, identity, codec)?;
-    announced_urls(&head.headers).inspect(|urls| peer.announced(urls));
+    peer.announced(&announced_urls(&head.headers).unwrap_or_default());
     let HttpClient { socket, received } = client;
     Ok(Connected { codec, socket, body: head.body("GET")?, received: received.freeze() })
 }

@@ -172,7 +172,7 @@ impl<M: TransportMessage> Attached<M> {
             }
             let peer = self.peer.clone();
             // After a move only this batch is lost. The others go to the new address.
-            let sent = peer.while_at(&url, self.send_batch()).await;
+            let sent = peer.until_moved(&url, self.send_batch()).await;
             let (error, is_answered) = match sent.unwrap_or_else(|moved| Ok(Some(moved))) {
                 Ok(None) => {
                     (*failures, self.was_answered) = (Failures::default(), true);

@@ -104,6 +104,7 @@ async fn the_callee_refuses_an_invalid_head() {
     for (valid, invalid, status) in [
         ("GET", "PUT", "405"),
         ("From: 2", "From: 0", "400"),
+        ("From: 2", "From: 1", "400"),
         ("From: 2", "From: x", "400"),
         ("Upgrade: raftwire-calls", "Upgrade: websocket", "400"),
         ("16777216", "-1", "400"),
@@ -113,6 +114,19 @@ async fn the_callee_refuses_an_invalid_head() {
         client.send(&REQUEST.replace(valid, invalid)).await;
         assert!(client.response().await.0.contains(status), "{invalid}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_without_handlers_opens_no_connection_for_calls() {
+    let [one, two] = pair(&Network::default()).await;
+    let mut client = one.connect();
+    client.send(REQUEST).await;
+    let head = client.head().await;
+    assert!(head.starts_with("HTTP/1.1 404"), "{head}");
+    let refused = failure(call(&one, "echo", body(1))).await;
+    assert_eq!(refused, ("the peer has no handler with this name".to_owned(), false));
+    echo(&two);
+    assert_eq!(call(&one, "echo", body(1)).await.unwrap().unwrap(), body(1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +155,7 @@ async fn the_callee_closes_the_connection_after_an_invalid_frame() {
 #[tokio::test(start_paused = true)]
 async fn the_callee_leaves_a_caller_that_reads_nothing() {
     let member = Member::with_peer();
-    let mut caller = caller_of(&member).await;
+    let (_hold, mut caller) = (Hold::on(&member), caller_of(&member).await);
     assert!(caller.0.write_all(&hex(ECHO).repeat(60_000)).await.is_err());
     assert_eq!(member.recorder.events("the caller does not read its answers").len(), 1);
 }

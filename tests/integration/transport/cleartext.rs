@@ -149,6 +149,16 @@ async fn refuses_nothing_in_a_cluster_that_agrees() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_member_with_its_own_tls_refuses_a_url_without_it() {
+    let member = Member::with(1, &Network::default(), |config| {
+        (config.urls, config.cleartext) = (vec![https("one")], Cleartext::Refuse);
+    });
+    let expected = "http://two:2380 without TLS, although this member has a URL with TLS";
+    assert_refused(member.transport.add_peer(MemberId(2), &[url("two")]), expected);
+    member.transport.add_peer(MemberId(2), &[https("two")]).unwrap();
+}
+
 #[test]
 fn refuses_a_url_with_tls_that_it_cannot_dial() {
     let transport = Transport::<Message>::new(without_tls(Cleartext::Refuse)).unwrap();

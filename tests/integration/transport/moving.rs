@@ -60,6 +60,41 @@ async fn set_peer_leaves_a_black_hole_or_a_process_that_still_runs() {
     }
 }
 
+/// Raft tells member 1 of the second move, and needs its answers for that.
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_has_moved_back_gets_its_streams() {
+    let network = Network::default();
+    let (one, two) = (member_at(1, "one", &network), member_at(2, "two", &network));
+    for host in ["two", "dead"] {
+        one.transport.set_peer(TWO, &[url(host)]).unwrap();
+        sleep(ms(1500)).await;
+    }
+    assert_eq!(one.send_errors(&[control(MessageType::HEARTBEAT_RESP, 1, 2, 1)]), []);
+    settle().await;
+    assert_eq!(two.recorder.messages().len(), 1);
+}
+
+/// etcd and older releases announce their addresses only in requests.
+#[tokio::test(start_paused = true)]
+async fn a_process_that_announces_nothing_in_responses_keeps_its_streams() {
+    let network = Network::default();
+    let one = member_at(1, "one", &network);
+    let response =
+        "HTTP/1.1 200 OK\r\nX-Server-Version: 3.6.0\r\nTransfer-Encoding: chunked\r\n\r\n";
+    for host in ["two", "proxy"] {
+        network.set(&url(host), Endpoint::Responds(response.into(), None));
+        one.transport.set_peer(TWO, &[url(host)]).unwrap();
+        settle().await;
+    }
+    assert!(one.peer(2).streams.iter().all(|stream| stream.is_incoming_open));
+    let request = stream_request(MSGAPP, 2, 1, "HTTP/1.1")
+        .replace("X-Raft-To", "X-PeerURLs: http://two:2380\r\nX-Raft-To");
+    let mut client = one.connect();
+    client.send(&request).await;
+    let head = client.head().await;
+    assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_process_keeps_its_streams_under_an_address_that_it_does_not_announce() {
     let network = Network::default();
@@ -85,6 +120,26 @@ async fn a_dial_and_a_snapshot_that_wait_go_to_the_new_address() {
         sleep(ms(5)).await;
         assert!(one.peer(2).streams.iter().all(|stream| stream.is_incoming_open));
         assert_eq!(two.recorder.messages(), [snapshot(9, 10)]);
+    }
+}
+
+/// A member of etcd gets its new address while it still runs at the old one.
+#[tokio::test(start_paused = true)]
+async fn update_peer_lets_a_snapshot_end_at_the_old_address() {
+    for sends_parts in [true, false] {
+        let [one, two] = pair_with(&Network::default(), |config| {
+            config.snapshot_limits.sends_parts = sends_parts;
+            config.snapshot_limits.bytes_per_second = Some(1 << 20);
+            config.snapshot_limits.uses_threads = false;
+        })
+        .await;
+        let sent = snapshot(9, 1 << 20);
+        one.transport.send_snapshot(&sent, SnapshotBody::empty()).unwrap();
+        sleep(ms(500)).await;
+        assert_eq!(two.recorder.messages().len(), 0);
+        one.transport.update_peer(TWO, &[url("later")]).unwrap();
+        sleep(ms(1500)).await;
+        assert!(two.recorder.messages() == [sent], "{sends_parts}");
     }
 }
 

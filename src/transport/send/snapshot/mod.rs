@@ -179,7 +179,7 @@ async fn send<M: TransportMessage>(
             *has_parts = true;
             return parts::send(target, id, (client, url.clone()), envelope, body).await;
         }
-        peer.while_at(&url, whole::send(target, &url, envelope, body)).await?
+        peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?
     };
     result.await.inspect_err(|_| peer.urls().failed(&url))
 }

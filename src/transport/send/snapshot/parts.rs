@@ -74,7 +74,7 @@ pub(super) async fn send<M: TransportMessage>(
     loop {
         let failure = match client {
             Ok(client) => {
-                let sent = peer.while_at(&url, sender.send_on(client, &url)).await;
+                let sent = peer.until_moved(&url, sender.send_on(client, &url)).await;
                 sent.unwrap_or_else(|moved| Err(Failure::Broken(moved)))
             }
             Err(error) => Err(Failure::Broken(error)),
