@@ -1,0 +1,1 @@
+../../kv/src/guide.rs

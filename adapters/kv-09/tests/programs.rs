@@ -1,0 +1,1 @@
+../../kv/tests/programs.rs

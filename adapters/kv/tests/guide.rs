@@ -1,0 +1,41 @@
+//! Compares the code in docs/embedding.md with the files that are compiled.
+
+const GUIDE: &str = include_str!("../../../docs/embedding.md");
+
+fn blocks(language: &str) -> Vec<&'static str> {
+    let blocks = GUIDE.split("```").skip(1).step_by(2);
+    let blocks: Vec<_> = blocks.filter_map(|block| block.strip_prefix(language)).collect();
+    assert!(!blocks.is_empty(), "the guide has no {language}");
+    blocks
+}
+
+fn without_indentation(text: &str) -> String {
+    text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
+}
+
+#[test]
+fn each_block_of_rust_is_a_part_of_a_compiled_file() {
+    let files = [
+        include_str!("../src/guide.rs"),
+        include_str!("../src/state.rs"),
+        include_str!("../src/api.rs"),
+        include_str!("../src/node.rs"),
+        include_str!("../../raft-rs/examples/guide.rs"),
+    ];
+    let files = files.map(without_indentation);
+    for block in blocks("rust") {
+        let lines = without_indentation(block);
+        assert!(files.iter().any(|file| file.contains(&lines)), "no file has:{block}");
+    }
+}
+
+#[test]
+fn the_dependencies_for_openraft_are_those_of_the_examples() {
+    let manifests = [include_str!("../../kv-09/Cargo.toml"), include_str!("../Cargo.toml")];
+    let blocks: Vec<_> = blocks("toml").into_iter().filter(|it| it.contains("openraft")).collect();
+    assert_eq!(blocks.len(), manifests.len());
+    for (block, manifest) in blocks.iter().zip(manifests) {
+        let block = block.replace("../raftwire/adapters/", "../");
+        assert!(manifest.contains(&block), "the manifest lacks:{block}");
+    }
+}
