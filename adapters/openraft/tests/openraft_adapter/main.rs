@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod bounds;
 mod cluster;
 mod scripted;
 #[path = "../../examples/openraft_kv/store.rs"]
