@@ -3,11 +3,16 @@
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// For each moment of work, the thread has this many for everything else.
 const PAUSE_FACTOR: u32 = 9;
+
+/// A step counts as at most this long. The rest is time in which the thread did not run, or in which aws-lc seeded
+/// its random numbers. That took 150 ms in the first handshake of a busy machine.
+const STEP_MAX: Duration = Duration::from_millis(20);
 
 /// Gives a group of futures together a tenth of a thread's time.
 ///
@@ -32,7 +37,7 @@ impl CpuShare {
             sleep_until(*next).await;
             let start = Instant::now();
             let step = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await;
-            *next = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+            *next = Instant::now() + start.elapsed().min(STEP_MAX) * PAUSE_FACTOR;
             drop(next);
             match step {
                 Poll::Ready(output) => return output,
@@ -56,7 +61,6 @@ async fn woken() {
 mod tests {
     use super::*;
     use std::sync::Arc;
-    use std::time::Duration;
     use tokio::time::advance;
 
     #[tokio::test(start_paused = true)]
@@ -81,5 +85,14 @@ mod tests {
         }
         let busy = Duration::from_millis(4 * 5 * 2);
         assert!(start.elapsed() >= busy * 9, "{:?}", start.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_of_the_thread_causes_no_long_pause() {
+        let share = CpuShare::new();
+        share.run(advance(Duration::from_secs(1))).await;
+        let start = Instant::now();
+        share.run(async {}).await;
+        assert!(start.elapsed() < Duration::from_millis(200), "{:?}", start.elapsed());
     }
 }
