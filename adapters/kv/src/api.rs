@@ -93,15 +93,17 @@ pub fn bind(dir: &Path, id: u64, address: &str) -> Result<Host, BoxError> {
 }
 
 /// A host without a raft.
-pub struct Client(Host);
+pub struct Client {
+    host: Host,
+}
 
 impl Client {
     pub fn new(dir: &Path) -> Result<Self, BoxError> {
-        bind(dir, CLIENT, "127.0.0.1:0").map(Self)
+        Ok(Self { host: bind(dir, CLIENT, "127.0.0.1:0")? })
     }
 
     pub async fn ask(&self, node: &Member, request: &Request) -> Result<Answer, BoxError> {
-        self.0.add_node(&node.id, &node.address)?;
-        Ok(self.0.call(&node.id, ASK, request, TIMEOUT).await?)
+        self.host.add_node(&node.id, &node.address)?;
+        Ok(self.host.call(&node.id, ASK, request, TIMEOUT).await?)
     }
 }
