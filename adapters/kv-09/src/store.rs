@@ -13,6 +13,7 @@ use std::io::{self, Cursor};
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 openraft::declare_raft_types!(pub Types: D = Command, R = Response);
@@ -95,6 +96,14 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn purge(&mut self, last: LogId) -> Result<()> {
+        // openraft 0.9 does not wait until the leader's snapshot is saved. After a crash, the node would have neither
+        // that nor its log. `install_snapshot` holds the lock until it has saved.
+        for _ in 0..1000 {
+            if self.applied.lock().await.0.last_log_id >= Some(last) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         self.disk.purge(last.index, &last).await.map_err(writing)
     }
 }

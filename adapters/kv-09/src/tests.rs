@@ -1,6 +1,9 @@
 use crate::store::{Store, Types};
-use openraft::StorageError;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
+use openraft::{CommittedLeaderId, LogId, SnapshotMeta, StorageError};
+use std::io::Cursor;
+use std::time::Duration;
 use tempfile::TempDir;
 
 struct Builder;
@@ -37,4 +40,20 @@ async fn the_store_passes_the_suite_of_openraft() {
         delete_logs_since_0 append_to_log snapshot_meta apply_single apply_multiple
     }
     Cases::transfer_snapshot(&Builder).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_purged_only_after_the_snapshot_is_saved() {
+    let (_folder, mut log, mut machine) = Builder.build().await.unwrap();
+    let last = LogId::new(CommittedLeaderId::new(1, 1), 9);
+    let mut reader = log.clone();
+    let install = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(reader.get_log_state().await.unwrap().last_purged_log_id, None);
+        let meta = SnapshotMeta { last_log_id: Some(last), ..SnapshotMeta::default() };
+        let data = Box::new(Cursor::new(br#"{"pairs":{}}"#.to_vec()));
+        machine.install_snapshot(&meta, data).await.unwrap();
+    };
+    tokio::join!(log.purge(last), install).0.unwrap();
+    assert_eq!(reader.get_log_state().await.unwrap().last_purged_log_id, Some(last));
 }

@@ -17,6 +17,8 @@ pub async fn run() -> Result<(), BoxError> {
     let client = Client::new(dir)?;
     let mut nodes = (1..=3).map(|id| Process::start(dir, id)).collect::<Result<Vec<_>, _>>()?;
     let members = nodes.iter().map(|node| node.member.clone()).collect();
+    // A node refuses a second `Init`, so this waits for the connection with a request that may be repeated.
+    status(&client, &nodes[0], |_| true).await?;
     client.ask(&nodes[0].member, &Request::Init { members }).await?;
 
     let first = status(&client, &nodes[0], |it| it.leader.is_some()).await?.leader;

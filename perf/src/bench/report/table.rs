@@ -194,7 +194,7 @@ fn note(part: Part, operation: &str) -> &'static str {
             "For one value, all three nodes together, with logs in memory. \"bare raft\" has all \
              nodes on one thread and no network, so its CPU time is that of the library itself. \
              Above raft: what a network adds to that time. Share: the same, divided by what tonic \
-             adds. The goal is a share of at most 0.5. \"bare socket\" shows the share of the kernel."
+             adds. The goal is a share of at most 0.5. \"bare socket\" shows the least that sockets cost."
         }
         Part::Codec => {
             "For one message. etcd's decoder copies out of a reader, so compare it with \"decode \
