@@ -49,7 +49,12 @@ pub async fn run() -> Result<(), BoxError> {
     status(&client, &restarted, |it| it.voters == [1, 2, 3] && it.purged.is_some()).await?;
     join(&client, &nodes[0], &restarted).await?;
     check(&client, &restarted, "color", "blue").await?;
-    check(&client, &restarted, "shape", "round").await
+    check(&client, &restarted, "shape", "round").await?;
+
+    ask(&client, &restarted, Request::Promote { id: 4 }, Some).await?;
+    status(&client, &learner, |it| it.voters == [1, 2, 3, 4]).await?;
+    println!("node 4 is a voter");
+    Ok(())
 }
 
 async fn put(client: &Client, node: &Process, key: &str, value: &str) -> Result<(), BoxError> {
