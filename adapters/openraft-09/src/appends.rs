@@ -11,7 +11,7 @@ use raftwire::raftpb::MessageType;
 use raftwire_openraft_core::internal::{Append, Codec, Fault, Flight, Outcome, Target};
 use std::future::poll_fn;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// With this many bytes already the first call sends a heartbeat. If the entries are late, openraft then sees no error.
 const LARGE_BYTES: usize = 64 << 10;
@@ -79,12 +79,22 @@ impl<C: RaftTypes> Transfer<C> {
     ) -> Result<Option<Outcome<Nine<C>>>, Fault<C::NodeId>> {
         let (prev, begin) = (&request.prev_log_id, Instant::now());
         let is_new = self.flight.is_empty() && self.accepted <= *prev;
+        let mut sent = Ok(());
         if is_new {
             self.accepted = None;
-            self.send(target, request)?;
+            sent = self.send(target, request);
         }
         let within =
             within.saturating_sub(begin.elapsed() + MARGIN.min(within / 4)).max(within / 2);
+        if let Err(Fault::Broken(_)) = sent {
+            // The queue is full. After an error openraft would call again at once, and send no heartbeat.
+            let (outcome, ()) = tokio::join!(heartbeat(target, request, within), sleep(within));
+            return match outcome? {
+                Outcome::Accepted(None) => sent.map(|()| None),
+                outcome => Ok(Some(outcome)),
+            };
+        }
+        sent?;
         let needs_heartbeat = !is_new || self.flight.bytes() >= LARGE_BYTES;
         let answers = timeout(within, self.answers(target));
         let (answered, confirmed) = if needs_heartbeat {
@@ -125,7 +135,7 @@ impl<C: RaftTypes> Transfer<C> {
             let append = Append { prev, entries, ..without_entries(request) };
             let Some(count) = self.flight.send(target, MessageType::APP, append)? else { break };
             let (sent, rest) = entries.split_at(count);
-            (prev, entries) = (sent.last().map(|entry| &entry.log_id), rest);
+            (prev, entries) = (sent.last().map(|entry| &entry.log_id).or(prev), rest);
         }
         Ok(())
     }

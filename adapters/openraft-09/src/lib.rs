@@ -58,6 +58,8 @@
 //! # Timeouts
 //!
 //! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats and votes keep openraft's timeouts.
+//!
+//! A node has 2 minutes to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) changes that.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

@@ -18,6 +18,8 @@ pub(crate) struct Directory {
     transport: Transport<Message>,
     local: MemberId,
     has_tls: bool,
+    /// Whether the transport accepts addresses with and without TLS.
+    allows_both: bool,
     nodes: Mutex<HashMap<MemberId, Known>>,
 }
 
@@ -54,8 +56,13 @@ pub(crate) fn parse(address: &str, has_tls: bool) -> Result<PeerUrl, String> {
 }
 
 impl Directory {
-    pub(crate) fn new(transport: Transport<Message>, local: MemberId, has_tls: bool) -> Self {
-        Self { transport, local, has_tls, nodes: Mutex::default() }
+    pub(crate) fn new(
+        transport: Transport<Message>,
+        local: MemberId,
+        has_tls: bool,
+        allows_both: bool,
+    ) -> Self {
+        Self { transport, local, has_tls, allows_both, nodes: Mutex::default() }
     }
 
     fn nodes(&self) -> MutexGuard<'_, HashMap<MemberId, Known>> {
@@ -114,7 +121,13 @@ impl Directory {
                         known.urls.insert(0, url);
                         (known.fault, known.news) = (None, known.news.max(News::Address));
                     }
-                    Err(fault) => known.fault = Some(fault),
+                    Err(fault) if known.urls.is_empty() => known.fault = Some(fault),
+                    Err(_) => {}
+                }
+                // A wrong address in one group must not cut off the others.
+                let fits = |url: &PeerUrl| self.allows_both || url.is_tls() == self.has_tls;
+                if known.urls.iter().any(fits) {
+                    known.urls.retain(fits);
                 }
                 if known.is_remote && self.transport.peer(member).is_none() {
                     self.set_remote(member, known);

@@ -5,7 +5,7 @@ use crate::deadline::Deadline;
 use crate::release::Release;
 use crate::target::{Fault, Target};
 use crate::wire::Codec;
-use crate::wire::append::{Append, Encoded, Outcome};
+use crate::wire::append::{Append, Encoded, Outcome, REQUEST_BYTES};
 use raftwire::raftpb::MessageType;
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,11 +17,16 @@ use std::time::Duration;
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 8 << 20;
 
+/// openraft searches for the end of a node's log, and each miss carries entries. So a message above this size waits until
+/// the node has accepted another one.
+const UNCONFIRMED_BYTES_MAX: usize = 2 * REQUEST_BYTES;
+
 pub struct Flight<R: Release> {
     call: Call,
     unanswered: VecDeque<Sent<R>>,
     bytes: usize,
     window_bytes: usize,
+    is_confirmed: bool,
     deadline: Deadline,
 }
 
@@ -46,6 +51,7 @@ impl<R: Release> Flight<R> {
             unanswered: VecDeque::new(),
             bytes: 0,
             window_bytes: WINDOW_BYTES_MIN,
+            is_confirmed: false,
             deadline: Deadline::new(target, timeout),
         }
     }
@@ -68,9 +74,9 @@ impl<R: Release> Flight<R> {
         self.unanswered.back_mut()
     }
 
-    /// Sends one message with the first entries of `append`, and returns their number.
+    /// Sends one message with the first entries of `append`, and returns their number. It may be 0.
     ///
-    /// Returns `None` if the queue is full. The next answer shows that it has room again.
+    /// Returns `None` if the message must wait for the next answer, as it does if the queue is full.
     pub fn send(
         &mut self,
         target: &Target<R>,
@@ -82,8 +88,13 @@ impl<R: Release> Flight<R> {
             self.call = target.link.calls.open(target.member, Kind::Appends);
         }
         let (prev, entries) = (append.prev.cloned(), append.entries);
+        let empty = Append { entries: &[], ..append };
         let encoded = target.link.codec.append(message_type, append);
         let Encoded { message, count, bytes } = encoded.map_err(|it| target.unreachable(it))?;
+        if bytes > UNCONFIRMED_BYTES_MAX && !self.is_confirmed && prev.is_some() {
+            self.window_bytes = 0;
+            return if self.is_empty() { self.send(target, message_type, empty) } else { Ok(None) };
+        }
         match target.send(&self.call, message) {
             Err(Fault::Broken(_)) if !self.is_empty() => return Ok(None),
             sent => sent?,
@@ -126,7 +137,8 @@ impl<R: Release> Flight<R> {
         })?;
         let bytes: usize = self.unanswered.range(..=position).map(|it| it.bytes).sum();
         self.bytes -= bytes;
-        self.window_bytes = (self.window_bytes + bytes).min(WINDOW_BYTES_MAX);
+        self.window_bytes = (self.window_bytes + bytes).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+        self.is_confirmed = true;
         self.deadline.renew();
         self.unanswered.drain(..=position).next_back()
     }

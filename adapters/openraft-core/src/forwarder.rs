@@ -1,7 +1,7 @@
 //! Sends writes and reads to the leader.
 //!
-//! The leader calls itself as any other node does. So no command enters the log that cannot be encoded and decoded, or that
-//! exceeds the limit for calls. Such an entry would stop the replication for good.
+//! The leader calls itself as any other node does. So no command enters the log that cannot be encoded and decoded. Such an
+//! entry would stop the replication for good. The limit for calls also holds on all nodes alike.
 
 use crate::error::Error;
 use crate::format::{BoxError, Coder};

@@ -87,8 +87,9 @@ impl Host {
             config.cleartext = Cleartext::Refuse;
         }
         let (snapshot_limits, queue) = (config.snapshot_limits, config.queue);
+        let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
-        let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls()));
+        let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
         let fallback = Arc::new(Fallback::new(transport.clone()));
         let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
         let groups = Arc::<Groups>::default();

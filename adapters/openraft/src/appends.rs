@@ -35,6 +35,10 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     flight: Flight<Alpha<C>>,
     /// The highest log id of all results.
     reported: Option<LogIdOf<C>>,
+    /// The end of the first request.
+    first_end: Option<LogIdOf<C>>,
+    /// What the node has accepted of the first request, until it has all of it.
+    withheld: Option<LogIdOf<C>>,
     /// The notice that waits for an append.
     notice: Option<AppendEntriesRequest<C>>,
     /// When the delay of the first notice after the last append ends.
@@ -60,6 +64,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             rest: None,
             flight: Flight::new(target, timeout),
             reported: None,
+            first_end: None,
+            withheld: None,
             notice: None,
             notice_due: None,
             notice_timer: None,
@@ -69,14 +75,19 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
 
     /// Returns the results. They end once all requests are answered, or after the first that is no success.
     pub(crate) fn into_stream(self) -> BoxStream<'a, Result<StreamAppendResult<C>, RPCError<C>>> {
-        let mut open = Some(self);
+        let (mut open, mut last) = (Some(self), None);
         Box::pin(stream::poll_fn(move |cx| {
-            let Some(appends) = &mut open else { return Poll::Ready(None) };
+            let Some(appends) = &mut open else { return Poll::Ready(last.take()) };
             let next = ready!(appends.poll_next(cx));
-            if !matches!(next, Some(Ok(Ok(_)))) {
+            let mut next = next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it)));
+            // An error must not lose the progress before it.
+            if let (Some(Err(_)), Some(_)) = (&next, &appends.withheld) {
+                last = next.replace(Ok(Ok(appends.withheld.take())));
+            }
+            if last.is_some() || !matches!(next, Some(Ok(Ok(_)))) {
                 open = None;
             }
-            Poll::Ready(next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it))))
+            Poll::Ready(next)
         }))
     }
 
@@ -138,6 +149,9 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
 
     /// Sends a request, or its first part. Returns false if the queue is full.
     fn send(&mut self, mut request: AppendEntriesRequest<C>) -> Result<bool, Failure<C>> {
+        if self.first_end.is_none() {
+            self.first_end = wire::last_log_id(&request);
+        }
         let sent = self.flight.send(self.target, self.message_type, wire::append(&request))?;
         if sent != Some(request.entries.len()) {
             if let Some(last) = request.entries.drain(..sent.unwrap_or(0)).next_back() {
@@ -163,6 +177,12 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             }
             accepted = sent.prev;
         }
+        // The first request may be a probe. openraft ends a probe at its first result, and sends the other parts again.
+        if accepted < self.first_end {
+            self.withheld = accepted;
+            return None;
+        }
+        self.withheld = None;
         self.reported.clone_from(&accepted);
         Some(Ok(accepted))
     }

@@ -60,6 +60,8 @@
 //!
 //! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats, votes and transfers keep openraft's
 //! timeouts.
+//!
+//! A node has 2 minutes to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) changes that.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

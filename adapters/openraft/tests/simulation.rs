@@ -114,6 +114,21 @@ async fn a_new_node_gets_a_large_entry_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_node_gets_the_parts_of_a_request_once() {
+    let links = Links::new(100, MS);
+    let leader = Node::start(&links, 1, Config::default()).await;
+    leader.lead(1).await;
+    for _ in 0..6 {
+        leader.put("large", &"v".repeat(1 << 20)).await;
+    }
+    let learner = Node::start(&links, 2, Config::default()).await;
+    let added = leader.raft.add_learner(2, BasicNode::new(Links::address(2)), false).await;
+    learner.applies(added.unwrap().log_id.index).await;
+    sleep(2000 * MS).await;
+    assert!(links.sent_bytes(1) < 7 << 20, "{} bytes", links.sent_bytes(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_may_take_longer_than_its_timeout() {
     let links = Links::new(20, MS);
     let config = Config {
@@ -131,12 +146,9 @@ async fn a_snapshot_may_take_longer_than_its_timeout() {
 
     let learner = Node::start(&links, 2, Config::default()).await;
     leader.raft.add_learner(2, BasicNode::new(Links::address(2)), false).await.unwrap();
-    // The paused clock stands still while a thread reads or saves the snapshot.
-    let applied = learner.applies(index);
-    tokio::select! {
-        _ = applied => {}
-        () = async { loop { tokio::time::advance(MS).await } } => {}
-    }
+    // A paused clock would stand still while a thread reads or saves the snapshot.
+    tokio::time::resume();
+    learner.applies(index).await;
     assert!(links.sent_bytes(1) < 3 << 20, "{} bytes", links.sent_bytes(1));
 }
 

@@ -3,7 +3,7 @@
 use crate::node::{MINUTE, Node, Types, put};
 use crate::store::Store;
 use openraft::{BasicNode, Config, Raft};
-use raftwire::transport::TransportConfig;
+use raftwire::transport::{QueueLimits, TransportConfig};
 use raftwire_openraft_09::{ClusterId, GroupId, Host, MemoryLog, Serde, member_of};
 use raftwire_testkit::links::Links;
 use std::net::TcpListener;
@@ -13,12 +13,21 @@ use tokio::time::{Instant, sleep, timeout};
 
 const MS: Duration = Duration::from_millis(1);
 
-async fn start(links: &Links, id: u64) -> Node {
+fn host(links: &Links, id: u64, queue: QueueLimits) -> Host {
     let mut settings = TransportConfig::new(member_of(&id), ClusterId(7));
     links.configure(&mut settings);
+    settings.queue = queue;
     let host = Host::start(settings, TcpListener::bind("127.0.0.1:0").unwrap()).unwrap();
     links.plug(id, host.transport());
-    let (network, store) = (host.network_with::<Types, _>(GroupId(0), Serde), Store::default());
+    host
+}
+
+async fn start(links: &Links, id: u64) -> Node {
+    join(&host(links, id, QueueLimits::default()), 0, id).await
+}
+
+async fn join(host: &Host, group: u64, id: u64) -> Node {
+    let (network, store) = (host.network_with::<Types, _>(GroupId(group), Serde), Store::default());
     let config = Arc::new(Config::default());
     let raft = Raft::new(id, config, network.clone(), MemoryLog::new(), store.clone());
     let raft = raft.await.unwrap();
@@ -75,10 +84,14 @@ async fn large_entries_are_sent_once_and_cause_no_election() {
 async fn a_new_node_gets_a_large_entry_once() {
     let links = Links::new(20, MS);
     let leader = cluster(&links, 1).await.remove(0);
+    // openraft searches for the end of the node's log with several requests.
+    for _ in 0..200 {
+        leader.put("small", "v").await;
+    }
     leader.put("large", &"v".repeat(4 << 20)).await;
     let learner = start(&links, 2).await;
     let added = leader.raft.add_learner(2, BasicNode::new(Links::address(2)), false).await;
-    assert_eq!(learner.pairs_at(added.unwrap().log_id.index).await.len(), 1);
+    assert_eq!(learner.pairs_at(added.unwrap().log_id.index).await.len(), 2);
     assert!(links.sent_bytes(1) < 5 << 20, "{} bytes", links.sent_bytes(1));
 }
 
@@ -87,6 +100,29 @@ async fn appends_succeed_if_a_round_trip_takes_nearly_a_heartbeat() {
     let nodes = cluster(&Links::new(100, 21 * MS), 3).await;
     for value in ["v".to_owned(), "v".repeat(1 << 20)] {
         timeout(1000 * MS, nodes[0].put("key", &value)).await.unwrap();
+    }
+}
+
+/// openraft calls again at once after an error. If the call does not wait, the paused clock never moves.
+#[tokio::test(start_paused = true)]
+async fn a_group_that_finds_the_queue_full_waits_and_keeps_its_leader() {
+    let (links, mut queue) = (Links::new(20, MS), QueueLimits::default());
+    queue.bytes_max = 1 << 20;
+    let (hosts, mut groups) = ([1, 2].map(|id| host(&links, id, queue)), Vec::new());
+    for group in 0..3 {
+        let nodes = [join(&hosts[0], group, 1).await, join(&hosts[1], group, 2).await];
+        nodes[0].found([1, 2].map(|id| (id, BasicNode::new(Links::address(id))))).await;
+        groups.push(nodes);
+    }
+    sleep(2000 * MS).await;
+    let before = groups.iter().map(|nodes| term(&nodes[0])).collect::<Vec<_>>();
+    for (nodes, bytes) in groups.iter().zip([3 << 20, 2 << 20, 1]) {
+        nodes[0].raft.client_write_ff(put("key", &"v".repeat(bytes))).await.unwrap();
+        sleep(5 * MS).await;
+    }
+    for (nodes, before) in groups.iter().zip(before) {
+        nodes[1].pairs_at(2).await;
+        assert_eq!(term(&nodes[1]), before);
     }
 }
 

@@ -104,3 +104,19 @@ async fn old_entries_do_not_bring_an_old_address_back() {
     learner.applied(learner.put("color", "blue").await).await;
     assert!(!was_dialed(&old));
 }
+
+#[tokio::test]
+async fn a_wrong_address_in_one_group_does_not_cut_off_another_group() {
+    let hosts = [0, 1, 2].map(host);
+    let nodes = group(&hosts, 0, 2).await;
+    for (number, wrong) in
+        [(1, "localhost".to_owned()), (2, format!("https://{}", hosts[2].url().authority()))]
+    {
+        finds(&hosts[1], &hosts[2]).await;
+        let other = group(&hosts[..2], number, 0).await;
+        other[0].change(ChangeMembers::AddNodes([(2, BasicNode::new(wrong))].into())).await;
+        other[1].applied(other[0].put("color", "red").await).await;
+        hosts[1].call(&2u64, URL, &(), MINUTE).await.unwrap();
+        nodes[0].put("color", "blue").await;
+    }
+}

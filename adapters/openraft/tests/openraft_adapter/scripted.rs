@@ -144,6 +144,24 @@ async fn a_new_stream_sends_one_large_request_before_an_answer() {
 }
 
 #[tokio::test]
+async fn an_error_follows_the_progress_of_a_divided_request() {
+    let (mut client, mut follower) = connect().await;
+    let mut request = append(5);
+    request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
+    request.entries.extend(append(6).entries);
+    let results = client.stream_append(stream::iter([request]), within(60_000)).await.unwrap();
+    let answers = async {
+        // The second answer counts too many requests.
+        for count in [1, 2] {
+            let part = follower.requests.recv().await.unwrap();
+            follower.acknowledge(&part, count);
+        }
+    };
+    let (results, ()) = tokio::join!(results.collect::<Vec<_>>(), answers);
+    assert!(matches!(results[..], [Ok(Ok(Some(id))), Err(_)] if id == log_id(5)), "{results:?}");
+}
+
+#[tokio::test]
 async fn calls_time_out_but_an_idle_stream_does_not() {
     let (mut client, _follower) = connect().await;
     let vote = client.pre_vote(VoteRequest::new(Vote::new(4, 1), None), within(20)).await;
