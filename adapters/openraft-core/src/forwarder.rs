@@ -139,7 +139,7 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
         command: Option<Bytes>,
         within: Duration,
     ) -> Result<Answer, Failure> {
-        use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Unsupported};
+        use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Timeout, Unsupported};
         let (Link { host, group, .. }, is_write) = (&*self.link, command.is_some());
         let failed = |reason: &dyn Display, may_have_run| Error::new(leader, reason, may_have_run);
         let member = host.directory.reach(leader);
@@ -148,6 +148,10 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
         let call =
             host.transport.call_in(*group, member, name, command.unwrap_or_default(), within);
         let answer = call.await.map_err(|error| match error.kind {
+            Timeout(_) if is_write && error.may_have_run => {
+                let reason = format!("no answer within {:?}{}", self.timeout, self.likely_cause());
+                Failure::Final(failed(&reason, true))
+            }
             _ if is_write && error.may_have_run => Failure::Final(failed(&error.kind, true)),
             NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
                 Failure::Final(failed(&error.kind, false))
@@ -168,7 +172,15 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
     }
 
     fn timed_out(&self, reason: impl Display) -> Error {
-        Error::local(format_args!("no success within {:?}: {reason}", self.timeout))
+        let cause = self.likely_cause();
+        Error::local(format_args!("no success within {:?}: {reason}{cause}", self.timeout))
+    }
+
+    /// Returns the last error of this node's raft with another node, if it is recent.
+    fn likely_cause(&self) -> String {
+        let last = self.link.last_fault();
+        let recent = last.as_ref().filter(|(time, _)| time.elapsed() <= self.timeout.max(TIMEOUT));
+        recent.map_or_else(String::new, |(_, text)| format!(". The last error was from {text}"))
     }
 }
 

@@ -9,9 +9,10 @@ use raftwire::raftpb::Message;
 use raftwire::transport::{Event, MessageHandler};
 use raftwire::{GroupId, MemberId};
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 
 /// How many votes, heartbeats and streams of a group may wait for its raft. Further ones get an error.
 const TASKS_MAX: usize = 256;
@@ -35,6 +36,7 @@ pub struct Link<R: Release> {
     /// The last leader that raft has accepted.
     leader: AtomicU64,
     new_leader: Notify,
+    last_fault: Mutex<Option<(Instant, String)>>,
 }
 
 impl<R: Release> Link<R> {
@@ -50,6 +52,7 @@ impl<R: Release> Link<R> {
             committed: AtomicU64::new(0),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
+            last_fault: Mutex::default(),
         });
         host.fallback.watch(&link.calls);
         host.router.insert(group, Arc::new(Idle(link.clone())));
@@ -126,6 +129,11 @@ impl<R: Release> Link<R> {
             let _ =
                 self.host.directory.learn(Some(self.group), id, &self.codec.address(node), true);
         }
+    }
+
+    /// Returns when and why this node last failed to reach another one. openraft only logs that.
+    pub(crate) fn last_fault(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
+        self.last_fault.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn event(&self, event: &Event<'_>) {

@@ -13,7 +13,7 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Why a call has failed. Each text names the node.
 #[derive(Debug)]
@@ -111,7 +111,9 @@ impl<R: Release> Target<R> {
     }
 
     pub fn unreachable(&self, reason: impl Display) -> Fault<R::Id> {
-        Fault::Unreachable(format!("node {}: {reason}", self.node))
+        let text = format!("node {}: {reason}", self.node);
+        *self.link.last_fault() = Some((Instant::now(), text.clone()));
+        Fault::Unreachable(text)
     }
 
     pub fn broken(&self, reason: impl Display) -> Fault<R::Id> {

@@ -1,7 +1,7 @@
 //! Writes and reads through a follower of three raft-rs nodes, from threads without tokio.
 //!
 //! Run it with `cargo run -p raftwire-raft-rs --example forward`. The state is a text, and each write adds to it.
-//! [`Client`] forwards a write to the leader, and reads linearizably from its own node.
+//! `Client` forwards a write to the leader, and reads linearizably from its own node.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "an example")]
 

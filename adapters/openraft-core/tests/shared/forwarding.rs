@@ -91,3 +91,17 @@ async fn the_error_says_why_no_leader_takes_a_write() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn the_error_of_a_write_says_why_the_election_fails() {
+    let host = host(0);
+    let node = Node::start(0, &host, 0, log()).await;
+    let members = [(0, address(&host)), (1, openraft::BasicNode::new("localhost"))];
+    node.raft.initialize(std::collections::BTreeMap::from(members)).await.unwrap();
+    let hasty = node.forwarder.clone().with_timeout(Duration::from_millis(10));
+    until(async || {
+        let error = hasty.write(put("color", "blue")).await.unwrap_err().to_string();
+        (error.contains("from node 1: ") && error.contains("port")).then_some(()).ok_or(error)
+    })
+    .await;
+}
