@@ -36,6 +36,9 @@ fn the_dependencies_for_openraft_are_those_of_the_examples() {
     assert_eq!(blocks.len(), manifests.len());
     for (block, manifest) in blocks.iter().zip(manifests) {
         let block = block.replace("../raftwire/adapters/", "../");
+        // Only `cargo package` needs the version.
+        let manifest =
+            manifest.replace(concat!(", version = \"", env!("CARGO_PKG_VERSION"), "\""), "");
         assert!(manifest.contains(&block), "the manifest lacks:{block}");
     }
 }
