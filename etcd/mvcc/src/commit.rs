@@ -7,6 +7,7 @@ use crate::state::Saved;
 use crate::store::{Shared, Store};
 use raftwire_bolt::{FileCopy, Snapshot};
 use std::io::{self, Read};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, MutexGuard};
 use std::{mem, thread};
 
@@ -129,6 +130,13 @@ impl Store {
         self.shared.read().replacements
     }
 
+    /// Returns how many [readers](Frozen::reader) of frozen states have ever begun.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copies(&self) -> u64 {
+        self.shared.loans.readers.load(Relaxed)
+    }
+
     /// Returns the readers of frozen states that keep the file from reusing their pages.
     #[doc(hidden)]
     #[must_use]
@@ -162,6 +170,7 @@ impl Frozen {
     /// As for [`snapshot`](Self::snapshot).
     #[doc(hidden)]
     pub fn reader(&self, name: &str) -> Result<(Box<dyn Read + Send>, u64), Error> {
+        self.store.shared.loans.readers.fetch_add(1, Relaxed);
         self.loan.set_name(name);
         let snapshot = self.snapshot()?;
         let (copy, left) = (FileCopy::new(&snapshot), snapshot.size());

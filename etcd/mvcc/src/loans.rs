@@ -31,6 +31,8 @@ pub(crate) struct Loans {
     all: Mutex<Vec<Weak<Loan>>>,
     /// Counts the beginnings and the reads of all loans.
     uses: AtomicU64,
+    /// How many readers have ever begun.
+    pub(crate) readers: AtomicU64,
     quota_bytes: AtomicU64,
 }
 
@@ -74,6 +76,7 @@ impl Default for Loans {
         Self {
             all: Mutex::default(),
             uses: AtomicU64::new(0),
+            readers: AtomicU64::new(0),
             quota_bytes: AtomicU64::new(u64::MAX),
         }
     }
@@ -273,5 +276,6 @@ mod tests {
         store.commit().unwrap();
         slow.read_exact(&mut vec![0; length.try_into().unwrap()]).unwrap();
         assert_eq!(store.borrowers(), [], "the last byte ends the loan");
+        assert_eq!(store.copies(), 1);
     }
 }

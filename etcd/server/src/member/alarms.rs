@@ -60,21 +60,24 @@ pub(crate) async fn watch_quota(member: &Member) {
     store.set_quota(quota);
     let puts = || store.written_keys().put;
     let has_copy = || !store.borrowers().is_empty();
-    let mut size_before = store.file_size().0;
+    let (mut size_before, mut follows_copy) = (store.file_size().0, false);
     loop {
         let (puts_before, had_alarm) = (puts(), member.cluster().alarms.has(AlarmType::NoSpace));
-        let (had_copy, replacements) = (has_copy(), store.replacements());
+        let (copies, had_copy, replacements) = (store.copies(), has_copy(), store.replacements());
         sleep(QUOTA_PERIOD).await;
         let size = store.file_size().0;
+        // A copy may begin and end within one period. Its pages are free only after a later commit.
+        let saw_copy = had_copy || has_copy() || store.copies() != copies;
+        follows_copy |= saw_copy;
         // The deletions that make room may grow the file too. The store limits what a copy holds.
         // A file from the leader may be large already.
-        let is_excused =
-            had_alarm || had_copy || has_copy() || store.replacements() != replacements;
+        let is_excused = had_alarm || follows_copy || store.replacements() != replacements;
         size_before = if is_excused { size } else { size_before.min(size) };
         // Without new puts the alarm stays disarmed, as in etcd.
         if puts() == puts_before {
             continue;
         }
+        follows_copy = saw_copy;
         let is_past_quota = size > size_before.max(quota.saturating_add(FREE_BYTES));
         if check_quota(member, 1).await.is_ok() && is_past_quota {
             raise_no_space(member).await;
