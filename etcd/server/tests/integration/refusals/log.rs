@@ -85,7 +85,8 @@ fn the_only_member_tells_lost_records_from_a_torn_write() {
     let segment = Segment::of(&site);
     let damages: [(&dyn Fn(), _); 4] = [
         (&|| segment.write(4096, &[0; 512]), "has lost entries"),
-        (&|| segment.write(segment.end() - 512, &[0; 512]), "has lost entries"),
+        // A disk loses whole sectors. Other zeros may count as a wrong CRC.
+        (&|| segment.write(segment.end() / 512 * 512 - 512, &[0; 1024]), "has lost entries"),
         (&|| segment.file.set_len(segment.hard_state).unwrap(), "has lost entries"),
         (&|| segment.write(segment.hard_state + 9, &[2]), "malformed"),
     ];
