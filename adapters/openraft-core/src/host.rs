@@ -10,7 +10,7 @@ use crate::wire::Codec;
 use crate::wire::forwarded::{Answer, READ, WRITE};
 use raftwire::raftpb::Message;
 use raftwire::transport::{
-    Call, Cleartext, GroupRouter, PeerUrl, QueueLimits, SnapshotLimits, Transport, TransportConfig,
+    Call, Cleartext, GroupRouter, PeerUrl, SnapshotLimits, Transport, TransportConfig,
     TransportError,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
@@ -27,7 +27,6 @@ pub struct Host {
     pub transport: Transport<Message>,
     pub runtime: Handle,
     pub snapshot_limits: SnapshotLimits,
-    pub(crate) queue: QueueLimits,
     pub(crate) fallback: Arc<Fallback>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) router: Arc<GroupRouter<Message>>,
@@ -86,7 +85,7 @@ impl Host {
         if config.cleartext == Cleartext::Warn {
             config.cleartext = Cleartext::Refuse;
         }
-        let (snapshot_limits, queue) = (config.snapshot_limits, config.queue);
+        let snapshot_limits = config.snapshot_limits;
         let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
@@ -118,7 +117,6 @@ impl Host {
             transport,
             runtime,
             snapshot_limits,
-            queue,
             fallback,
             directory,
             router,

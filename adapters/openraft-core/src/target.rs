@@ -8,7 +8,7 @@ use crate::release::Release;
 use crate::wire::{self, Codec};
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
-use raftwire::transport::{QueueLimits, SendError};
+use raftwire::transport::SendError;
 use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
@@ -60,10 +60,7 @@ impl<R: Release> Target<R> {
         let sent = self.link.host.transport.send_in(self.link.group, self.member, &request);
         sent.map_err(|error| match error {
             SendError::QueueFull => {
-                let QueueLimits { messages_max, bytes_max, .. } = self.link.host.queue;
-                self.broken(format_args!(
-                    "{error}: it holds {messages_max} messages or {bytes_max} bytes"
-                ))
+                self.broken(self.link.host.transport.explain(self.member, error))
             }
             _ => self.lost(&error.to_string()),
         })
