@@ -382,7 +382,7 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
     ///
-    /// Posted messages and snapshots that are on their way also end at the old address. Open calls fail. All else goes
+    /// Posted messages and snapshots that have begun still go to the old address. Open calls fail. Everything else goes
     /// to the new addresses at once.
     ///
     /// # Errors

@@ -53,7 +53,7 @@ pub struct TransportConfig {
     pub large_bytes: usize,
     /// The longest request and the longest answer of a [call](super::Transport::call). 16 MiB by default, and at most 2 GiB.
     ///
-    /// If the two members differ, the lower limit holds.
+    /// If the caller and the callee have different limits, the lower one applies.
     pub call_bytes_max: usize,
     /// The limits for snapshot requests.
     pub snapshot_limits: SnapshotLimits,

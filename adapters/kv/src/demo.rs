@@ -90,7 +90,7 @@ async fn status(
     ask(client, node, Request::Status, pick).await
 }
 
-/// Repeats a request until `pick` takes its answer. An election can make any request fail.
+/// Repeats a request until `pick` returns `Some` for the answer. An election can make any request fail.
 async fn ask<T>(
     client: &Client,
     node: &Process,

@@ -13,7 +13,7 @@ use std::future::poll_fn;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// With this many bytes already the first call sends a heartbeat. If the entries are late, openraft then sees no error.
+/// From this size on, the first call also sends a heartbeat. So openraft gets no timeout if the entries take longer.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// A call with entries returns this long before openraft would drop it.

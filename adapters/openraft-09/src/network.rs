@@ -54,7 +54,7 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
     }
 }
 
-/// Passes each current membership to the host, until the raft stops.
+/// Updates the host's addresses from the raft's membership, until the raft stops.
 fn follow_addresses<C: RaftTypes>(
     link: Arc<Link<Nine<C>>>,
     raft: &Raft<C>,

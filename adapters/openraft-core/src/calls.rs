@@ -88,7 +88,7 @@ impl Calls {
         let state = self.state();
         for waiting in state.open.values().filter(|it| it.peer == peer && it.kind == Kind::Appends)
         {
-            // A full channel has all answers.
+            // If the channel is full, all answers have arrived, and nothing was lost.
             let _ = waiting
                 .answers
                 .try_send(Message { message_type: INTERRUPTED, ..Message::default() });

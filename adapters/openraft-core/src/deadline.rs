@@ -29,7 +29,7 @@ pub(crate) struct Deadline {
     /// The time of the last progress.
     since: Instant,
     queue: Queue,
-    /// It is moved only when it rings, or if it would ring too late.
+    /// The timer is reset only after it has expired, or if the deadline has become earlier.
     timer: Pin<Box<Sleep>>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Deadline {
 #[derive(Clone, Copy, Debug)]
 enum Queue {
     NotChecked,
-    /// They have left once the transport has written this many bytes to the node.
+    /// The requests are queued until the transport has written this many bytes to the node in total.
     Until(u64),
     Left,
 }
@@ -54,7 +54,7 @@ impl Deadline {
         (self.since, self.queue) = (Instant::now(), Queue::NotChecked);
     }
 
-    /// Returns the time without progress, once that is too long for `bytes` that are not answered.
+    /// Waits until the deadline expires, and returns its length. The deadline grows with the unanswered `bytes`.
     pub(crate) fn poll<R: Release>(
         &mut self,
         target: &Target<R>,

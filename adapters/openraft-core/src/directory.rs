@@ -36,7 +36,7 @@ struct Known {
     news: News,
 }
 
-/// What the transport's peer does not know yet.
+/// The change of address that the transport has not been given yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     None,
@@ -69,7 +69,7 @@ impl Directory {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `visit` with what is known of the node, unless another node is the same member.
+    /// Calls `visit` with the record of a node. Fails if another node has the same member id.
     fn with<I: NodeId, T>(
         &self,
         node: &I,
@@ -169,7 +169,7 @@ impl Directory {
         })
     }
 
-    /// Accepts the streams of a candidate that this host has called. If it has moved, only they can carry the answer.
+    /// Accepts the streams of a candidate that this host has called. If the candidate has moved, the vote reaches it only on those streams.
     pub(crate) fn hear_candidate(&self, member: MemberId) {
         if self.nodes().get(&member).is_some_and(|known| known.is_remote) {
             let _ = self.transport.adopt_remote(member);

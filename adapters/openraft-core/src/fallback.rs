@@ -13,7 +13,7 @@ pub(crate) struct Fallback {
     transport: Transport<Message>,
     /// The last error of the requests to each peer. It is removed when a stream opens.
     errors: Mutex<HashMap<MemberId, String>>,
-    /// The calls of all groups. The router does not tell a group that a stream has ended.
+    /// The open calls of each group. This handler interrupts them, because the router passes `Event::Ended` to no group.
     calls: Mutex<Vec<Weak<Calls>>>,
 }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 8 << 20;
 
-/// openraft searches for the end of a node's log, and each miss carries entries. So a message above this size waits until
+/// openraft probes for the end of a node's log, and each probe carries entries. So a message above this size waits until
 /// the node has accepted another one.
 const UNCONFIRMED_BYTES_MAX: usize = 2 * REQUEST_BYTES;
 
@@ -83,7 +83,7 @@ impl<R: Release> Flight<R> {
         message_type: MessageType,
         append: Append<'_, R>,
     ) -> Result<Option<usize>, Fault<R::Id>> {
-        // A connection may have ended while the call was idle. That lost nothing of it.
+        // A connection may have ended while the call was idle. No request was lost then, so a new call begins.
         if self.is_empty() && (self.call.answers.is_closed() || !self.call.answers.is_empty()) {
             self.call = target.link.calls.open(target.member, Kind::Appends);
         }
@@ -127,7 +127,7 @@ impl<R: Release> Flight<R> {
         Poll::Ready(sent.map(|sent| (outcome, sent)))
     }
 
-    /// Removes the next `count` requests if `outcome` belongs to the last one. It does not if a message was lost.
+    /// Removes the next `count` requests. Returns `None` if `outcome` does not fit the last one, because a message was lost.
     fn remove(&mut self, count: u64, outcome: &Outcome<R>) -> Option<Sent<R>> {
         let position = usize::try_from(count).ok()?.checked_sub(1)?;
         self.unanswered.get(position).filter(|request| match outcome {

@@ -125,7 +125,7 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
             if let Ok(next) = next.await {
                 leader = next.ok_or_else(|| Error::local(STOPPED))?;
             }
-            // An attempt without time would leave it open whether the command is applied.
+            // A further attempt would time out at once. The caller would then not know whether the command is applied.
             if self.left(start) <= pause {
                 return Err(self.timed_out(error.text));
             }

@@ -1,7 +1,7 @@
 //! Items that are the same in all adapters.
 //!
-//! Each adapter defines them itself, so that it can add methods and implement the traits for openraft's types. The module
-//! that calls a macro imports the names that the macro uses.
+//! Macros define these items in each adapter. So the adapter can add methods, and implement the traits for openraft's types.
+//! A module that calls a macro must import the names that the macro uses.
 
 /// Defines `Host`, with all methods that take no type of openraft.
 #[doc(hidden)]

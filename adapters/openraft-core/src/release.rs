@@ -1,4 +1,4 @@
-//! Takes the types of a release of openraft apart, and puts them together.
+//! Converts between the types of a release of openraft and their parts.
 
 use crate::id::NodeId;
 use std::borrow::Cow;
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The leader in a vote or a log id.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Leader<'a, I: Clone> {
-    /// `None` if the application's term is no `u64`.
+    /// `None` if the application's term does not fit into a `u64`.
     pub term: Option<u64>,
     /// `None` where a term has only one leader, so that the term is enough.
     pub node: Option<Cow<'a, I>>,

@@ -118,7 +118,7 @@ impl<R: Release> Target<R> {
     }
 
     pub fn timed_out(&self, timeout: Duration) -> Fault<R::Id> {
-        // openraft's error needs the id of this node, which a hash does not tell.
+        // openraft's timeout error needs the id of this node. If the member id is a hash, that id is unknown.
         match from_number(member_id(self.link.host.id.0).0) {
             Some(local) => Fault::Timeout { local, target: self.node.clone(), timeout },
             None => self.broken(format_args!("no answer within {timeout:?}")),

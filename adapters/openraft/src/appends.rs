@@ -37,7 +37,7 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     reported: Option<LogIdOf<C>>,
     /// The end of the first request.
     first_end: Option<LogIdOf<C>>,
-    /// What the node has accepted of the first request, until it has all of it.
+    /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
     withheld: Option<LogIdOf<C>>,
     /// The notice that waits for an append.
     notice: Option<AppendEntriesRequest<C>>,

@@ -69,7 +69,7 @@ impl<C: RaftTypes, D: SnapshotData> Network<C, D> {
     }
 }
 
-/// Passes each current membership to the host, until the raft stops.
+/// Updates the host's addresses from the raft's membership, until the raft stops.
 fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
     link: Arc<Link<Alpha<C>>>,
     raft: &Raft<C, S>,

@@ -48,7 +48,7 @@ where
 
 /// Takes the leader in a log id apart. It is implemented for both of openraft's types `LeaderId`.
 pub trait LeaderIdParts: RaftLeaderId {
-    /// Returns the term, and the node unless each term has only one leader.
+    /// Returns the leader's term and node id. The id is `None` if openraft allows only one leader in a term.
     fn split(leader: &Self::Committed) -> (Self::Term, Option<&Self::NodeId>);
 
     /// Returns the leader that has these parts, or `None` if the node is missing.

@@ -51,13 +51,13 @@ struct Callee<'a, M> {
     bytes_max: usize,
     inbox: Inbox<OwnedSemaphorePermit>,
     outbox: Outbox<Option<Unwritten>>,
-    /// The calls that have a task. Dropping the sender cancels one, so the order must repeat in a simulation.
+    /// The calls that have a task. Dropping a sender cancels its call. The map is sorted, so that a simulation repeats exactly.
     running: BTreeMap<u64, Option<oneshot::Sender<()>>>,
     tasks: JoinSet<(u64, Answer)>,
 }
 
 impl<M> Callee<'_, M> {
-    /// Does all that is possible now. The timers of `duplex` also wake the task, so it notices a removed caller.
+    /// Reads requests, collects answers and writes them. The timers of `duplex` also wake the task, so it notices a removed caller.
     fn turn(&mut self, duplex: &mut Duplex, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
         let TaskContext { peers, unknown_callers, .. } = self.context;
         if peers.membership(self.from) == Membership::Removed {

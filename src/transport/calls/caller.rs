@@ -24,7 +24,7 @@ use tokio::time::{self, Instant};
 impl<M: TransportMessage> Transport<M> {
     /// Sets the handler for the [calls](Self::call) with this name. It replaces an earlier one.
     ///
-    /// A call of another member runs in a task on the transport's runtime, and one of this member runs in its caller.
+    /// The handler runs in a task on the transport's runtime. If this member calls itself, it runs in the caller's task.
     /// The handler must not block. Its future is dropped if the caller gives up or the connection breaks. The caller
     /// gets the text of an error. Names that begin with `raftwire.` belong to the adapters.
     ///
@@ -196,7 +196,7 @@ impl LinkTask {
         link.end(peer.unless(interrupted, carrying).await.unwrap_or_else(Into::into));
     }
 
-    /// Opens the connection, and returns why it has ended. The error says why it did not open.
+    /// Opens the connection and runs it. Returns why it ended, or an error if it did not open.
     async fn carry<M: 'static>(
         &self,
         context: &TaskContext<M>,

@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// Windows count in this unit. Each call takes one more, for its task.
+/// The unit of the windows. A call takes one unit more than its length, for the memory of its task.
 const UNIT_BYTES: usize = 1 << 10;
 
 /// A handler waits while so many bytes of its earlier answers are not written.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
-/// More calls than fit into all windows, whatever the limit is.
+/// An upper bound for the number of calls that fit into all windows.
 pub(super) const CALLS_MAX: usize = 32 << 10;
 
-/// The room for requests that are not answered. Each lane has its own, so large requests hold back no small one.
+/// The memory for unanswered requests. Each lane has its own window, so large requests do not block small ones.
 ///
-/// The caller and the callee count alike. The caller waits for room, so the callee never has to stop reading.
+/// The caller and the callee count the room in the same way. The caller waits for room, so the callee never has to stop reading.
 #[derive(Debug)]
 pub(super) struct Windows([Arc<Semaphore>; LANES]);
 

@@ -51,7 +51,7 @@ async fn verdict(
     case.verdict_of(&Tls::with_provider(config, provider).unwrap()).await
 }
 
-/// Returns a key with a modulus that consists of this byte.
+/// Returns an RSA public key. Each byte of its modulus is `byte`.
 fn rsa(byte: u8, bits: usize, exponent: u8) -> Option<Vec<u8>> {
     let key = sequence(&[&der(2, &[&[0], &vec![byte; bits / 8]]), &[2, 1, exponent]]);
     Some(sequence(&[&sequence(&[&alg_id::RSA_ENCRYPTION]), &der(3, &[&[0], &key])]))

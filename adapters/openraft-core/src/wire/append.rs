@@ -3,7 +3,7 @@
 //! openraft counts entries from 0, and raft messages from 1. So an index in a message is one higher, and 0 means none.
 //!
 //! In steady state all log ids of an append are those of its leader. Then the message has no context, and takes the
-//! compact frame. Ids that are no numbers always need a context.
+//! compact frame. Ids that are not numbers always need a context.
 
 use super::details::{Details, decode, encode};
 use super::parts::{OTHER_TYPES, check_leader, check_sender, term};

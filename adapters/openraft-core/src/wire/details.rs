@@ -28,7 +28,7 @@ pub(super) struct Details {
     /// Why the receiver could not ask its raft.
     #[prost(string, optional, tag = "7")]
     pub(super) error: Option<String>,
-    /// If ids are names: each entry whose leader's node differs from that of the entry before. The node of the vote precedes the first.
+    /// If ids are names: the log id of each entry whose leader differs from the previous entry's. The first entry is compared with the vote.
     #[prost(message, repeated, tag = "8")]
     pub(super) entry_leaders: Vec<LogId>,
     /// The new leader of a transfer.

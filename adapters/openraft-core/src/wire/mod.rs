@@ -29,7 +29,7 @@ pub struct Codec<R: Release> {
     pub nodes: Nodes<R::Node>,
 }
 
-/// Takes the application's nodes apart, and puts them together.
+/// Converts the application's nodes to their address and data, and back.
 pub struct Nodes<N> {
     pub address: Box<dyn Fn(&N) -> String + Send + Sync>,
     pub data: fn(&N) -> Result<Vec<u8>, BoxError>,

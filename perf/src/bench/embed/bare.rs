@@ -159,7 +159,7 @@ impl Batch {
     }
 }
 
-/// Returns the messages that arrive. They end at the first error.
+/// Returns a stream of the received messages. The stream ends at the first error.
 fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
     let reader = Reader { socket, buffer: vec![0; READ_ROOM.end], unread: 0..0 };
     let next = |(mut reader, mut head): (Reader, Vec<u8>)| async move {

@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 256;
 
 const UNIT: u8 = 0;
 const NONE: u8 = 1;
-/// Precedes only the three tags up to here. Any other value stands for its `Some`.
+/// Marks `Some` only before one of the first three tags. `Some` of any other value is written as that value.
 const SOME: u8 = 2;
 const FALSE: u8 = 3;
 const TRUE: u8 = 4;
