@@ -174,6 +174,15 @@ fn check_phases(row: &Value) {
 }
 
 #[test]
+fn measures_large_commits_only_on_the_disk_and_says_so() {
+    let options = ["--value-bytes=65536", "--proposers=1", "--duration=20ms"];
+    let report = measure_on_disk("commit", &options);
+    let media: BTreeSet<_> = list(&report, "rows").iter().map(|row| text(row, "medium")).collect();
+    assert_eq!(media, ["disk"].into());
+    assert!(report["notes"].to_string().contains("would fill the memory"), "{}", report["notes"]);
+}
+
+#[test]
 fn an_open_loop_keeps_its_rate_on_five_members() {
     let load = ["--members", "5", "--rate", "200", "--proposers", "32", "--value-bytes", "1000"];
     let report = measure_on_disk("commit", &[&load[..], &["--duration", "300ms"]].concat());

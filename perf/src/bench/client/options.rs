@@ -174,14 +174,13 @@ impl Load {
     /// Returns true if the load is also measured without a disk.
     pub(super) fn runs_on_tmpfs(&self, depth: Depth) -> bool {
         let is_put = self.operation == Operation::Put;
-        match depth {
+        let is_wanted = match depth {
             Depth::Quick => is_put && self.clients == 1,
-            Depth::Against => {
-                is_put && self.clients < SATURATING_CLIENTS && self.value_bytes < LARGE[0].1
-            }
-            // Values of 1 MiB would fill the memory.
-            Depth::Full => self.value_bytes < LARGE[1].1,
-        }
+            Depth::Against => is_put && self.clients < SATURATING_CLIENTS,
+            Depth::Full => true,
+        };
+        // Large values would fill the memory.
+        is_wanted && self.value_bytes < LARGE[0].1
     }
 
     /// Returns the number of operations during which memory is compared.
@@ -333,6 +332,15 @@ mod tests {
                        kubernetes 64 clients of 4KiB, TLS; kubernetes 64 clients of 4KiB, 500/s, TLS; \
                        list 4 clients of 4KiB, TLS";
         assert_eq!(names(&options, Depth::Against), against);
+    }
+
+    #[test]
+    fn keeps_large_values_off_the_tmpfs() {
+        let small = Load::new(Operation::Put, 1);
+        for depth in [Depth::Quick, Depth::Against, Depth::Full] {
+            assert!(small.runs_on_tmpfs(depth), "{depth:?}");
+            assert!(!Load { value_bytes: 64 << 10, ..small }.runs_on_tmpfs(depth), "{depth:?}");
+        }
     }
 
     #[test]

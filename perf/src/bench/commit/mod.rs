@@ -52,12 +52,9 @@ pub(super) fn measure(
                  the backend; values are proposed by goroutines in the leader";
     all.extend(contenders(settings, "commit", &[], about, &mut report.notes));
     let loads = options.loads(settings.full);
-    // On a tmpfs, the logs of all clusters would fill the memory with values of 1 MiB. A quick run
-    // measures there only what a single commit takes without a disk.
+    report.notes.extend(options.why_not_on_tmpfs());
     let is_quick = !settings.full && !settings.against_etcd() && options.proposers.is_empty();
-    let fits_tmpfs =
-        |load: &Load| if is_quick { load.proposers == 1 } else { load.value_bytes < 1 << 20 };
-    let runs = scratch::runs(&places, &loads, fits_tmpfs);
+    let runs = scratch::runs(&places, &loads, |load| load.runs_on_tmpfs(is_quick));
     let progress = Progress::new(runs.len());
     let mut counter = Counter::new();
     for ((medium, folder), load) in runs {

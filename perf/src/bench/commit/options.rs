@@ -11,7 +11,7 @@ pub(crate) struct Options {
     members: Option<u32>,
 
     /// The length of the values [default: 256, and one row with 64 KiB; with --full another one
-    /// with 1 MiB]
+    /// with 1 MiB]. Values above 1 KiB are measured only on the disk
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(0..=1 << 20))]
     value_bytes: Option<u32>,
 
@@ -38,6 +38,8 @@ const PROPOSERS: [u32; 4] = [1, 16, 64, 256];
 const PROPOSERS_AT_RATE: [u32; 1] = [256];
 /// Proposers and value bytes of the rows with large values. The last one needs `--full`.
 const LARGE: [(u32, u32); 2] = [(16, 64 << 10), (4, 1 << 20)];
+/// Members never compact here, so their databases keep each value. With 64 KiB, they fill a tmpfs at 0.5 GB a second.
+const TMPFS_VALUE_BYTES_MAX: u32 = 1 << 10;
 
 fn members(text: &str) -> Result<u32, &'static str> {
     match text {
@@ -60,11 +62,27 @@ impl Load {
         let Self { members, value_bytes, proposers, rate } = *self;
         load_name(members.into(), value_bytes.into(), proposers.into(), "proposer", rate)
     }
+
+    /// Returns true if the load is also measured without a disk.
+    ///
+    /// A quick run measures there only what a single commit takes.
+    pub(super) fn runs_on_tmpfs(&self, is_quick: bool) -> bool {
+        self.value_bytes <= TMPFS_VALUE_BYTES_MAX && (!is_quick || self.proposers == 1)
+    }
 }
 
 impl Options {
     pub(super) fn member_count(&self) -> u32 {
         self.members.unwrap_or(USUAL_MEMBERS)
+    }
+
+    /// Returns a note if `--value-bytes` keeps all loads off the tmpfs.
+    pub(super) fn why_not_on_tmpfs(&self) -> Option<String> {
+        (self.value_bytes? > TMPFS_VALUE_BYTES_MAX).then(|| {
+            format!(
+                "members on a tmpfs not measured: values above {TMPFS_VALUE_BYTES_MAX} bytes would fill the memory"
+            )
+        })
     }
 
     pub(crate) fn loads(&self, is_full: bool) -> Vec<Load> {
@@ -101,5 +119,27 @@ mod tests {
         assert_eq!(names(&options, true), "256 proposers, 1000/s");
         let options = Options { members: Some(5), proposers: vec![2], ..Options::default() };
         assert_eq!(names(&options, true), "2 proposers, 5 members");
+    }
+
+    #[test]
+    fn keeps_large_values_off_the_tmpfs() {
+        let names = |options: &Options, is_quick: bool| {
+            let loads = options.loads(!is_quick).into_iter();
+            loads
+                .filter(|load| load.runs_on_tmpfs(is_quick))
+                .map(|it| it.name())
+                .collect::<Vec<_>>()
+        };
+        let grid = ["1 proposer", "16 proposers", "64 proposers", "256 proposers"];
+        assert_eq!(names(&Options::default(), false), grid);
+        assert_eq!(names(&Options::default(), true), grid[..1]);
+        assert_eq!(Options::default().why_not_on_tmpfs(), None);
+        for (value_bytes, fits) in [(1024, true), (1025, false), (1 << 20, false)] {
+            let options = Options { value_bytes: Some(value_bytes), ..Options::default() };
+            for is_quick in [false, true] {
+                assert_eq!(names(&options, is_quick).is_empty(), !fits, "{value_bytes}");
+            }
+            assert_eq!(options.why_not_on_tmpfs().is_none(), fits, "{value_bytes}");
+        }
     }
 }
