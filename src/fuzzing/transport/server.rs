@@ -127,8 +127,9 @@ impl Server {
         let from = std::str::from_utf8(from).ok().and_then(|from| from.parse().ok());
         let group = request.head.headers.get("X-Raftwire-Group").unwrap_or(b"0");
         let group = std::str::from_utf8(group).ok()?.parse().ok()?;
+        let to = request.head.headers.get("X-Raft-To");
         let is_addressed = match self.has_groups {
-            true => from.is_some(),
+            true => from.is_some() && to.is_none_or(|to| to == b"1"),
             false => message.to == ME && message.from != REMOVED && group == GroupId(0),
         };
         (is_addressed && is_peer_type(&message) && from != Some(REMOVED))

@@ -333,6 +333,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_member_with_groups_refuses_a_post_for_another_member() {
+        let status = |has_groups: bool, to: &str| {
+            let text = format!(
+                "POST /raft HTTP/1.1\r\nX-Server-Version: 3.4.23\r\nX-Etcd-Cluster-ID: cdf8\r\n{to}\r\n"
+            );
+            let head = RequestHead::parse(text.as_bytes(), &HeadLimits::default());
+            let identity = Identity { has_groups, ..identity() };
+            status_and_text(route(&head.unwrap().unwrap().0, &identity, membership)).0
+        };
+        let receivers = ["", "X-Raft-To: 1a\r\n", "X-Raft-To: 1b\r\n", "X-Raft-To: &\r\n"];
+        assert_eq!(receivers.map(|to| status(true, to)), [200, 200, 412, 412]);
+        assert_eq!(receivers.map(|to| status(false, to)), [200; 4]);
+    }
+
+    #[test]
     fn refuses_a_member_that_is_connected_elsewhere() {
         let found = status_and_text(check("GET", "/raft/stream/message/2c", &GOOD));
         assert_eq!(found, (409, "member is connected from another address\n".to_owned()));
