@@ -235,7 +235,9 @@ impl Request {
 
     /// Whether the request names everything that a stream needs.
     fn may_open(&self) -> bool {
-        let major = self.head.headers.get("X-Server-Version").and_then(|text| text.first());
+        let version = self.head.headers.get("X-Server-Version").unwrap_or_default();
+        let major: Option<u64> =
+            std::str::from_utf8(version).ok().and_then(|text| text.split('.').next()?.parse().ok());
         let (path, headers) = (self.path(), &self.head.headers);
         let has_kind =
             StreamKind::ALL.iter().any(|kind| path.contains(&format!("/raft/stream/{kind}/")));
@@ -244,7 +246,7 @@ impl Request {
             && path.trim_end_matches('2').trim_end_matches('0').ends_with('/')
             && self.has("X-Etcd-Cluster-Id", CLUSTER)
             && self.has("X-Raft-To", "1")
-            && major.is_some_and(|major| (b'3'..=b'9').contains(major))
+            && major.is_some_and(|major| major >= 3)
             && headers.get("Transfer-Encoding").is_none()
             && self.is_whole
             && self.body.is_empty()
