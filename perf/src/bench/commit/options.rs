@@ -38,7 +38,9 @@ const PROPOSERS: [u32; 4] = [1, 16, 64, 256];
 const PROPOSERS_AT_RATE: [u32; 1] = [256];
 /// Proposers and value bytes of the rows with large values. The last one needs `--full`.
 const LARGE: [(u32, u32); 2] = [(16, 64 << 10), (4, 1 << 20)];
-/// Members never compact here, so their databases keep each value. With 64 KiB, they fill a tmpfs at 0.5 GB a second.
+/// The largest value that is measured on a tmpfs.
+///
+/// This benchmark never compacts, so the members keep every value. Values of 64 KiB fill a tmpfs at 0.5 GB a second.
 const TMPFS_VALUE_BYTES_MAX: u32 = 1 << 10;
 
 fn members(text: &str) -> Result<u32, &'static str> {
@@ -63,9 +65,9 @@ impl Load {
         load_name(members.into(), value_bytes.into(), proposers.into(), "proposer", rate)
     }
 
-    /// Returns true if the load is also measured without a disk.
+    /// Returns true if the load is also measured on a tmpfs.
     ///
-    /// A quick run measures there only what a single commit takes.
+    /// A quick run uses the tmpfs only for the load with one proposer.
     pub(super) fn runs_on_tmpfs(&self, is_quick: bool) -> bool {
         self.value_bytes <= TMPFS_VALUE_BYTES_MAX && (!is_quick || self.proposers == 1)
     }
@@ -76,7 +78,7 @@ impl Options {
         self.members.unwrap_or(USUAL_MEMBERS)
     }
 
-    /// Returns a note if `--value-bytes` keeps all loads off the tmpfs.
+    /// Returns a note for the report if `--value-bytes` is too large for a tmpfs.
     pub(super) fn why_not_on_tmpfs(&self) -> Option<String> {
         (self.value_bytes? > TMPFS_VALUE_BYTES_MAX).then(|| {
             format!(
