@@ -1,9 +1,9 @@
 # In the root folder of the project: docker build -f deploy/Dockerfile -t raftwire-etcd:3.7.4 .
 FROM docker.io/library/rust:1-bookworm AS build
 COPY . /src
-ENV CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=true
+ENV CARGO_PROFILE_FASTEST_DEBUG=false CARGO_PROFILE_FASTEST_STRIP=true
 # Manifests call the program `etcd`.
-RUN cargo install --locked --path /src/etcd/server --root /out && ln -s raftwire-etcd /out/bin/etcd
+RUN cargo install --locked --profile fastest --path /src/etcd/server --root /out && ln -s raftwire-etcd /out/bin/etcd
 
 # As in etcd's image, the program runs as root, and there is no shell.
 FROM gcr.io/distroless/cc-debian12

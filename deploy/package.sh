@@ -3,7 +3,7 @@
 #
 #     deploy/package.sh [PROGRAM]
 #
-# Without PROGRAM it builds raftwire-etcd first. The files go to the folder OUT, by default target/dist.
+# Without PROGRAM it builds raftwire-etcd first, with the profile fastest. The files go to the folder OUT, by default target/dist.
 # It needs Debian's package dpkg-dev.
 set -euo pipefail
 umask 022
@@ -21,9 +21,9 @@ root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
 target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
 out=$(realpath -m "${OUT:-$target/dist}")
 if [ $# -eq 0 ]; then
-    cargo build --locked --release --manifest-path "$root/Cargo.toml" --target-dir "$target" -p raftwire-etcd
+    cargo build --locked --profile fastest --manifest-path "$root/Cargo.toml" --target-dir "$target" -p raftwire-etcd
 fi
-program=$(realpath -m -- "${1:-$target/release/raftwire-etcd}")
+program=$(realpath -m -- "${1:-$target/fastest/raftwire-etcd}")
 version=$("$program" --version | sed -n 's/^raftwire-etcd //p') || true
 [ -n "$version" ] || fail "$program is not the program raftwire-etcd"
 

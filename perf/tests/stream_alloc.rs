@@ -13,11 +13,12 @@ use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::{Driver, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::CountingAllocator;
+use raftwire_testkit::process;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Waker};
@@ -215,7 +216,7 @@ const MARK: char = '@';
 
 impl FollowerProcess {
     fn start() -> Self {
-        let mut process = Command::new(std::env::current_exe().unwrap())
+        let mut process = process::command(std::env::current_exe().unwrap())
             .args(["--exact", "exchanging_messages_does_not_allocate", "--nocapture"])
             .env(IS_FOLLOWER, "1")
             .stdin(Stdio::piped())

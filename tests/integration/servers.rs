@@ -14,12 +14,13 @@ use raftwire::transport::{
 use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
@@ -117,7 +118,7 @@ impl Etcd {
         let ports = [(); 2].map(|()| ReservedPort::new());
         let [peers, clients] = ports.each_ref().map(ReservedPort::address);
         let data = tempfile::tempdir().unwrap();
-        let child = Command::new(&program)
+        let child = process::command(&program)
             .args(["etcd", "--name", "a", "--data-dir"])
             .arg(data.path())
             .args(["--initial-cluster", &format!("a={scheme}://{peers}")])

@@ -1,8 +1,9 @@
 //! Runs both programs as a user does.
 
+use raftwire_testkit::process;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 const KV: &str = env!(concat!("CARGO_BIN_EXE_", env!("CARGO_PKG_NAME")));
@@ -10,7 +11,7 @@ const GUIDE: &str = env!(concat!("CARGO_BIN_EXE_", env!("CARGO_PKG_NAME"), "-gui
 
 #[test]
 fn the_demonstration_passes() {
-    let output = Command::new(KV).output().unwrap();
+    let output = process::command(KV).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success() && text.contains("get shape: round"), "{text}");
 }
@@ -27,7 +28,7 @@ fn bad_arguments_say_what_is_wrong() {
         ("node 1=127.0.0.1:0", ".pem"),
         ("ask 1=127.0.0.1:0 put color", "<VALUE>"),
     ] {
-        let output = Command::new(KV).args(arguments.split(' ')).current_dir(&empty).output();
+        let output = process::command(KV).args(arguments.split(' ')).current_dir(&empty).output();
         let output = output.unwrap();
         let text = String::from_utf8(output.stderr).unwrap();
         assert!(!output.status.success() && text.contains(expected), "{arguments}: {text}");
@@ -41,7 +42,7 @@ fn the_guide_leads_to_a_cluster() {
     let mut blocks = include_str!("../../../docs/embedding.md").split("```sh");
     let block = blocks.find(|block| block.starts_with("\nopenssl")).unwrap();
     let commands = block.split_once("```").unwrap().0;
-    let output = Command::new("sh").args(["-ec", commands]).current_dir(&dir).output().unwrap();
+    let output = process::command("sh").args(["-ec", commands]).current_dir(&dir).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     let mut nodes = ["1", "2", "3"].map(|id| Node::start(dir.path(), id));
@@ -55,7 +56,7 @@ struct Node(Child, BufReader<ChildStdout>);
 
 impl Node {
     fn start(dir: &Path, id: &str) -> Self {
-        let mut command = Command::new(GUIDE);
+        let mut command = process::command(GUIDE);
         command.args([id, "127.0.0.1:0"]).current_dir(dir);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let answers = BufReader::new(child.stdout.take().unwrap());

@@ -8,9 +8,10 @@
 use bytes::Bytes;
 use raftwire_consensus::{NodeConfig, Role, Status};
 use raftwire_etcd::Server;
+use raftwire_memberkit::servers::start_all;
 use raftwire_storage::disk::OsDisk;
 use raftwire_testkit::CountingAllocator;
-use raftwire_testkit::servers::{start_all, until};
+use raftwire_testkit::until;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;

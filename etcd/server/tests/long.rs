@@ -8,7 +8,5 @@ mod kills;
 mod large_values;
 #[path = "integration/scale.rs"]
 mod scale;
-#[path = "integration/sim/mod.rs"]
-mod sim;
 #[path = "integration/support/mod.rs"]
 mod support;

@@ -4,7 +4,9 @@
 //! |---|---|---|
 //! | [`FaultDisk`] | a disk in memory that simulates crashes and errors | |
 //! | [`CountingAllocator`] | counts the allocations of a process | |
-//! | [`alone`] | gives a test a process of its own | |
+//! | [`alone()`] | gives a test a process of its own | |
+//! | [`deadline()`] | ends a test that hangs | |
+//! | `process` | processes and folders that end with the test program | |
 //! | [`linearize`] | checks whether a history of reads and writes is linearizable | |
 //! | [`wal`] | records and options for tests of the log | |
 //! | `fuzzing` | the fuzz targets of the storage, which tests also run over the committed corpus | `fuzzing` |
@@ -12,13 +14,12 @@
 //! | `links` | a network in memory with slow links | `net` |
 //! | `port` | reserves a port for a member that starts later | `net` |
 //! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
+//! | `until` | waits for a condition | `net` |
 //! | `group` | a raft group in one thread | `raft` |
 //! | `raft_script` | reads the test scripts of Go's raft | `raft` |
-//! | `servers` | members in the process of the test | `member` |
-//! | `released` | the data that earlier commits wrote | `member` |
-//! | `client` | a client of etcd's API | `member` |
 //!
-//! With the features, a crate's tests compile only the crates that they use.
+//! With the features, a crate's tests compile only the crates that they use. `raftwire-memberkit` has the tools that need
+//! the server.
 
 #![deny(unsafe_code)]
 #![allow(
@@ -28,10 +29,10 @@
 )]
 
 mod allocator;
+mod alone;
 #[cfg(feature = "net")]
 pub mod authority;
-#[cfg(feature = "member")]
-pub mod client;
+mod deadline;
 mod disk;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -42,19 +43,21 @@ pub mod linearize;
 #[cfg(feature = "net")]
 pub mod links;
 #[cfg(feature = "net")]
+mod poll;
+#[cfg(feature = "net")]
 pub mod port;
-mod process;
+#[cfg(unix)]
+pub mod process;
 #[cfg(feature = "net")]
 pub mod proxy;
 #[cfg(feature = "raft")]
 pub mod raft_script;
-#[cfg(feature = "member")]
-pub mod released;
-#[cfg(feature = "member")]
-pub mod servers;
 pub mod wal;
 
 pub use allocator::CountingAllocator;
+pub use alone::alone;
+pub use deadline::deadline;
 pub use disk::{FaultDisk, SECTOR_BYTES};
-pub use process::alone;
+#[cfg(feature = "net")]
+pub use poll::until;
 pub use raftwire_storage::disk::Disk;

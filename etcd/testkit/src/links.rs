@@ -41,6 +41,7 @@ impl Links {
     /// Returns a network in which each node sends at this rate, and each byte then travels for `delay`.
     #[must_use]
     pub fn new(megabits: u32, delay: Duration) -> Self {
+        crate::deadline();
         let (nodes, held) = (Mutex::default(), watch::Sender::default());
         Self(Arc::new(Shared { bytes_per_second: megabits * 125_000, delay, nodes, held }))
     }

@@ -23,6 +23,7 @@ pub struct ReservedPort(TcpSocket);
 
 impl ReservedPort {
     pub fn new() -> Self {
+        crate::deadline();
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_reuseaddr(true).unwrap();
         socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();

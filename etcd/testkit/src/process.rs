@@ -1,23 +1,86 @@
-//! Gives a test a process of its own.
+//! Processes and folders that end with the test program, also if it gets SIGKILL.
+//!
+//! A killed program runs no destructor, but the system closes its pipes. So a shell, the keeper, reads from a pipe of the
+//! test program. The processes of the tests join the keeper's process group. When the pipe closes, the keeper kills that
+//! group. This also reaches stopped processes, and the children of the processes.
 
-use std::process::Command;
-use std::{env, thread};
+use crate::deadline;
+use std::ffi::OsStr;
+use std::io::{self, PipeReader};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use tempfile::TempDir;
 
-const IS_ALONE: &str = "RAFTWIRE_TEST_ALONE";
-
-/// Runs the body of the current test in a new process, in which no other test runs.
+/// Returns a command whose process cannot outlive the test program. Starts the [`deadline()`] of the test.
 ///
-/// Use it for a test that measures the memory or the processor time of its process.
-pub fn alone(body: impl FnOnce()) {
-    if env::var_os(IS_ALONE).is_some() {
-        return body();
+/// The process reads nothing, unless the caller gives it an input.
+pub fn command(program: impl AsRef<OsStr>) -> Command {
+    deadline();
+    let mut command = Command::new(program);
+    command.process_group(KEEPER.process.id().try_into().unwrap()).stdin(Stdio::null());
+    command
+}
+
+/// Creates a folder that cannot outlive the test program. Use it for much data, and on a tmpfs.
+pub fn folder_in(parent: impl AsRef<Path>) -> TempDir {
+    let folder = tempfile::tempdir_in(parent).unwrap();
+    KEEPER.remove_at_the_end(folder.path());
+    folder
+}
+
+/// A process that gets SIGKILL when this is dropped.
+#[derive(Debug)]
+pub struct Killed(pub Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // The process may have ended already.
+        let _ = (self.0.kill(), self.0.wait());
     }
-    // The harness names each thread after its test.
-    let test = thread::current();
-    let mut command = Command::new(env::current_exe().unwrap());
-    command.args([test.name().unwrap(), "--exact", "--include-ignored", "--nocapture"]);
-    let output = command.env(IS_ALONE, "1").output().unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    eprint!("{}", String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && stdout.contains(" 1 passed;"), "{stdout}");
+}
+
+static KEEPER: LazyLock<Keeper> = LazyLock::new(Keeper::start);
+
+struct Keeper {
+    /// It holds the pipe to the keeper.
+    process: Child,
+    /// This pipe closes when the keeper has killed its group.
+    has_killed: PipeReader,
+}
+
+#[allow(clippy::zombie_processes, reason = "the shells end after this program")]
+impl Keeper {
+    fn start() -> Self {
+        let (has_killed, output) = io::pipe().unwrap();
+        let mut keeper = shell("read -r line; kill -s KILL 0");
+        let process = keeper.stdin(Stdio::piped()).stdout(output).spawn().unwrap();
+        let keeper = Self { process, has_killed };
+
+        // A member's log takes 128 MB. So all later temporary files go into one folder, which is removed at the end.
+        let folder = tempfile::tempdir().unwrap().keep();
+        keeper.remove_at_the_end(&folder);
+        tempfile::env::override_temp_dir(&folder).unwrap();
+        keeper
+    }
+
+    fn remove_at_the_end(&self, folder: &Path) {
+        // A process that is being killed may still create a file.
+        let mut remover = shell(r#"read -r line; rm -rf "$0" || { sleep 1; rm -rf "$0"; }"#);
+        let has_killed = self.has_killed.try_clone().unwrap();
+        remover.arg(folder).stdin(has_killed).stdout(Stdio::null()).spawn().unwrap();
+    }
+}
+
+/// Returns a shell in its own process group, which no signal to the group of the test program reaches.
+fn shell(script: &str) -> Command {
+    let mut shell = Command::new("sh");
+    // The system sends SIGHUP to a group that loses its parent while a process of it is stopped. The end of `.ci/run`
+    // sends SIGTERM to all its processes.
+    shell
+        .args(["-c", &format!("trap '' HUP TERM; {script}")])
+        .process_group(0)
+        .stderr(Stdio::null());
+    shell
 }

@@ -6,9 +6,9 @@ mod released;
 
 use crate::support::command;
 use raftwire::transport::Driver;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
-use raftwire_testkit::client::Client;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;

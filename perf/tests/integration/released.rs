@@ -1,7 +1,7 @@
 //! Reads the recording and the report that the released commit wrote.
 
 use crate::support::{clean, inspect, run, stderr};
-use raftwire_testkit::released::path;
+use raftwire_memberkit::released::path;
 use serde_json::Value;
 use std::fs;
 

@@ -1,6 +1,7 @@
 //! Tests `raftwire replace`. Scripts stand in for an etcd that misbehaves.
 
 use crate::support::{command, stderr};
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
 use std::path::PathBuf;
@@ -22,7 +23,8 @@ impl Place {
         // Another process writes the script. If this one did, the child of another test could
         // inherit the open file, and the kernel would refuse to run it.
         let write = r#"printf '#!/bin/sh\n%s\n' "$0" >etcd && chmod +x etcd"#;
-        let written = Command::new("sh").args(["-c", write, script]).current_dir(&place.0).status();
+        let written =
+            process::command("sh").args(["-c", write, script]).current_dir(&place.0).status();
         assert!(written.unwrap().success());
         place
     }

@@ -3,6 +3,7 @@
 #![cfg(unix)]
 
 use crate::support::{clean, command, inspect, session_named};
+use raftwire_testkit::process;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -262,7 +263,7 @@ fn continues_to_forward_when_the_disk_is_full() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let out = tempfile::tempdir().unwrap();
     // The shell sets the limit for file sizes to 0, and ignores the signal that the system sends at the limit.
-    let mut child = Command::new("sh")
+    let mut child = process::command("sh")
         .args([
             "-c",
             "trap '' XFSZ; ulimit -f 0; exec \"$@\"",

@@ -68,6 +68,7 @@ impl Connection {
     fn decode(&mut self) -> Result<(), DecodeError> {
         while let Some(frame) = self.decoder.decode(&mut self.received)? {
             self.frames.push(frame);
+            assert!(self.frames.len() < 1 << 20, "the decoder does not run out of frames");
         }
         Ok(())
     }

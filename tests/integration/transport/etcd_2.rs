@@ -2,10 +2,11 @@
 
 use super::support::*;
 use raftwire::raftpb::Wire;
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, ChildStdin, Stdio};
 
 fn accept_etcd_2(config: &mut TransportConfig) {
     config.version_min = Version::new(2, 0, 0);
@@ -131,7 +132,7 @@ impl Etcd {
     fn start(version: &str) -> Self {
         let peers =
             std::env::var("RAFTWIRE_PEERS").expect("the output of perf/peers/etcd-2/build.sh");
-        let mut command = Command::new(Path::new(&peers).join(format!("etcd-{version}")));
+        let mut command = process::command(Path::new(&peers).join(format!("etcd-{version}")));
         let mut process =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("etcd starts");
         let mut lines = BufReader::new(process.stdout.take().unwrap())

@@ -3,8 +3,8 @@
 use super::snapshots::{body, outcome};
 use super::support::*;
 use raftwire::transport::{MessageHandler, SnapshotReader};
+use raftwire_testkit::process;
 use std::path::Path;
-use std::process::Command;
 use std::{env, fs, io};
 
 /// Saves each database as the file `db`.
@@ -39,7 +39,7 @@ async fn a_snapshot_that_does_not_fit_leaves_the_old_file_and_is_reported() {
         // The system sends the signal XFSZ at the limit.
         let script = "trap '' XFSZ; ulimit -f 1024; exec \"$@\"";
         let name = "a_snapshot_that_does_not_fit_leaves_the_old_file_and_is_reported";
-        let mut test = Command::new("sh");
+        let mut test = process::command("sh");
         test.args(["-c", script, "sh"]).arg(env::current_exe().unwrap()).arg(name);
         let output = test.env(IS_LIMITED, "1").output().unwrap();
         let stdout = String::from_utf8_lossy(&output.stdout);

@@ -6,12 +6,13 @@ use super::case::{Case, Verdict};
 use super::quirks::{Dice, stricter};
 use super::random;
 use raftwire::tls::{AllowedNames, TlsVersion};
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::env;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 /// The program `trust` of `perf/peers/go`.
 struct Etcd(Child);
@@ -19,7 +20,7 @@ struct Etcd(Child);
 impl Etcd {
     fn start(version: &str) -> Self {
         let folder = env::var_os("RAFTWIRE_PEERS").expect("use .ci/run interop");
-        let mut command = Command::new(Path::new(&folder).join(format!("trust-{version}")));
+        let mut command = process::command(Path::new(&folder).join(format!("trust-{version}")));
         Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
     }
 

@@ -48,6 +48,7 @@ pub(crate) fn bind(config: HostConfig) -> Host {
 }
 
 pub(crate) fn host(id: impl Display) -> Host {
+    raftwire_testkit::deadline();
     bind(settings(id))
 }
 

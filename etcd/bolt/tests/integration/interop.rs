@@ -2,14 +2,14 @@
 
 use crate::model::{Buckets, Model, options, read};
 use raftwire_bolt::Database;
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::Command;
 
 /// Runs etcd's bbolt on a file. It fails if bbolt finds a mistake. Returns the content of the file.
 fn bbolt(version: &str, command: &str, path: &Path, flags: &[&str]) -> Value {
     let folder = std::env::var_os("RAFTWIRE_PEERS").expect("use .ci/run interop");
-    let mut program = Command::new(Path::new(&folder).join(format!("bolt-{version}")));
+    let mut program = process::command(Path::new(&folder).join(format!("bolt-{version}")));
     let output = program.arg(command).arg(path).args(flags).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "bolt-{version} {command} {flags:?}: {errors}");

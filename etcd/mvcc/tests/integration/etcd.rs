@@ -9,10 +9,11 @@ use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use raftwire_bolt::Database;
 use raftwire_mvcc::{Error, Store};
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 const WHY: &str = "set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh";
 
@@ -27,7 +28,7 @@ impl Etcd {
     fn start() -> Self {
         let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
         let program = Path::new(&folder).join("mvcc-3.7");
-        let mut command = Command::new(&program);
+        let mut command = process::command(&program);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process =
             command.spawn().unwrap_or_else(|error| panic!("{}: {error}", program.display()));

@@ -9,7 +9,6 @@ use super::variables::{self, OWN};
 use clap::Arg;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/flags.md");
 /// The text above this line is written, and the text below it is generated.
@@ -120,7 +119,8 @@ fn the_table_has_each_variable_that_the_source_reads() {
 fn flags_of_etcd(release: &str) -> BTreeMap<String, String> {
     let peers = std::env::var_os("RAFTWIRE_PEERS").expect("RAFTWIRE_PEERS names the Go programs");
     let program = Path::new(&peers).join(format!("member-{release}"));
-    let output = Command::new(program).args(["etcd", "--help"]).output().unwrap();
+    let output =
+        raftwire_testkit::process::command(program).args(["etcd", "--help"]).output().unwrap();
     let help = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     let flag = |line: &str| {
         let line = line.strip_prefix("  --")?;

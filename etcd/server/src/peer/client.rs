@@ -183,7 +183,7 @@ mod tests {
         });
         let request = Request::new(Bytes::new());
         let _ = timeout(Duration::from_secs(1), client.ask_any(&urls, &request)).await;
-        raftwire_testkit::servers::until(|| client.idle().first().map(drop)).await;
+        raftwire_testkit::until(|| client.idle().first().map(drop)).await;
         assert_eq!(client.ask_any(&urls, &request).await.unwrap().status(), 204);
     }
 }

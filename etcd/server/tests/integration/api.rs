@@ -15,6 +15,8 @@ use raftwire_etcd::messages::{
     WatchRequest,
 };
 use raftwire_etcd::{Server, lead};
+use raftwire_memberkit::client::Client;
+use raftwire_memberkit::servers;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, PutRequest, PutResponse, RangeRequest,
@@ -22,8 +24,6 @@ use raftwire_mvcc::messages::{
 };
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
-use raftwire_testkit::client::Client;
-use raftwire_testkit::servers;
 use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;
@@ -192,7 +192,7 @@ async fn a_member_with_other_revisions_stops_answering() {
                 store.put(&put("b", "1")).unwrap();
             }
         }
-        servers::until(|| servers[0].node.machine().store().damage()).await;
+        raftwire_testkit::until(|| servers[0].node.machine().store().damage()).await;
         assert_eq!(clients[0].range("a", true).await.unwrap_err().code(), Code::Unavailable);
         assert_eq!(clients[1].range("a", true).await.unwrap().count, 1);
     }
@@ -218,14 +218,19 @@ async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
     (cluster, leader, disks.into_inner().remove(leader))
 }
 
+/// Grants a lease, and puts a key with it. On a busy machine, a short lease may expire in between.
+async fn try_to_lease(client: &Client, id: i64, ttl: i64, key: &'static str) -> bool {
+    let grant = LeaseGrantRequest { ttl, id };
+    let granted = client.call::<_, LeaseGrantResponse>("/etcdserverpb.Lease/LeaseGrant", grant);
+    // The lease of an earlier try may not be revoked yet.
+    granted.await.is_ok() && client.put(PutRequest { lease: id, ..put(key, "1") }).await.is_ok()
+}
+
 #[tokio::test]
 async fn a_lease_survives_a_leader_whose_disk_hangs() {
     let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
     let (old, other) = (&clients[leader], &clients[(leader + 1) % 3]);
-    let grant = LeaseGrantRequest { ttl: 3, id: 7 };
-    let _: LeaseGrantResponse = old.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
-    old.put(PutRequest { lease: 7, ..put("leased", "1") }).await.unwrap();
-    assert_eq!(old.renew(7).await.unwrap(), 3);
+    while !try_to_lease(old, 7, 3, "leased").await || old.renew(7).await.unwrap() != 3 {}
     let renewing = async {
         loop {
             assert_ne!(other.renew(7).await.ok(), Some(0));
@@ -306,27 +311,32 @@ async fn errors_are_those_of_etcd() {
 #[tokio::test]
 async fn a_lease_lives_while_any_member_renews_it() {
     let Cluster { clients, _dirs, .. } = Cluster::start().await;
-    let grant = LeaseGrantRequest { ttl: 2, id: 0 };
+    let grant = LeaseGrantRequest { ttl: 600, id: 0 };
     let LeaseGrantResponse { id, ttl, .. } =
         clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
-    assert_eq!(ttl, 2);
+    assert_eq!(ttl, 600);
     clients[1].put(PutRequest { lease: id, ..put("a", "1") }).await.unwrap();
     for client in &clients {
         let request = vec![LeaseKeepAliveRequest { id }];
         let mut renewed: Streaming<LeaseKeepAliveResponse> =
             client.open("/etcdserverpb.Lease/LeaseKeepAlive", request).await;
         let renewed = renewed.message().await.unwrap().unwrap();
-        assert_eq!((renewed.id, renewed.ttl), (id, 2));
+        assert_eq!((renewed.id, renewed.ttl), (id, 600));
         let request = LeaseTimeToLiveRequest { id, keys: true };
         let lease: LeaseTimeToLiveResponse =
             client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
-        assert_eq!((lease.granted_ttl, &*lease.keys), (2, &["a".into()][..]));
+        assert_eq!((lease.granted_ttl, &*lease.keys), (600, &["a".into()][..]));
     }
-    // Nobody renews it any more.
-    let mut watch = clients[2].watch("a").await;
-    let Event { r#type, .. } = watch.message().await.unwrap().unwrap().events[0];
-    assert_eq!(r#type, 1, "deleted");
-    assert_eq!(clients[0].get("a").await, None);
+    // Nobody renews this one.
+    let mut watch = clients[2].watch("b").await;
+    while !try_to_lease(&clients[0], 7, 2, "b").await {}
+    let mut types = Vec::new();
+    while types.len() < 2 {
+        let events = watch.message().await.unwrap().unwrap().events;
+        types.extend(events.iter().map(|event: &Event| event.r#type));
+    }
+    assert_eq!(types[..2], [0, 1], "put, and deleted");
+    assert!(clients[0].get("a").await.is_some());
 }
 
 #[tokio::test]

@@ -6,8 +6,8 @@ use crate::support::process::wait;
 use crate::support::until;
 use prost::Message;
 use raftwire_etcd::messages::*;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, RangeResponse};
-use raftwire_testkit::client::Client;
 use std::fs;
 
 const PASSWORD: &str = "correct horse";

@@ -5,14 +5,15 @@ use prost::Message;
 use raftwire_bolt::File as Database;
 use raftwire_etcd::api::{Api, serve};
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_memberkit::client::Client;
+use raftwire_memberkit::servers;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest,
     WatchResponse,
 };
 use raftwire_storage::disk::{Disk, DiskError, File, OsDisk};
-use raftwire_testkit::client::Client;
-use raftwire_testkit::servers::{self, until};
+use raftwire_testkit::until;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

@@ -9,13 +9,13 @@ use raftwire_etcd::messages::{
     HealthCheckResponse, MoveLeaderRequest, MoveLeaderResponse, ServingStatus, SnapshotRequest,
     SnapshotResponse, StatusRequest, StatusResponse,
 };
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
+use raftwire_testkit::process;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::process::Command;
 use tonic::{Code, Streaming};
 
 const RIGHT: &str = "balance=1000";
@@ -121,7 +121,7 @@ fn assert_contained(cluster: &Cluster) {
     assert_eq!(alarmed(cluster), [0; 0]);
 
     cluster.kill(1);
-    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     let checked = check.arg("check").arg("--data-dir").arg(cluster.dir(1)).output().unwrap();
     assert!(String::from_utf8(checked.stdout).unwrap().contains("damaged"));
     cluster.start_member(1);

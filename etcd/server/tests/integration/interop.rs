@@ -17,17 +17,17 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Dialect, Snapshot, SnapshotMetadata};
 use raftwire_consensus::{MemberChange, NodeConfig};
 use raftwire_etcd::messages::{MemberListRequest, MembersResponse};
+use raftwire_memberkit::client::Client;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalReader};
-use raftwire_testkit::client::Client;
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -38,7 +38,7 @@ const WHY: &str = "set RAFTWIRE_PEERS to the output folder of perf/peers/go/buil
 fn etcd(release: &str, command: &str, dir: &Path, options: &[&str]) -> Result<Value, String> {
     let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
     let program = Path::new(&folder).join(format!("wal-{release}"));
-    let output = Command::new(&program)
+    let output = process::command(&program)
         .arg(command)
         .arg(dir)
         .args(options)
@@ -393,7 +393,7 @@ impl MixedPair {
         };
         let ours = Process::start(&flags("1"), &dir.path().join("1.log")).unwrap();
         let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
-        let mut etcd = Command::new(Path::new(&folder).join(format!("member-{release}")));
+        let mut etcd = process::command(Path::new(&folder).join(format!("member-{release}")));
         etcd.arg("etcd").args(flags("2")).stderr(std::process::Stdio::null());
         let _etcd = EtcdServer(etcd.spawn().unwrap());
         let client = until(&format!("the member is ready beside etcd {release}"), || ours.client());

@@ -15,7 +15,7 @@ use raftwire_etcd::messages::{
     LeaseGrantRequest, LeaseInternalRequest, LeaseInternalResponse, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;

@@ -29,7 +29,6 @@ mod refusals;
 mod released;
 mod runbooks;
 mod scale;
-mod sim;
 mod stolen_ids;
 mod support;
 mod upkeep;

@@ -6,14 +6,15 @@ use raftwire::tls::Tls;
 use raftwire::transport::{Dial, SocketOptions, TcpDial};
 use raftwire_etcd::messages::MemberUpdateRequest;
 use raftwire_etcd::program::member_id;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
-use raftwire_testkit::client::Client;
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -28,7 +29,7 @@ struct Member(Child, PathBuf);
 impl Member {
     fn start(authority: &Authority, name: &str, flags: &str) -> Self {
         let log = authority.path(&format!("{name}.log"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+        let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
         command.current_dir(authority.folder.path()).stderr(File::create(&log).unwrap());
         command.args(["--name", name, "--heartbeat-interval=30", "--election-timeout=300"]);
         command.args([

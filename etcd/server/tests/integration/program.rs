@@ -2,17 +2,19 @@
 
 #![cfg(unix)]
 
+use crate::support::until;
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process::{self, Killed};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// Returns a single member that has the data directory `dir`.
 fn member(dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     command.arg("--data-dir").arg(dir).arg("--listen-peer-urls=http://127.0.0.1:0");
     command.env("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:0").stderr(Stdio::piped());
     // An empty variable counts as none.
@@ -40,18 +42,17 @@ fn get(address: &str, path: &str) -> String {
     answer
 }
 
-fn stop(mut child: Child) {
-    let id = Pid::from_child(&child);
-    kill_process(id, Signal::TERM).unwrap();
-    assert_eq!(child.wait().unwrap().code(), Some(0));
+fn stop(mut child: Killed) {
+    kill_process(Pid::from_child(&child.0), Signal::TERM).unwrap();
+    assert_eq!(until("the member ends", || child.0.try_wait().unwrap()).code(), Some(0));
 }
 
 #[test]
 fn serves_http_and_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
-        let mut child = member(dir.path()).spawn().unwrap();
-        let mut log = BufReader::new(child.stderr.take().unwrap());
+        let mut child = Killed(member(dir.path()).spawn().unwrap());
+        let mut log = BufReader::new(child.0.stderr.take().unwrap());
         let address = address(&mut log);
         // The member may not lead yet, so the request for the health waits.
         let health = get(&address, "/health");
@@ -85,11 +86,11 @@ fn a_member_without_its_log_does_not_found_the_cluster_again() {
         let mut command = member(&dir.path().join(names[at]));
         command.args(["--name", names[at], "--initial-cluster", &cluster]);
         command.args(["--listen-peer-urls", &url(at), "--initial-advertise-peer-urls", &url(at)]);
-        command.spawn().unwrap()
+        Killed(command.spawn().unwrap())
     };
     let founders = [0, 1, 2].map(|at| {
         let mut child = start(at);
-        let log = BufReader::new(child.stderr.take().unwrap());
+        let log = BufReader::new(child.0.stderr.take().unwrap());
         (child, log)
     });
     let founders = founders.map(|(child, mut log)| {
@@ -98,18 +99,19 @@ fn a_member_without_its_log_does_not_found_the_cluster_again() {
     });
     // The first member must know that all have started.
     let peer = ports[0].address().to_string();
-    while get(&peer, "/members").matches("clientURLs").count() < 3 {
-        std::thread::yield_now();
-    }
+    until("all have published their URLs", || {
+        (get(&peer, "/members").matches("clientURLs").count() == 3).then_some(())
+    });
     for (child, _log) in founders {
         stop(child);
     }
     let first = start(0);
     for lost in ["c/member/wal", "c"] {
         std::fs::remove_dir_all(dir.path().join(lost)).unwrap();
-        let output = start(2).wait_with_output().unwrap();
-        let log = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(1), "{log}");
+        let mut third = start(2);
+        let status = until("the member refuses to start", || third.0.try_wait().unwrap());
+        let log = std::io::read_to_string(third.0.stderr.take().unwrap()).unwrap();
+        assert!(status.code() == Some(1), "{log}");
         assert!(log.contains("has already been bootstrapped"), "{log}");
     }
     stop(first);

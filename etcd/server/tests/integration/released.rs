@@ -8,11 +8,11 @@ use raftwire_consensus::{Founder, MemberChange, NodeConfig};
 use raftwire_etcd::api::{Api, PeerHandler, serve};
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raftwire_etcd::{Server, lead};
+use raftwire_memberkit::client::Client;
+use raftwire_memberkit::released::{contents, path, recorded_contents, unpack};
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal;
-use raftwire_testkit::client::Client;
-use raftwire_testkit::released::{contents, path, recorded_contents, unpack};
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
@@ -105,8 +105,13 @@ fn opens_three_members_in_format_2() {
 }
 
 #[test]
-fn the_program_opens_the_users_and_v2_keys_of_format_2() {
-    for sample in ["5643b2e8/stopped", "5643b2e8/alone"] {
+fn opens_three_members_in_format_3() {
+    check_three_members("582a4ece/killed");
+}
+
+#[test]
+fn the_program_opens_the_users_and_v2_keys_of_formats_2_and_3() {
+    for sample in ["5643b2e8/stopped", "5643b2e8/alone", "582a4ece/stopped", "582a4ece/alone"] {
         let dir = tempfile::tempdir().unwrap();
         unpack(sample, dir.path());
         let member = start_program(dir.path(), "a", &["--enable-v2"]).unwrap();
@@ -130,6 +135,22 @@ fn the_program_opens_the_users_and_v2_keys_of_format_2() {
         let web = Web { address: member.client_address().unwrap(), is_http2: false };
         assert_eq!(*web.ask("GET /v2/keys/?recursive=true&sorted=true", &[], "").body(), keys);
     }
+}
+
+#[test]
+fn the_witness_of_format_3_shows_that_a_log_was_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    unpack("582a4ece/killed", dir.path());
+    let segment = "a/member/wal/0000000000000000-0000000000000000.wal";
+    let written = std::fs::metadata(path("582a4ece/killed").join(segment)).unwrap().len();
+    let file = std::fs::File::options().write(true).open(dir.path().join(segment)).unwrap();
+    // Without a witness, zeros in the last sector pass for a torn write.
+    file.set_len((written - 1) / 512 * 512).unwrap();
+    file.set_len(wal::SEGMENT_BYTES).unwrap();
+    let error = start_program(dir.path(), "a", &[]).err().unwrap();
+    assert!(error.contains("has lost entries"), "{error}");
+    std::fs::remove_file(dir.path().join("a/member/wal").join(wal::WITNESS_NAME)).unwrap();
+    start_program(dir.path(), "a", &[]).unwrap();
 }
 
 #[test]

@@ -9,11 +9,11 @@ use crate::support::cluster::{Cluster, Options};
 use crate::support::until;
 use futures_util::future::join_all;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
     TxnResponse, WatchCreateRequest, WatchResponse,
 };
-use raftwire_testkit::client::Client;
 use tonic::Streaming;
 
 const WATCHERS: usize = if cfg!(debug_assertions) { 5_000 } else { 100_000 };

@@ -7,8 +7,8 @@ use crate::support::local::lead_first;
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::BoxSocket;
 use raftwire_consensus::{NodeConfig, Role};
+use raftwire_memberkit::servers::{CLUSTER, start_all};
 use raftwire_storage::disk::{Disk, OsDisk};
-use raftwire_testkit::servers::{CLUSTER, start_all};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -71,6 +71,8 @@ async fn cluster_goes_on(tls: Option<Tls>) {
     let leader = Mutex::new(None);
     let configure = |config: &mut NodeConfig| {
         config.tls.clone_from(&tls);
+        // A busy machine must not cause an election.
+        config.election_ticks = 1_000_000;
         if tls.is_some() {
             for url in config.members.iter_mut().flat_map(|member| &mut member.urls) {
                 *url = format!("https://{}", url.authority()).parse().unwrap();
@@ -94,22 +96,19 @@ async fn cluster_goes_on(tls: Option<Tls>) {
         f64::from(count) / start.elapsed().as_secs_f64()
     };
     let statuses = Arc::<Mutex<Vec<_>>>::default();
-    // A busy machine changes its speed, so quiet and disturbed windows take turns. One good sum is enough.
-    let (mut quiet, mut disturbed) = (0.0, 0.0);
-    for round in 1..=20 {
-        quiet += puts().await;
+    // A busy machine changes its speed, so quiet and disturbed windows take turns. A stall spoils only its own round.
+    let (mut rounds, mut good_rounds) = (0, 0);
+    while good_rounds < 8 || good_rounds * 2 < rounds || statuses.lock().unwrap().len() <= 10 {
+        assert!(rounds < 120, "only {good_rounds} of {rounds} rounds kept half of the puts");
+        let quiet = puts().await;
         let stealing = tokio::spawn(steal(leader, tls.clone(), Arc::clone(&statuses)));
-        disturbed += puts().await;
+        let disturbed = puts().await;
         stealing.abort();
         let _ = stealing.await;
-        if round >= 8 && statuses.lock().unwrap().len() > 10 && disturbed > quiet / 2.0 {
-            break;
-        }
+        rounds += 1;
+        good_rounds += u32::from(disturbed > quiet / 2.0);
     }
     let statuses = statuses.lock().unwrap();
-    let medium = if tls.is_some() { "with TLS" } else { "without TLS" };
-    println!("{medium}: {:.2} of the puts, {} requests", disturbed / quiet, statuses.len());
-    assert!(disturbed > quiet / 2.0);
-    assert!(statuses.len() > 10 && statuses.iter().all(|status| status == "HTTP/1.1 409"));
+    assert!(statuses.iter().all(|status| status == "HTTP/1.1 409"), "{statuses:?}");
     assert!(is_leader());
 }

@@ -4,3 +4,4 @@
 
 mod corpus;
 mod linearizable;
+mod process;

@@ -1,6 +1,6 @@
 use super::*;
 use crate::cluster::cluster_dir::{ClusterDir, Wishes};
-use raftwire_testkit::released;
+use raftwire_memberkit::released;
 use tempfile::TempDir;
 
 const SNAPSHOT: &str = "member/snap/0000000000000004-0000000000000028.snap";

@@ -1,8 +1,8 @@
 //! Starts the clusters that earlier commits wrote.
 
 use super::Cluster;
-use raftwire_testkit::client::Client;
-use raftwire_testkit::released::{contents, recorded_contents, unpack};
+use raftwire_memberkit::client::Client;
+use raftwire_memberkit::released::{contents, recorded_contents, unpack};
 use serde_json::Value;
 use std::fs;
 use std::net::TcpListener;

@@ -6,6 +6,7 @@ use super::secure::Security;
 use raftwire::MemberId;
 use raftwire::raftpb::Dialect;
 use raftwire::transport::PeerUrl;
+use raftwire_testkit::process;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -22,7 +23,7 @@ struct Tap {
 impl Tap {
     fn start(to: &PeerUrl) -> Self {
         let out = tempfile::tempdir().unwrap();
-        let mut child = Command::new(env!("CARGO_BIN_EXE_raftwire"))
+        let mut child = process::command(env!("CARGO_BIN_EXE_raftwire"))
             .args(["tap", "--listen", "127.0.0.1:0", "--to", to.authority(), "--out"])
             .arg(out.path())
             .stdout(Stdio::piped())
@@ -68,7 +69,7 @@ impl Drop for Tap {
 ///
 /// A member that stops closes the streams that it reads. So the end of the recording may be missing.
 fn frames(file: &Path, reader: &str, writer: &str, dialect: &str) -> Vec<Value> {
-    let output = Command::new(env!("CARGO_BIN_EXE_raftwire"))
+    let output = process::command(env!("CARGO_BIN_EXE_raftwire"))
         .args(["inspect", "--strict", "--format", "json", "--stream", "msgappv2"])
         .args(["--local", reader, "--remote", writer, "--dialect", dialect])
         .arg(file)

@@ -3,10 +3,11 @@
 use super::digest::Digested;
 use raftwire::transport::{PeerUrl, StreamKind};
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 /// One end of a link.
 pub(crate) struct Rafthttp {
@@ -32,7 +33,7 @@ impl Rafthttp {
             "set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh, or use .ci/run interop",
         );
         let program = Path::new(&folder).join(format!("transport-{release}"));
-        let mut child = Command::new(&program)
+        let mut child = process::command(&program)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

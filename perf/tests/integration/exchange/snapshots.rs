@@ -8,6 +8,7 @@ use raftwire::transport::{
     TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::process::folder_in;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
@@ -77,11 +78,7 @@ fn digest_of(path: &Path) -> String {
 fn a_database_arrives_unchanged_in_both_directions() {
     // A tmpfs, if there is one.
     let memory = Path::new("/dev/shm");
-    let folder = match memory.is_dir() {
-        true => tempfile::tempdir_in(memory),
-        false => tempfile::tempdir(),
-    };
-    let folder = folder.unwrap();
+    let folder = folder_in(if memory.is_dir() { memory.into() } else { std::env::temp_dir() });
     let path = folder.path().join("database");
     let mut file = File::create(&path).unwrap();
     let mut piece: Vec<u8> = (0..251).cycle().take(PIECE_BYTES).collect();

@@ -1,5 +1,6 @@
 //! Runs the command `raftwire`, and reads the golden sessions.
 
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -80,7 +81,7 @@ pub(crate) fn empty_snapshot() -> Value {
 }
 
 pub(crate) fn command() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_raftwire"))
+    process::command(env!("CARGO_BIN_EXE_raftwire"))
 }
 
 /// Runs the command with `input` on its stdin.

@@ -72,6 +72,7 @@ pub(crate) async fn yield_once() {
 
 /// The default settings of a member of cluster 7.
 pub(crate) fn default_config(id: u64) -> TransportConfig {
+    raftwire_testkit::deadline();
     TransportConfig::new(MemberId(id), ClusterId(7))
 }
 

@@ -67,7 +67,8 @@ fn open_told(config: &NodeConfig, options: &StartOptions, told: Told) -> Result<
 fn turns(member: &mut Member) -> Vec<Message> {
     let mut sent = Vec::new();
     let send = &mut |message: &Message| sent.push(message.clone());
-    loop {
+    for turn in 0.. {
+        assert!(turn < 10_000, "the member does not run out of work");
         // Load and drop received snapshots. The tests run all other jobs themselves.
         while let Some(job) = member.load_job().or_else(|| member.drop_job()) {
             member.finish_job(Job(job).run().unwrap()).unwrap();

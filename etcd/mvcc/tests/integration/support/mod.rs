@@ -282,7 +282,9 @@ impl Watches {
                     return false;
                 }
                 assert!(!response.events.is_empty(), "{response:?}");
-                events.events.entry(*id).or_default().extend(response.events);
+                let of_watch = events.events.entry(*id).or_default();
+                of_watch.extend(response.events);
+                assert!(of_watch.len() < 1 << 20, "watch {id} does not run out of events");
             }
             true
         });

@@ -2,9 +2,10 @@
 
 use super::node::{Input, Node, Outcome, Settings, Status, Turn, ids};
 use raftwire::raftpb::{ConfState, Dialect, Entry, EntryType, HardState, Message, Wire as _};
+use raftwire_testkit::process;
 use std::cell::RefCell;
 use std::io::{BufReader, Read as _, Write as _};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::rc::Rc;
 
 /// The program, which runs all members of a group.
@@ -17,7 +18,7 @@ pub(crate) struct Program {
 
 impl Program {
     pub(crate) fn start(path: &str) -> Rc<RefCell<Self>> {
-        let mut command = Command::new(path);
+        let mut command = process::command(path);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let output = BufReader::new(output);

@@ -6,7 +6,6 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::path::Path;
-use std::process::Command;
 
 fn parse(args: &[&str]) -> Result<Settings, String> {
     let args = ["raftwire-etcd"].iter().chain(args).map(OsString::from);
@@ -298,7 +297,7 @@ fn read_by_etcd(texts: &[String]) -> Vec<Value> {
         std::fs::write(dir.path().join(name.to_string()), text).unwrap();
     }
     while all.len() < texts.len() {
-        let mut etcd = Command::new(Path::new(&peers).join("member-3.7"));
+        let mut etcd = raftwire_testkit::process::command(Path::new(&peers).join("member-3.7"));
         let names = (all.len()..texts.len()).take(500).map(|name| name.to_string());
         let output = etcd.current_dir(&dir).arg("settings").args(names).output().unwrap();
         let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();

@@ -5,8 +5,8 @@ use crate::support::process::{Process, wait};
 use crate::support::until;
 use raftwire::tls::Tls;
 use raftwire_etcd::messages::{AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions};
+use raftwire_memberkit::client::Client;
 use raftwire_testkit::authority::Authority;
-use raftwire_testkit::client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -13,9 +13,10 @@ use raftwire_etcd::messages::{
     ClusterMember, MemberAddRequest, MemberListRequest, MembersResponse,
 };
 use raftwire_etcd::program::member_id;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
-use raftwire_testkit::client::Client;
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ impl Host {
 
     /// Returns the program in the folder of this host, with `flags` before those of the host.
     fn command(&self, flags: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+        let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
         command.env_clear().current_dir(&self.root).args(flags);
         command.args(["--data-dir=data", "--heartbeat-interval=10", "--election-timeout=100"]);
         command.args([

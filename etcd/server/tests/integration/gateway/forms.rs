@@ -5,10 +5,11 @@ use super::web::{Web, start};
 use crate::support::cluster::Options;
 use crate::support::until;
 use prost_reflect::DescriptorPool;
+use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 /// A request, its body, the status, and the response without its headers. A number stands for an error with that code.
 #[rustfmt::skip]
@@ -111,7 +112,7 @@ fn etcd_gives_the_same_answers() {
     let dir = tempfile::tempdir().unwrap();
     // No other program uses this address, so its ports are free.
     let host = format!("127.{}.{}.1", fastrand::u8(1..), fastrand::u8(..));
-    let mut etcd = Command::new(Path::new(&folder).join("member-3.7"));
+    let mut etcd = process::command(Path::new(&folder).join("member-3.7"));
     etcd.arg("etcd").current_dir(&dir).stderr(Stdio::null()).args([
         format!("--listen-peer-urls=http://{host}:12380"),
         format!("--listen-client-urls=http://{host}:12379"),

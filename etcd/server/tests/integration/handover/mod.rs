@@ -15,9 +15,9 @@ mod moments;
 
 use crate::support::site::{Site, call};
 use prost::Message;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
-use raftwire_testkit::client::Client;
 use std::collections::BTreeMap;
 
 /// The names of three founders. Go escapes the last character in JSON.

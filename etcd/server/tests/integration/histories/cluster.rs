@@ -11,7 +11,7 @@ use raftwire_etcd::messages::{
     AuthenticateRequest, AuthenticateResponse, EntryHeader, MoveLeaderRequest, StatusRequest,
     StatusResponse,
 };
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;

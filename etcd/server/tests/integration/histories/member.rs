@@ -1,7 +1,7 @@
 //! A member: its site, its program, and its clients.
 
 use crate::support::site::{self, Site};
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::fmt;

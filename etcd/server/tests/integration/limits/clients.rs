@@ -6,13 +6,14 @@ use crate::support::cluster::Cluster;
 use crate::support::process::wait;
 use prost::Message;
 use raftwire_etcd::messages::HealthCheckRequest;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
 };
-use raftwire_testkit::client::Client;
+use raftwire_testkit::process::{self, Killed};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 use tonic::{Code, Status, Streaming};
 
@@ -113,18 +114,10 @@ fn long_ranges_that_are_not_read_have_a_limit() {
     assert_eq!(crate::support::until("there is room again", list).kvs.len(), 2048);
 }
 
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait());
-    }
-}
-
 #[test]
 fn connections_beyond_the_open_files_wait() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = Command::new("sh");
+    let mut command = process::command("sh");
     command
         .args(["-c", r#"ulimit -n 160 && exec "$@""#, "sh", env!("CARGO_BIN_EXE_raftwire-etcd")])
         .args(["--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"])

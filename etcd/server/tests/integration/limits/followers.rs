@@ -46,11 +46,13 @@ impl Trio {
     /// Delivers messages until there are none left. Returns snapshots, and the messages for `absent`.
     fn settle(&mut self, absent: Option<MemberId>) -> Vec<Message> {
         let mut kept = Vec::new();
+        let mut turns = 0..10_000;
         loop {
             let mut sent = Vec::new();
             let send = &mut |message: &Message| sent.push(message.clone());
             for member in &mut self.members {
                 while member.has_work() {
+                    turns.next().expect("the members run out of work");
                     member.begin_turn(send);
                     member.apply_requests().unwrap();
                     member.persist(send).unwrap();

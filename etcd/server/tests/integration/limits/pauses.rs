@@ -7,10 +7,10 @@ use crate::gateway::raw::Raw;
 use prost::Message;
 use raftwire_etcd::api::{Api, serve};
 use raftwire_etcd::messages::RangeStreamResponse;
+use raftwire_memberkit::client::Client;
+use raftwire_memberkit::servers;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, SortOrder};
 use raftwire_storage::disk::OsDisk;
-use raftwire_testkit::client::Client;
-use raftwire_testkit::servers;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -114,6 +114,7 @@ async fn a_paused_range_ends_when_another_range_is_refused() {
                 return open;
             }
             open.push(connection);
+            assert!(open.len() * KEYS < 1024, "the member holds 1 GiB, and refuses nothing");
         }
     };
     let _open = spawn_blocking(fill).await.unwrap();

@@ -6,6 +6,8 @@ use crate::support::site::{Program, Site, call, initial_cluster, lead};
 use crate::support::until;
 use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest, MembersResponse};
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
+use raftwire_testkit::process::folder_in;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{env, thread};
@@ -37,8 +39,10 @@ fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
     };
     let mut latencies: Vec<_> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|id| scope.spawn(move || client(id))).collect();
-        work();
+        // The scope waits for the clients, also after a panic.
+        let worked = catch_unwind(AssertUnwindSafe(work));
         is_done.store(true, Relaxed);
+        worked.unwrap_or_else(|panic| resume_unwind(panic));
         clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
     });
     latencies.sort_unstable();
@@ -50,10 +54,7 @@ fn round(voters: &[Site; 3], round: usize) -> f64 {
     let (leader, mut learner) = (&voters[0], Site::new("learner"));
     // In a real cluster, a learner takes neither the disk nor the processors of the others.
     learner.wrapper = ["chrt", "--idle", "0"].map(Into::into).into();
-    let dir = tempfile::tempdir_in(
-        env::var_os("RAFTWIRE_LEARNER_DIR").unwrap_or_else(|| "/dev/shm".into()),
-    );
-    let dir = dir.unwrap();
+    let dir = folder_in(env::var_os("RAFTWIRE_LEARNER_DIR").unwrap_or_else(|| "/dev/shm".into()));
     learner.flags.clone_from(&leader.flags);
     learner.flags.extend([
         initial_cluster(voters.iter().chain([&learner])),

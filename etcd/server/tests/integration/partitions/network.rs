@@ -4,11 +4,12 @@
 //! between the TUN devices, because many kernels lack netem.
 
 use crate::support::site::Site;
+use raftwire_testkit::process;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{Read, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 use std::{env, thread};
@@ -25,7 +26,7 @@ pub(super) fn in_private_network(body: impl FnOnce()) {
     if env::var(IS_INSIDE).is_ok_and(|inside| inside == name) {
         return body();
     }
-    let mut command = Command::new("unshare");
+    let mut command = process::command("unshare");
     command.args(["--map-root-user", "--net"]).arg(env::current_exe().unwrap());
     command.args([name, "--exact", "--include-ignored", "--nocapture"]).env(IS_INSIDE, name);
     let output = command.stderr(Stdio::inherit()).output().expect("the test needs unshare");
@@ -140,7 +141,7 @@ impl Drop for Network {
 
 /// Creates a namespace with the addresses of this number. Returns its holder and its TUN device.
 fn namespace(number: usize) -> (Child, File) {
-    let mut holder = Command::new("unshare");
+    let mut holder = process::command("unshare");
     holder.args(["--net", "sh", "-c", "echo && exec cat"]);
     let mut holder = holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     holder.stdout.as_mut().unwrap().read_exact(&mut [0]).expect("a namespace can be created");
@@ -157,7 +158,7 @@ fn namespace(number: usize) -> (Child, File) {
         inside link set peers txqueuelen 10000
         for device in lo clients peers; do inside link set $device up; done"
     );
-    let status = Command::new("sh").args(["-ec", &script]).status().unwrap();
+    let status = process::command("sh").args(["-ec", &script]).status().unwrap();
     assert!(status.success(), "the test needs ip, nsenter, and a kernel with veth");
     (holder, device)
 }

@@ -3,7 +3,7 @@
 use crate::support::site::{Program, Site, call, initial_cluster, lead};
 use crate::support::until;
 use prost::Message;
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
 use std::ops::Deref;
 
 /// Stands for our program in a list of releases.

@@ -10,10 +10,10 @@ use raftwire_storage::snap;
 use raftwire_storage::wal::{
     Metadata, PrepareSpares, RecordKind, SnapshotRecord, Wal, WalOptions, WalReader,
 };
+use raftwire_testkit::process;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -157,7 +157,7 @@ fn a_check_finds_a_record_of_an_unknown_kind() {
     // The kind follows the length of the frame and its own tag.
     log[usize::try_from(entry.unwrap().offset).unwrap() + 9] = 77;
     fs::write(file, log).unwrap();
-    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     let output = check.env_clear().args(["check", "--data-dir"]).arg(dir.path()).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).contains("unknown record"), "{output:?}");
     assert_eq!(output.status.code(), Some(1));

@@ -5,6 +5,7 @@ use crate::support::until;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{RecordKind, WITNESS_NAME, WalReader};
+use raftwire_testkit::process;
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -50,7 +51,7 @@ impl Segment {
 
 /// Returns whether `check` passes, and what it prints.
 fn check(site: &Site, flags: &[&str]) -> (bool, String) {
-    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     let check = check.env_clear().args(["check", "--data-dir"]).arg(site.data_dir()).args(flags);
     let output = check.output().unwrap();
     (output.status.success(), String::from_utf8(output.stdout).unwrap())

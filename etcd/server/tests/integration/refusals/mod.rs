@@ -12,6 +12,7 @@ mod settings;
 mod transactions;
 
 use crate::support::until;
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -24,7 +25,7 @@ const UNKNOWN: &[u8] = b"\x62\x00";
 
 /// Returns the command for a single member with the data directory `dir`.
 fn member(dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     command.env_clear().arg("--data-dir").arg(dir);
     command
         .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);

@@ -3,9 +3,9 @@
 use super::{Started, member, refused};
 use crate::support::process::wait;
 use raftwire::tls::{Tls, TlsConfig};
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
-use raftwire_testkit::client::Client;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;

@@ -5,9 +5,9 @@ use crate::support::process::wait;
 use crate::support::until;
 use futures_util::future::join_all;
 use prost::Message;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::PutRequest;
-use raftwire_testkit::client::Client;
 use std::path::PathBuf;
 
 #[test]

@@ -5,7 +5,7 @@ use crate::support::process::wait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
 use tonic::Status;
 
 const TXN: &str = "/etcdserverpb.KV/Txn";

@@ -2,6 +2,7 @@
 
 use crate::support::until;
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -60,7 +61,7 @@ impl Host {
     fn shell(&self, script: &str) -> Command {
         let ours = Path::new(env!("CARGO_BIN_EXE_raftwire-etcd")).parent().unwrap().display();
         let tools = std::env::var("RAFTWIRE_ETCD_TOOLS").expect(WHY);
-        let mut shell = Command::new("bash");
+        let mut shell = process::command("bash");
         shell.env_clear().current_dir(&self.root).env("SETTINGS", self.path("settings"));
         shell.env("PATH", format!("{ours}:{tools}:{}", std::env::var("PATH").unwrap()));
         let [begin] = super::blocks("Before you begin");

@@ -7,10 +7,11 @@ mod host;
 use crate::support::until;
 use host::Host;
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::process;
 use rustix::process::Signal;
 use std::fs;
 use std::io::Read;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const PAGE: &str = include_str!("../../../../../docs/operating.md");
 const OURS: &str = "raftwire-etcd";
@@ -144,7 +145,7 @@ fn a_full_file_system() {
     let [relocate] = blocks("The file system is full");
     let mut hosts = hosts(["a"], "http");
     // The small disk exists in a namespace, until the input of this process is closed.
-    let (disk, mut mount) = (hosts[0].path("disk"), Command::new("unshare"));
+    let (disk, mut mount) = (hosts[0].path("disk"), process::command("unshare"));
     fs::create_dir(&disk).unwrap();
     mount.args(["-rm", "sh", "-c", "mount -t tmpfs -o size=130m disk \"$0\" && echo && cat"]);
     let mut mount = mount.arg(&disk).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

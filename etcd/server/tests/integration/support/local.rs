@@ -14,7 +14,6 @@ use raftwire_etcd::Server;
 use raftwire_etcd::kv::Digest;
 use raftwire_mvcc::KeyValue;
 use raftwire_storage::disk::OsDisk;
-use raftwire_testkit::servers;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -68,6 +67,7 @@ impl LocalCluster {
     }
 
     fn new(configure: fn(&mut NodeConfig)) -> Self {
+        raftwire_testkit::deadline();
         Self {
             running: Mutex::default(),
             links: Mutex::new(Links::new()),
@@ -294,11 +294,12 @@ impl LocalCluster {
 
 /// Makes the first of three running members the leader.
 pub(crate) async fn lead_first(servers: &[Server]) {
-    servers::until(|| servers.iter().all(|it| it.node.open_streams() == 8).then_some(())).await;
+    raftwire_testkit::until(|| servers.iter().all(|it| it.node.open_streams() == 8).then_some(()))
+        .await;
     let node = &servers[0].node;
     node.campaign();
     // Another member may have won an earlier election. Then it must hand over the leadership.
-    servers::until(|| {
+    raftwire_testkit::until(|| {
         let status = node.status();
         node.transfer_leader(status.id);
         (status.role == Role::Leader).then_some(())

@@ -5,14 +5,15 @@
 use super::until;
 use prost::Message;
 use raftwire::transport::Driver;
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{LazyLock, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -50,7 +51,7 @@ impl Process {
     pub(crate) fn start(flags: &[String], log: &Path) -> Result<Self, String> {
         let file = File::options().create(true).append(true).open(log).unwrap();
         let log_begin = file.metadata().unwrap().len().try_into().unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"))
+        let child = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"))
             .arg("--listen-client-urls=http://127.0.0.1:0")
             .args(flags)
             .stdin(Stdio::null())
@@ -165,7 +166,7 @@ impl Process {
     /// Stops the member with SIGTERM.
     pub(crate) fn stop(&self) -> ExitStatus {
         self.signal(Signal::TERM);
-        self.child.lock().unwrap().wait().unwrap()
+        until("a member ends", || self.child.lock().unwrap().try_wait().unwrap())
     }
 
     fn signal(&self, signal: Signal) {

@@ -6,8 +6,9 @@ use super::process::wait;
 use super::until;
 use prost::Message;
 use raftwire_etcd::messages::{MoveLeaderRequest, StatusRequest, StatusResponse};
-use raftwire_testkit::client::Client;
+use raftwire_memberkit::client::Client;
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::borrow::Borrow;
@@ -16,7 +17,7 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 use tempfile::TempDir;
@@ -125,7 +126,7 @@ impl Site {
         assert_eq!(self.program(), None);
         let words = [self.wrapper.clone(), program.words()].concat();
         let log = File::options().create(true).append(true).open(self.dir.path().join("log"));
-        let child = Command::new(&words[0])
+        let child = process::command(&words[0])
             .args(&words[1..])
             .arg(format!("--name={}", self.name))
             .arg(format!("--data-dir={}", self.data_dir().display()))

@@ -9,11 +9,11 @@ use raftwire::tls::Tls;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::process;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const ALL: &str = "GET /v2/keys/?recursive=true&quorum=true";
@@ -45,8 +45,9 @@ fn keys_history_and_ttls_survive_a_kill_with_and_without_a_snapshot() {
         let mut history = Watcher::new(&web(&site), "/v2/keys/dir/3?wait=true&waitIndex=8", &[]);
         assert!(history.next().unwrap().contains("compareAndDelete"));
         until("the key expires", || (must(&site, ALL, "") == keys).then_some(()));
-        // The put, the attributes of the member, and the expiry.
-        assert_eq!(index(&site), before + 3);
+        // The put, the attributes of the member, and the expiry. The last two come in any order.
+        let after = until("all is applied", || Some(index(&site)).filter(|it| *it >= before + 3));
+        assert_eq!(after, before + 3);
     }
 }
 
@@ -88,7 +89,7 @@ fn the_version_rises_only_without_keys_and_without_the_flag() {
     site.wrapper = vec!["env".into(), "RAFTWIRE_CLUSTER_VERSION=3.7".into()];
     restart(&mut site, Signal::TERM, Raftwire);
     wait_for_log(&site, "stays below the version 3.6, because it has keys or users of the v2 API");
-    let mut check = Command::new(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     let checked = check.args(["check", "--data-dir"]).arg(site.data_dir()).output().unwrap();
     assert!(String::from_utf8_lossy(&checked.stdout).contains("etcd 3.5 can take"), "{checked:?}");
 

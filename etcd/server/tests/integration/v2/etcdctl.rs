@@ -3,6 +3,7 @@
 use super::{index, must, start};
 use crate::support::site::{Program, Site};
 use crate::support::until;
+use raftwire_testkit::process;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -59,7 +60,7 @@ const COMMANDS: &str = "
 
 fn etcdctl(site: &Site, words: &str) -> Command {
     let folder = env::var_os("RAFTWIRE_PEERS").expect("RAFTWIRE_PEERS has etcdctl-3.4");
-    let mut command = Command::new(Path::new(&folder).join("etcdctl-3.4"));
+    let mut command = process::command(Path::new(&folder).join("etcdctl-3.4"));
     command
         .env_clear()
         .env("ETCDCTL_API", "2")

@@ -1,10 +1,6 @@
 //! Real rafts on a simulated network, with a paused clock.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
-
-#[path = "../examples/openraft_kv/store.rs"]
-mod store;
-
+use crate::store::{Store, Types};
 use openraft::{BasicNode, Config, Raft, ReadPolicy, SnapshotPolicy};
 use raftwire::transport::{StreamKind, TransportConfig};
 use raftwire_openraft::{ClusterId, GroupId, Host, MemoryLog, Payload, member_id};
@@ -13,7 +9,6 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
-use store::{Store, Types};
 use tokio::time::{Instant, sleep, timeout};
 
 const MS: Duration = Duration::from_millis(1);

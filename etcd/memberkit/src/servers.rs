@@ -7,8 +7,6 @@ use raftwire_storage::disk::Disk;
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::timeout;
 
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
@@ -18,6 +16,7 @@ pub fn start_all(
     configure: impl Fn(&mut NodeConfig),
     disk: impl Fn(u64) -> Arc<dyn Disk>,
 ) -> Vec<Server> {
+    raftwire_testkit::deadline();
     let listeners: Vec<_> =
         dirs.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let founder = |(listener, id): (&TcpListener, u64)| Founder {
@@ -34,17 +33,4 @@ pub fn start_all(
         Server::start(config, listener, disk(id)).unwrap()
     };
     members.map(start).collect()
-}
-
-/// Polls until there is a value. The timeout only ends a test that would hang.
-pub async fn until<T>(mut poll: impl FnMut() -> Option<T>) -> T {
-    let polled = async {
-        loop {
-            if let Some(value) = poll() {
-                return value;
-            }
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), polled).await.expect("the condition holds within 30 s")
 }

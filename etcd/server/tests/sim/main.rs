@@ -26,7 +26,9 @@
 //!   log_view.rs  reads a member's log from its disk
 //! ```
 //!
-//! The tests in `node.rs` and `cluster/` cover threads, sockets and the real clock.
+//! The tests in `integration` cover threads, sockets and the real clock.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod clients;
 mod faults;
