@@ -42,6 +42,14 @@ fn main() -> io::Result<()> {
     let mut list = String::new();
     list_go_sources(Path::new(""), &mut list)?;
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    // Cargo's own variable PROFILE is `release` for all profiles that inherit from it. The folder has the real name.
+    let build = out.ancestors().find(|folder| folder.ends_with("build"));
+    if let Some(profile) = build.and_then(|folder| folder.parent()?.file_name()?.to_str()) {
+        println!(
+            "cargo::rustc-env=RAFTWIRE_PROFILE={}",
+            if profile == "debug" { "dev" } else { profile }
+        );
+    }
     fs::write(out.join("go_sources.rs"), format!("&[\n{list}]\n"))
 }
 

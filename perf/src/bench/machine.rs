@@ -21,6 +21,9 @@ pub(crate) struct Versions {
     pub(crate) commit: Option<String>,
     pub(crate) rustc: String,
     pub(crate) target: String,
+    /// Cargo's profile. Older reports lack it.
+    #[serde(default)]
+    pub(crate) profile: Option<String>,
 }
 
 impl Machine {
@@ -56,6 +59,7 @@ impl Versions {
             commit: option_env!("RAFTWIRE_COMMIT").map(str::to_owned),
             rustc: option_env!("RAFTWIRE_RUSTC").unwrap_or("unknown").to_owned(),
             target: format!("{}-{}", std::env::consts::ARCH, std::env::consts::OS),
+            profile: option_env!("RAFTWIRE_PROFILE").map(str::to_owned),
         }
     }
 }

@@ -16,6 +16,7 @@ mod pace;
 pub(crate) mod process;
 mod progress;
 pub(crate) mod report;
+pub(crate) mod room;
 pub(crate) mod scratch;
 mod server;
 mod shape;

@@ -1,17 +1,20 @@
 //! Folders for the members' data.
 //!
-//! They are removed when a run ends, fails or is interrupted.
+//! They are removed when a run ends, fails or is interrupted. The next run removes those of a run that was killed.
 
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use rustix::fs::{StatFs, statfs};
+use rustix::fs::{FlockOperation, StatFs, flock, statfs};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::bench::error::BenchError;
+use crate::bench::room::{expect_room, free_bytes};
 
 /// `tmpfs` and `ramfs` in `linux/magic.h`.
 const MEMORY_MAGICS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
@@ -19,10 +22,11 @@ const MEMORY_MAGICS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 pub(crate) const DISK: &str = "disk";
 pub(crate) const TMPFS: &str = "tmpfs";
 
-/// A member prepares segments of 64 MB in advance, and fills some more during a run.
-const MEMBER_BYTES: u64 = 200 << 20;
-/// With values from this size on, it needs four times as much.
-const LARGE_VALUE_BYTES: usize = 16 << 10;
+const PREFIX: &str = "raftwire-bench-";
+/// A run ends when one of its folders has less room than this.
+const FREE_BYTES_MIN: u64 = 32 << 20;
+/// How often the run looks at the room.
+const WATCH_PAUSE: Duration = Duration::from_millis(100);
 
 fn stat(folder: &Path) -> Result<StatFs, BenchError> {
     statfs(folder).map_err(|error| BenchError::io(folder, error.into()))
@@ -65,33 +69,6 @@ pub(crate) fn folder_on_disk(given: Option<&Path>) -> Result<PathBuf, BenchError
             && rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).is_ok()
     });
     found.ok_or(BenchError::Usage("no default folder is on a disk; name one with --disk"))
-}
-
-/// Returns an error if `folder` has no room for so many members.
-pub(crate) fn expect_room(
-    folder: &Path,
-    members: u64,
-    value_bytes: usize,
-) -> Result<(), BenchError> {
-    let large = if value_bytes < LARGE_VALUE_BYTES { 1 } else { 4 };
-    expect_room_for_data(folder, members, members * (large - 1) * MEMBER_BYTES)
-}
-
-/// Returns an error if `folder` has no room for so many members, and for `data_bytes` more.
-pub(crate) fn expect_room_for_data(
-    folder: &Path,
-    members: u64,
-    data_bytes: u64,
-) -> Result<(), BenchError> {
-    let stat = stat(folder)?;
-    #[allow(clippy::cast_sign_loss, reason = "the size of a block")]
-    let free = stat.f_bavail.saturating_mul(stat.f_bsize as u64) >> 20;
-    let needed = (members * MEMBER_BYTES + data_bytes) >> 20;
-    if free >= needed {
-        return Ok(());
-    }
-    let reason = format!("{free} MiB are free, and {members} members need {needed} MiB");
-    Err(BenchError::Folder { path: folder.to_owned(), reason })
 }
 
 /// The options for the folders of the members' data.
@@ -147,7 +124,11 @@ pub(crate) fn conditions(places: &[Place]) -> impl Iterator<Item = (String, Stri
 
 /// A new folder. It is removed with its content when dropped.
 #[derive(Debug)]
-pub(crate) struct Scratch(PathBuf);
+pub(crate) struct Scratch {
+    path: PathBuf,
+    /// The lock of the folder tells other runs that it is in use. The system releases it if this process is killed.
+    _lock: Option<File>,
+}
 
 /// The folders that exist, for the handler of signals.
 static FOLDERS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
@@ -160,23 +141,34 @@ fn folders() -> MutexGuard<'static, Vec<PathBuf>> {
 impl Scratch {
     pub(crate) fn inside(folder: &Path) -> Result<Self, BenchError> {
         let failed = |source| BenchError::io(folder, source);
+        remove_leftovers(folder);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("raftwire-bench-{}-{count}", std::process::id());
+        let name = format!("{PREFIX}{}-{count}", std::process::id());
         let path = folder.canonicalize().map_err(failed)?.join(name);
-        // Registered before it exists, so that a signal cannot miss it.
-        folders().push(path.clone());
-        let scratch = Self(path);
-        fs::create_dir(&scratch.0).map_err(failed)?;
-        Ok(scratch)
+        // A signal must wait for this list, so that it cannot miss the new folder.
+        let mut folders = folders();
+        let lock = loop {
+            fs::create_dir(&path).map_err(failed)?;
+            // A file system may have no locks. Then no run takes the folder for a leftover.
+            let lock = File::open(&path)
+                .ok()
+                .filter(|it| flock(it, FlockOperation::LockExclusive).is_ok());
+            // Another run may have removed the folder before it was locked.
+            if path.exists() {
+                break lock;
+            }
+        };
+        folders.push(path.clone());
+        Ok(Self { path, _lock: lock })
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     /// Returns the file for the standard error of a member.
     pub(crate) fn log_of(&self, member: u64) -> PathBuf {
-        self.0.join(format!("member-{member}.log"))
+        self.path.join(format!("member-{member}.log"))
     }
 
     /// Adds the last lines of the members' logs, which are empty if all is well.
@@ -194,8 +186,25 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        remove(&self.0);
-        folders().retain(|path| *path != self.0);
+        remove(&self.path);
+        folders().retain(|path| *path != self.path);
+    }
+}
+
+/// Removes the folders that killed runs of this user have left in `folder`.
+pub(super) fn remove_leftovers(folder: &Path) {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+    let user = rustix::process::geteuid().as_raw();
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let numbers = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.split_once('-'));
+        if numbers.is_some_and(|(process, count)| is_number(process) && is_number(count))
+            && entry.metadata().is_ok_and(|it| it.is_dir() && it.uid() == user)
+            && let Ok(lock) = File::open(entry.path())
+            && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
+        {
+            remove(&entry.path());
+        }
     }
 }
 
@@ -227,17 +236,43 @@ pub(crate) fn interruption() -> io::Result<impl Future<Output = u8>> {
     })
 }
 
-/// Makes SIGINT, SIGTERM and SIGHUP remove all folders before they end the command.
+/// Waits until one of the folders has almost no room left, and returns it.
+async fn shortage() -> PathBuf {
+    loop {
+        tokio::time::sleep(WATCH_PAUSE).await;
+        let is_full = |path: &&PathBuf| free_bytes(path).is_ok_and(|free| free < FREE_BYTES_MIN);
+        if let Some(full) = folders().iter().find(is_full) {
+            return full.parent().unwrap_or(full).to_owned();
+        }
+    }
+}
+
+/// Makes SIGINT, SIGTERM, SIGHUP and a lack of room remove all folders and end the command.
 pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
+    static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+    if IS_INSTALLED.swap(true, Ordering::Relaxed) {
+        return Ok(());
+    }
     let install = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let entered = runtime.enter();
         let interruption = interruption()?;
         drop(entered);
         thread::spawn(move || {
-            let status = runtime.block_on(interruption);
-            eprintln!("raftwire bench: interrupted, removing the members' data");
-            folders().iter().for_each(|path| remove(path));
+            let (status, reason) = runtime.block_on(async {
+                tokio::select! {
+                    status = interruption => (status, "interrupted".to_owned()),
+                    path = shortage() => {
+                        let reason = "no room is left; make some, or choose a shorter --duration".to_owned();
+                        let error = BenchError::Folder { path, reason };
+                        (error.exit_status(), error.to_string())
+                    }
+                }
+            });
+            // The list stays locked, so that the run creates no further folder and cannot end before this thread.
+            let folders = folders();
+            eprintln!("raftwire bench: {reason}, removing the members' data");
+            folders.iter().for_each(|path| remove(path));
             std::process::exit(status.into());
         });
         Ok(())
@@ -278,11 +313,19 @@ mod tests {
     }
 
     #[test]
-    fn refuses_a_folder_without_room() {
-        let folder = std::env::temp_dir();
-        expect_room(&folder, 0, 256).unwrap();
-        let error = expect_room(&folder, 1 << 30, 256).unwrap_err();
-        assert!(error.to_string().contains("MiB are free"), "{error}");
+    fn removes_only_what_a_killed_run_has_left() {
+        let folder = tempfile::tempdir().unwrap();
+        let running = Scratch::inside(folder.path()).unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let kept = ["raftwire-bench-results", "raftwire-bench-1", "raftwire-bench-1-", "other-1-2"];
+        for name in kept.iter().chain(&["raftwire-bench-1-2"]) {
+            fs::create_dir_all(path(name).join("member")).unwrap();
+        }
+        std::os::unix::fs::symlink(path(kept[0]), path("raftwire-bench-3-4")).unwrap();
+        drop(Scratch::inside(folder.path()).unwrap());
+        assert!(!path("raftwire-bench-1-2").exists());
+        assert!(running.path().exists() && path("raftwire-bench-3-4").exists());
+        assert!(kept.iter().all(|name| path(name).join("member").exists()));
     }
 
     #[test]

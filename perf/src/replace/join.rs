@@ -27,7 +27,8 @@ use super::member::{Member, PATIENCE, PAUSE, leadership, patiently, while_alive}
 use super::programs::{Program, Programs};
 use super::screen::Screen;
 use crate::bench::machine::Machine;
-use crate::bench::scratch::{self, Scratch};
+use crate::bench::room::expect_room_for_data;
+use crate::bench::scratch::Scratch;
 use crate::member::{Addresses, founder_flags};
 
 /// The goals for the time and for the processor time, relative to etcd's.
@@ -74,7 +75,7 @@ pub(super) async fn measure(
     folder: &Path,
 ) -> Result<bool, ReplaceError> {
     // The leader's log and database, and the database of the new member.
-    scratch::expect_room_for_data(folder, 2, 3 * (u64::from(options.mib) << 20))?;
+    expect_room_for_data(folder, 2, 3 * (u64::from(options.mib) << 20))?;
     let scratch = Scratch::inside(folder)?;
     let screen = Screen::new();
     screen.introduce(programs, &scratch);

@@ -39,6 +39,7 @@ use clap::value_parser;
 
 use crate::bench::machine::{Machine, ProcessorTime};
 use crate::bench::report::USED_BY_OTHERS_MAX;
+use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{self, Scratch};
 use error::ReplaceError;
 use load::Load;
@@ -147,7 +148,7 @@ async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool
     let plot_file = PlotFile::reserve(&args.out)?;
     let puts = u64::from(args.rate * args.seconds) * steps::COUNT;
     let data_bytes = puts * load::STORED_BYTES * MEMBERS as u64;
-    scratch::expect_room_for_data(folder, MEMBERS as u64, data_bytes)?;
+    expect_room_for_data(folder, MEMBERS as u64, data_bytes)?;
     let scratch = Scratch::inside(folder)?;
     let members = Member::founders(MEMBERS as u64, &scratch)?;
     let load = Load::new(args.clients.into(), args.rate);

@@ -35,7 +35,7 @@ const WARM_UP_PART: u32 = 5;
 
 #[derive(Debug)]
 pub(super) struct Cluster {
-    pub(super) name: String,
+    name: String,
     load: Load,
     members: Vec<(Server, SocketAddr)>,
     /// TLS for the clients of a secure cluster.
@@ -72,6 +72,10 @@ impl Cluster {
         let started = cluster.start_members(contender);
         started.map_err(|reason| cluster.failed(Fault::Failed(reason)))?;
         Ok(cluster)
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.scratch.path()
     }
 
     fn start_members(&mut self, contender: &Contender) -> Result<(), String> {

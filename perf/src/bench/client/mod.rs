@@ -18,6 +18,7 @@ use super::process::Contender;
 use super::progress::Progress;
 use super::report::row::{Part, Row};
 use super::report::{PartRun, Report};
+use super::room::{self, Clusters};
 use super::shape::USUAL_MEMBERS;
 use super::turn::{Plan, Settings, take_turns};
 use super::{scratch, server};
@@ -55,7 +56,8 @@ pub(super) fn measure(
     for ((medium, folder), load) in runs {
         progress.show(format!("{} {}, {medium}", load.operation.name(), load.name()));
         let plan = if load.is_slow() { &long_plan } else { &plan };
-        report.rows.extend(compete(load, medium, folder, &all, plan, &runtime)?);
+        let rows = compete(load, medium, folder, &all, plan, &runtime, &mut report.notes)?;
+        report.rows.extend(rows);
         progress.input_done();
     }
     Ok(PartRun {
@@ -68,7 +70,7 @@ pub(super) fn measure(
     })
 }
 
-/// Measures all contenders under one load. All clusters exist until the end.
+/// Measures all contenders under one load. The clusters exist side by side, as far as there is room.
 fn compete(
     load: &Load,
     medium: &str,
@@ -76,24 +78,33 @@ fn compete(
     contenders: &[Contender],
     plan: &Plan,
     runtime: &Runtime,
+    notes: &mut Vec<String>,
 ) -> Result<Vec<Row>, BenchError> {
-    let members = contenders.len() as u64 * u64::from(USUAL_MEMBERS);
-    scratch::expect_room(folder, members, load.value_bytes as usize)?;
+    let members = u64::from(USUAL_MEMBERS);
+    room::expect_room(folder, members, load.value_bytes as usize)?;
     // The file holds each object, and a newer version of it.
     let objects_bytes = 4 * u64::from(load.objects) * u64::from(load.value_bytes);
-    scratch::expect_room_for_data(folder, members, members * objects_bytes)?;
-    let start = |contender| Cluster::start(contender, folder, load, plan.seed);
-    let mut clusters = contenders.iter().map(start).collect::<Result<Vec<_>, _>>()?;
+    room::expect_room_for_data(folder, members, members * objects_bytes)?;
+    let mut clusters = Clusters::new(contenders.len(), folder, Cluster::folder)?;
+    let mut peaks = vec![0; contenders.len()];
+    let mut start = |at: usize| {
+        let mut cluster = Cluster::start(&contenders[at], folder, load, plan.seed)?;
+        peaks[at] = runtime.block_on(cluster.prepare(plan.budget, plan.seed))?;
+        Ok(cluster)
+    };
+    for at in 0..contenders.len() {
+        clusters.with(at, || start(at), |_| Ok(()))?;
+    }
     let mut seed = plan.seed;
-    let peaks = clusters.iter_mut().map(|it| runtime.block_on(it.prepare(plan.budget, seed)));
-    let peaks = peaks.collect::<Result<Vec<_>, _>>()?;
-    let turns = take_turns(clusters.len(), plan.repetitions, |at| {
+    let turns = take_turns(contenders.len(), plan.repetitions, |at| {
         // Other values in each turn, so that a state that does not change is noticed.
         seed = seed.wrapping_add(1);
-        runtime.block_on(clusters[at].turn(plan.budget, seed))
+        clusters.with(at, || start(at), |cluster| runtime.block_on(cluster.turn(plan.budget, seed)))
     })?;
-    let rows = clusters.iter().zip(turns).zip(peaks).flat_map(|((cluster, turns), peak_bytes)| {
-        figures::rows(load, medium, &cluster.name, &turns, peak_bytes)
-    });
+    notes.extend(clusters.note(&format!("{} {}", load.operation.name(), load.name()), medium));
+    let rows =
+        contenders.iter().zip(turns).zip(peaks).flat_map(|((contender, turns), peak_bytes)| {
+            figures::rows(load, medium, &contender.about.contender, &turns, peak_bytes)
+        });
     Ok(rows.collect())
 }

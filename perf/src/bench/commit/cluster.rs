@@ -19,13 +19,11 @@ use crate::bench::turn::Turn;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) name: String,
+    name: String,
     load: String,
     members: Vec<Process>,
     // Dropped after the processes have ended.
     scratch: Scratch,
-    /// The members record their commits.
-    pub(crate) paths: Option<Paths>,
 }
 
 /// Any id. All members must have the same.
@@ -58,18 +56,20 @@ impl Cluster {
         members: u32,
         folder: &Path,
         load: &str,
-        is_traced: bool,
     ) -> Result<Self, BenchError> {
         let mut cluster = Self {
             name: contender.about.contender.clone(),
             load: load.to_owned(),
             members: Vec::new(),
             scratch: Scratch::inside(folder)?,
-            paths: is_traced.then(Paths::default),
         };
         let founded = cluster.found(contender, members.into());
         founded.map_err(|reason| cluster.failed(reason))?;
         Ok(cluster)
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.scratch.path()
     }
 
     fn found(&mut self, contender: &Contender, members: u64) -> Result<(), String> {
@@ -92,19 +92,19 @@ impl Cluster {
         self.settle().map(drop)
     }
 
-    /// Measures one run, after a short run that is not measured.
-    pub(crate) fn turn(&mut self, run: Run) -> Result<Turn, BenchError> {
+    /// Measures one run, after a short run that is not measured. Adds sampled commits to `paths`.
+    pub(crate) fn turn(&mut self, run: Run, paths: Option<&mut Paths>) -> Result<Turn, BenchError> {
         let warm_up = Run { duration_ms: (run.duration_ms / WARM_UP_PART).max(1), ..run };
         let warm = self.run(warm_up)?.0;
         let sample_every = (warm.ops * WARM_UP_PART / SAMPLES_PER_TURN).max(1);
         for member in &self.members {
             member.reset_peak_memory();
         }
-        let (ran, used) = if self.paths.is_some() {
+        let (ran, used) = if let Some(paths) = paths {
             self.sample(sample_every)?;
             let ran = self.run(Run { sample_every, ..run })?;
             let traces = self.ask_all("trace", Nothing {}).map_err(|reason| self.failed(reason))?;
-            self.paths.iter_mut().for_each(|paths| paths.add(&traces));
+            paths.add(&traces);
             self.sample(0)?;
             ran
         } else {
@@ -135,12 +135,6 @@ impl Cluster {
     fn sample(&mut self, every: u64) -> Result<(), BenchError> {
         let asked = self.ask_all::<Nothing>("sample", Sample { every });
         asked.map(drop).map_err(|reason| self.failed(reason))
-    }
-
-    /// Returns an error if what was recorded proves nothing.
-    pub(crate) fn check_paths(&self) -> Result<(), BenchError> {
-        let checked = self.paths.as_ref().map_or(Ok(()), Paths::check);
-        checked.map_err(|what| BenchError::wrong(&self.name, &self.load, what))
     }
 
     /// Returns the system calls of the leader and of all followers for one operation.

@@ -17,6 +17,7 @@ use super::process::Contender;
 use super::progress::Progress;
 use super::report::row::{COMMIT, LEADER_SYSCALLS, OURS, Part, Row, SYSCALLS, TRACED};
 use super::report::{About, PartRun, Report};
+use super::room::{self, Clusters};
 use super::scratch;
 use super::syscalls::Counter;
 use super::turn::{Plan, Settings, summarize, take_turns};
@@ -25,6 +26,7 @@ use limit::Limit;
 use options::Load;
 pub(crate) use options::Options;
 use protocol::Run;
+use trace::Paths;
 
 const QUICK: (u32, Duration) = (3, Duration::from_millis(150));
 /// Published figures come from such runs.
@@ -59,7 +61,8 @@ pub(super) fn measure(
     let mut counter = Counter::new();
     for ((medium, folder), load) in runs {
         progress.show(format!("{}, {medium}", load.name()));
-        report.rows.extend(compete(load, medium, folder, &all, &plan, &mut counter)?);
+        let rows = compete(load, medium, folder, &all, &plan, &mut counter, &mut report.notes)?;
+        report.rows.extend(rows);
         progress.input_done();
     }
     let syscalls = ("syscalls_by".to_owned(), counter.label());
@@ -89,8 +92,7 @@ fn ours() -> Result<[Contender; 2], BenchError> {
 
 /// Measures all contenders under one load.
 ///
-/// All clusters exist until the end. A cluster that was founded for each turn would be measured in
-/// its first second, with empty pools. An idle one sends a heartbeat each 100 ms.
+/// The clusters exist side by side, as far as there is room. An idle one sends a heartbeat each 100 ms.
 fn compete(
     load: &Load,
     medium: &str,
@@ -98,15 +100,17 @@ fn compete(
     contenders: &[Contender],
     plan: &Plan,
     counter: &mut Counter,
+    notes: &mut Vec<String>,
 ) -> Result<Vec<Row>, BenchError> {
     let name = load.name();
-    let members = contenders.len() as u64 * u64::from(load.members);
-    scratch::expect_room(folder, members, load.value_bytes as usize)?;
-    let start = |contender: &Contender| {
-        let is_traced = contender.about.contender == TRACED;
-        Cluster::start(contender, load.members, folder, &name, is_traced)
-    };
-    let mut clusters = contenders.iter().map(start).collect::<Result<Vec<_>, _>>()?;
+    room::expect_room(folder, load.members.into(), load.value_bytes as usize)?;
+    let mut clusters = Clusters::new(contenders.len(), folder, Cluster::folder)?;
+    let start = |at: usize| Cluster::start(&contenders[at], load.members, folder, &name);
+    for at in 0..contenders.len() {
+        clusters.with(at, || start(at), |_| Ok(()))?;
+    }
+    let paths_of = |it: &Contender| (it.about.contender == TRACED).then(Paths::default);
+    let mut paths: Vec<_> = contenders.iter().map(paths_of).collect();
     let mut run = Run {
         proposers: load.proposers,
         value_bytes: load.value_bytes as usize,
@@ -117,22 +121,27 @@ fn compete(
         sample_every: 0,
     };
     let mut limit = Limit::new(load, folder, plan.seed)?;
-    let turns = take_turns(clusters.len(), plan.repetitions, |at| {
+    let turns = take_turns(contenders.len(), plan.repetitions, |at| {
         if at == 0 {
             limit.turn(plan.budget / LIMIT_PART)?;
         }
         // Other values in each turn, so that a state that does not change is noticed.
         run.seed = run.seed.wrapping_add(1);
-        clusters[at].turn(run)
+        clusters.with(at, || start(at), |cluster| cluster.turn(run, paths[at].as_mut()))
     })?;
-    clusters.iter().try_for_each(Cluster::check_paths)?;
-    let syscalls = take_turns(clusters.len(), plan.syscall_counts, |at| {
+    let checked = paths.iter().flatten().try_for_each(Paths::check);
+    checked.map_err(|what| BenchError::wrong(TRACED, &name, what))?;
+    let syscalls = take_turns(contenders.len(), plan.syscall_counts, |at| {
         // Recording makes no system calls.
-        if clusters[at].paths.is_some() { Ok(None) } else { clusters[at].syscalls(run, counter) }
+        if paths[at].is_some() {
+            return Ok(None);
+        }
+        clusters.with(at, || start(at), |cluster| cluster.syscalls(run, counter))
     })?;
+    notes.extend(clusters.note(&name, medium));
     let mut rows = Vec::new();
-    for ((cluster, turns), syscalls) in clusters.iter().zip(turns).zip(syscalls) {
-        let mut row = Row::new(Part::Commit, COMMIT, &name, medium, &cluster.name);
+    for ((contender, turns), syscalls) in contenders.iter().zip(turns).zip(syscalls) {
+        let mut row = Row::new(Part::Commit, COMMIT, &name, medium, &contender.about.contender);
         summarize(&mut row, &turns);
         let counts = || syscalls.iter().flatten();
         row.set(&SYSCALLS, counts().map(|[leader, followers]| leader + followers));
@@ -140,7 +149,6 @@ fn compete(
         rows.push(row);
     }
     rows.push(limit.row(medium));
-    let traced = clusters.iter().filter_map(|cluster| cluster.paths.as_ref());
-    rows.extend(traced.flat_map(|paths| paths.rows(&name, medium)));
+    rows.extend(paths.iter().flatten().flat_map(|paths| paths.rows(&name, medium)));
     Ok(rows)
 }

@@ -127,6 +127,7 @@ fn conditions(old: &Report, new: &Report) -> String {
             ("processor", report.machine.cpu.clone()),
             ("kernel", report.machine.kernel.clone()),
             ("compiler", report.versions.rustc.clone()),
+            ("profile", report.versions.profile.clone().unwrap_or_else(|| "unknown".to_owned())),
             ("allocator", allocator.clone()),
             ("mode", mode.clone()),
         ]

@@ -146,13 +146,17 @@ impl Report {
     fn conditions(&self) -> Vec<(String, String)> {
         let Self { machine, versions, run, .. } = self;
         let commit = versions.commit.as_deref().unwrap_or("an unknown commit");
+        let profile = versions.profile.as_ref().map(|name| format!(", profile {name}"));
         let conditions = [
             ("machine", machine.to_string()),
             (
                 "built",
                 format!(
-                    "raftwire {} at {commit}, {}, {}",
-                    versions.raftwire, versions.rustc, versions.target
+                    "raftwire {} at {commit}{}, {}, {}",
+                    versions.raftwire,
+                    profile.unwrap_or_default(),
+                    versions.rustc,
+                    versions.target
                 ),
             ),
             (

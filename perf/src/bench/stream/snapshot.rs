@@ -12,6 +12,7 @@ use crate::bench::error::BenchError;
 use crate::bench::etcd::contenders;
 use crate::bench::report::row::{Part, RATE, Row, SNAPSHOT, THROUGHPUT};
 use crate::bench::report::{PartRun, Report};
+use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{Scratch, TMPFS, expect_medium, remove_on_signals};
 use crate::bench::turn::{Settings, summarize, take_turns};
 
@@ -36,6 +37,7 @@ pub(crate) fn measure(
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
     expect_medium(&options.tmpfs, TMPFS)?;
+    expect_room_for_data(&options.tmpfs, 0, (2 * u64::from(options.mib) + 64) << 20)?;
     remove_on_signals()?;
     let plan = settings.plan((3, Duration::ZERO), (7, Duration::ZERO));
     let [mut all, _] = rust()?;
