@@ -10,8 +10,8 @@ mkdir -p "$scratch"
 
 . .ci/tools.sh
 
-# Programs and data of this commit must keep working. It has all that the earlier release had.
-released=5643b2e8
+# Programs and data of this commit must keep working. It has all that the earlier releases had.
+released=582a4ece
 
 say() { printf -- '--- %s\n' "$*"; }
 

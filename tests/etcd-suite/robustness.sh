@@ -14,20 +14,27 @@
 #   no-verdict  the machine was too busy: the traffic was too slow, or the checker took too long
 #
 # $WORK/kept has the log of each run that did not pass. For a violation or an error, it also has etcd's report, with
-# the clients' histories and the members' data.
+# the clients' histories and the members' data. Only the first 5 reports are kept.
 #
 # Environment:
 #   WORK   folder for everything written (default ~/.cache/etcd-robustness)
 #   LIMIT  seconds that one run may take (default 240)
+#   TOTAL  seconds after which no further run starts (default 43200)
 #
 # Exits 0 if RUNS runs passed and the tally has no violation and no error, 1 if not, 2 if a run could not start.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=.ci/tie.sh
+. "$here/../../.ci/tie.sh"
+tie "$0" "$@"
 work=${WORK:-${XDG_CACHE_HOME:-$HOME/.cache}/etcd-robustness}
 tally=$work/tally.txt
 # The script gives up after this many runs in a row that did not pass.
 misses_max=20
+reports_max=5
+total=${TOTAL:-43200}
+unset TOTAL
 
 die() { echo "robustness.sh: $*" >&2; exit 2; }
 
@@ -96,7 +103,9 @@ one() {
   members=$(cluster "$log" "$real")
   fault=$(sed -nE 's/.*\sTriggering failpoint.*"failpoint": "([^"]+)".*/\1/p' "$log")
   IFS=$'\t' read -r verdict reason < <(result "$log")
-  [ "$verdict" != no-verdict ] || rm -rf "$work/last/log/reports"
+  if [ "$verdict" = no-verdict ] || [ "$(compgen -G "$work/kept/*/reports" | wc -l)" -ge "$reports_max" ]; then
+    rm -rf "$work/last/log/reports"
+  fi
   [ "$verdict" = passed ] || { rm -rf "$work/kept/$1" && mv "$work/last/log" "$work/kept/$1"; }
   printf '%s\t%s\t%s\t%s\t%s\t%s\t%s s\t%s\n' "$1" "$verdict" "${members:--}" "$(cut -d / -f 2 <<<"$test")" \
     "${fault:--}" "$(sha256sum <"$bin/etcd" | cut -c -12)" $((SECONDS - start)) "$reason" | tee -a "$tally"
@@ -117,6 +126,10 @@ table() {
 
 misses=0
 while [ "$(count passed)" -lt "$wanted" ] && [ "$misses" -lt "$misses_max" ]; do
+  if [ "$SECONDS" -ge "$total" ]; then
+    echo "stopped after $SECONDS s: call the script again to go on" >&2
+    break
+  fi
   before=$(count passed)
   one $(($(wc -l <"$tally") + 1))
   if [ "$(count passed)" = "$before" ]; then misses=$((misses + 1)); else misses=0; fi
