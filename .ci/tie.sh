@@ -8,7 +8,8 @@
 # waits for the end of the script. Then it ends each process that has the mark. Mounts in namespaces end with those.
 
 tie() {
-    local name=RAFTWIRE_TIED_TO_$$
+    # A member warns of each unknown variable that begins with RAFTWIRE_.
+    local name=TIED_TO_SCRIPT_$$
     [ -n "${!name:-}" ] || exec env "$name=$RANDOM$RANDOM" "$BASH" "$@"
     local mark=$name=${!name}
     if ! grep -qzxF "$mark" "/proc/$$/environ"; then
