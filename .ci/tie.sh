@@ -24,7 +24,10 @@ keep() {
     local round marked
     # The keeper of an outer script sends SIGTERM to this one too.
     trap '' TERM
-    while grep -qzxF "$2" "/proc/$1/environ"; do sleep 0.5; done
+    # If grep itself fails, the script may still run.
+    while grep -qzxF "$2" "/proc/$1/environ" || { [ $? != 1 ] && [ -r "/proc/$1/environ" ] && ! grep -qs ') Z ' "/proc/$1/stat"; }; do
+        sleep 0.5
+    done
     for round in {0..99}; do
         mapfile -t marked < <(grep -lzxF "$2" /proc/[0-9]*/environ | cut -d / -f 3)
         [ ${#marked[@]} -gt 0 ] || return 0

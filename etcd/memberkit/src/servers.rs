@@ -16,7 +16,6 @@ pub fn start_all(
     configure: impl Fn(&mut NodeConfig),
     disk: impl Fn(u64) -> Arc<dyn Disk>,
 ) -> Vec<Server> {
-    raftwire_testkit::deadline();
     let listeners: Vec<_> =
         dirs.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let founder = |(listener, id): (&TcpListener, u64)| Founder {

@@ -34,6 +34,7 @@ const ALLOCATIONS_TOGETHER_MAX: f64 = 3.0;
 const SYNCS_TOGETHER_MAX: f64 = 0.2;
 
 fn main() {
+    raftwire_testkit::deadline();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(run());
 }

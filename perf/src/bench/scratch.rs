@@ -198,14 +198,23 @@ pub(super) fn remove_leftovers(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let numbers = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.split_once('-'));
-        if numbers.is_some_and(|(process, count)| is_number(process) && is_number(count))
-            && entry.metadata().is_ok_and(|it| it.is_dir() && it.uid() == user)
+        if numbers.is_some_and(|(process, count)| {
+            is_number(process) && is_number(count) && !is_other_run(process)
+        }) && entry.metadata().is_ok_and(|it| it.is_dir() && it.uid() == user)
             && let Ok(lock) = File::open(entry.path())
             && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
         {
             remove(&entry.path());
         }
     }
+}
+
+/// Returns true if this process id belongs to another `raftwire`. Earlier releases do not lock their folders.
+fn is_other_run(process: &str) -> bool {
+    let arguments = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
+    let program = arguments.split(|byte| *byte == 0).next().unwrap_or_default();
+    let name = program.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+    name.starts_with(b"raftwire") && process != std::process::id().to_string()
 }
 
 fn remove(path: &Path) {
@@ -263,7 +272,7 @@ pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
                 tokio::select! {
                     status = interruption => (status, "interrupted".to_owned()),
                     path = shortage() => {
-                        let reason = "no room is left; make some, or choose a shorter --duration".to_owned();
+                        let reason = "no room is left; make some, or measure less".to_owned();
                         let error = BenchError::Folder { path, reason };
                         (error.exit_status(), error.to_string())
                     }
@@ -326,6 +335,26 @@ mod tests {
         assert!(!path("raftwire-bench-1-2").exists());
         assert!(running.path().exists() && path("raftwire-bench-3-4").exists());
         assert!(kept.iter().all(|name| path(name).join("member").exists()));
+    }
+
+    #[test]
+    fn keeps_the_folder_of_an_earlier_release_while_that_runs() {
+        use raftwire_testkit::process::{Killed, command};
+        use std::os::unix::process::CommandExt;
+        use std::process::Stdio;
+
+        let mut run = command("sh");
+        run.arg0("/bin/raftwire").args(["-c", "echo; read -r line"]);
+        let mut run = Killed(run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+        io::Read::read_exact(run.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let unlocked = folder.path().join(format!("raftwire-bench-{}-0", run.0.id()));
+        fs::create_dir(&unlocked).unwrap();
+        remove_leftovers(folder.path());
+        assert!(unlocked.exists());
+        drop(run);
+        remove_leftovers(folder.path());
+        assert!(!unlocked.exists());
     }
 
     #[test]

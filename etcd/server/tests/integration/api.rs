@@ -1,5 +1,6 @@
 //! etcd's API on three members in one process, over real sockets.
 
+use crate::support::servers::start_all;
 use bytes::Bytes;
 use prost::Message;
 use raftwire_consensus::{NodeConfig, Role};
@@ -16,7 +17,7 @@ use raftwire_etcd::messages::{
 };
 use raftwire_etcd::{Server, lead};
 use raftwire_memberkit::client::Client;
-use raftwire_memberkit::servers;
+use raftwire_memberkit::servers::CLUSTER;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, PutRequest, PutResponse, RangeRequest,
@@ -57,7 +58,7 @@ impl Cluster {
         let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
         let handlers = [(); 3].map(|()| PeerHandler::default());
         let paths: Vec<_> = dirs.iter().map(TempDir::path).collect();
-        let members = servers::start_all(
+        let members = start_all(
             &paths,
             |config| {
                 let at = usize::try_from(config.id.0).unwrap() - 1;
@@ -90,7 +91,7 @@ async fn all_members_answer_alike() {
     let Cluster { clients, _dirs, .. } = Cluster::start().await;
     for (client, value) in clients.iter().zip(["1", "2", "3"]) {
         let header = client.put(put("a", value)).await.unwrap().header.unwrap();
-        assert_eq!(header.cluster_id, servers::CLUSTER.0);
+        assert_eq!(header.cluster_id, CLUSTER.0);
         for other in &clients {
             let pair = other.get("a").await.unwrap();
             assert_eq!((&*pair.value, pair.mod_revision), (value.as_bytes(), header.revision));
@@ -218,22 +219,31 @@ async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
     (cluster, leader, disks.into_inner().remove(leader))
 }
 
-/// Grants a lease, and puts a key with it. On a busy machine, a short lease may expire in between.
-async fn try_to_lease(client: &Client, id: i64, ttl: i64, key: &'static str) -> bool {
-    let grant = LeaseGrantRequest { ttl, id };
-    let granted = client.call::<_, LeaseGrantResponse>("/etcdserverpb.Lease/LeaseGrant", grant);
-    // The lease of an earlier try may not be revoked yet.
-    granted.await.is_ok() && client.put(PutRequest { lease: id, ..put(key, "1") }).await.is_ok()
+/// Grants a lease, puts a key with it, and renews it through `renewer`. Returns the lease.
+///
+/// On a busy machine, a short lease may expire in between. Then this begins again with another lease.
+async fn put_with_lease(client: &Client, renewer: &Client, ttl: i64, key: &'static str) -> i64 {
+    for _ in 0..10 {
+        let grant = LeaseGrantRequest { ttl, id: 0 };
+        let LeaseGrantResponse { id, .. } =
+            client.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+        if let Err(status) = client.put(PutRequest { lease: id, ..put(key, "1") }).await {
+            assert_eq!(status.code(), Code::NotFound, "{status}");
+        } else if renewer.renew(id).await.unwrap() == ttl {
+            return id;
+        }
+    }
+    panic!("each lease has expired before its renewal");
 }
 
 #[tokio::test]
 async fn a_lease_survives_a_leader_whose_disk_hangs() {
     let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
     let (old, other) = (&clients[leader], &clients[(leader + 1) % 3]);
-    while !try_to_lease(old, 7, 3, "leased").await || old.renew(7).await.unwrap() != 3 {}
+    let lease = put_with_lease(old, old, 3, "leased").await;
     let renewing = async {
         loop {
-            assert_ne!(other.renew(7).await.ok(), Some(0));
+            assert_ne!(other.renew(lease).await.ok(), Some(0));
         }
     };
     let hanging = async {
@@ -243,9 +253,9 @@ async fn a_lease_survives_a_leader_whose_disk_hangs() {
         tokio::spawn(async move { writer.put(put("a", "2")).await });
         // This takes more than 3 s. By the clock of the old leader, the lease has expired then.
         assert_eq!(watch.message().await.unwrap_err().message(), "etcdserver: no leader");
-        tokio::time::timeout(Duration::from_millis(200), old.renew(7)).await.unwrap_err();
+        tokio::time::timeout(Duration::from_millis(200), old.renew(lease)).await.unwrap_err();
         drop(hanging);
-        assert_eq!(old.renew(7).await.unwrap(), 3);
+        assert_eq!(old.renew(lease).await.unwrap(), 3);
         while old.put(put("a", "3")).await.is_err() {}
     };
     tokio::select! {
@@ -327,15 +337,14 @@ async fn a_lease_lives_while_any_member_renews_it() {
             client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
         assert_eq!((lease.granted_ttl, &*lease.keys), (600, &["a".into()][..]));
     }
-    // Nobody renews this one.
+    // This one gets a single renewal.
     let mut watch = clients[2].watch("b").await;
-    while !try_to_lease(&clients[0], 7, 2, "b").await {}
-    let mut types = Vec::new();
-    while types.len() < 2 {
-        let events = watch.message().await.unwrap().unwrap().events;
-        types.extend(events.iter().map(|event: &Event| event.r#type));
+    put_with_lease(&clients[0], &clients[1], 2, "b").await;
+    while clients[0].get("b").await.is_some() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(types[..2], [0, 1], "put, and deleted");
+    let is_deletion = |event: &Event| event.r#type == 1;
+    while !watch.message().await.unwrap().unwrap().events.iter().any(is_deletion) {}
     assert!(clients[0].get("a").await.is_some());
 }
 

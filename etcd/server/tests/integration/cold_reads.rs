@@ -1,12 +1,12 @@
 //! A read that waits for the disk does not stop the other connections of its thread.
 
+use crate::support::servers::start_all;
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_bolt::File as Database;
 use raftwire_etcd::api::{Api, serve};
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
-use raftwire_memberkit::servers;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest,
@@ -113,7 +113,7 @@ impl Drop for Closed {
 /// Starts a member whose values are on the disk. Returns two clients with their own connections.
 async fn start() -> (Arc<ColdDisk>, [Client; 2], TempDir) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), Arc::new(ColdDisk::default()));
-    let server = servers::start_all(&[dir.path()], |_| {}, |_| disk.clone()).remove(0);
+    let server = start_all(&[dir.path()], |_| {}, |_| disk.clone()).remove(0);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(serve(Arc::new(Api::new(server.clone())), listener, None));

@@ -3,12 +3,13 @@
 //! The tests `cluster` and `kills` use a process for each member.
 
 use crate::support::local::lead_first;
+use crate::support::servers::start_all;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError, Role};
 use raftwire_etcd::Server;
 use raftwire_etcd::kv::Digest;
-use raftwire_memberkit::servers::{self, CLUSTER};
+use raftwire_memberkit::servers::CLUSTER;
 use raftwire_mvcc::KeyValue;
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
@@ -91,7 +92,7 @@ fn start_on(
         config.wal.segment_bytes = 1 << 20;
         configure(config);
     };
-    servers::start_all(dirs, configure, disk)
+    start_all(dirs, configure, disk)
 }
 
 fn os_disk(_member: u64) -> Arc<dyn Disk> {

@@ -4,10 +4,11 @@
 #![cfg(target_os = "linux")]
 
 use crate::support::local::lead_first;
+use crate::support::servers::start_all;
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::BoxSocket;
 use raftwire_consensus::{NodeConfig, Role};
-use raftwire_memberkit::servers::{CLUSTER, start_all};
+use raftwire_memberkit::servers::CLUSTER;
 use raftwire_storage::disk::{Disk, OsDisk};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -71,8 +72,8 @@ async fn cluster_goes_on(tls: Option<Tls>) {
     let leader = Mutex::new(None);
     let configure = |config: &mut NodeConfig| {
         config.tls.clone_from(&tls);
-        // A busy machine must not cause an election.
-        config.election_ticks = 1_000_000;
+        // Stolen streams would cause an election within these 5 s, but a busy machine does not.
+        config.election_ticks = 50;
         if tls.is_some() {
             for url in config.members.iter_mut().flat_map(|member| &mut member.urls) {
                 *url = format!("https://{}", url.authority()).parse().unwrap();

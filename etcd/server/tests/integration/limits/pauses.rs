@@ -4,11 +4,11 @@
 
 use super::frames::{Answer, Connection, RANGE, prefixed};
 use crate::gateway::raw::Raw;
+use crate::support::servers::start_all;
 use prost::Message;
 use raftwire_etcd::api::{Api, serve};
 use raftwire_etcd::messages::RangeStreamResponse;
 use raftwire_memberkit::client::Client;
-use raftwire_memberkit::servers;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, SortOrder};
 use raftwire_storage::disk::OsDisk;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const KEYS: usize = 12;
 /// Starts a member with the keys of [`all`]. Returns its address.
 async fn start() -> (String, TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let server = servers::start_all(
+    let server = start_all(
         &[dir.path()],
         |config| config.request_timeout = Duration::from_secs(3600),
         |_| Arc::new(OsDisk::default()),

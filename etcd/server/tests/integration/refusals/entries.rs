@@ -1,11 +1,11 @@
 //! A member ends at an entry or a snapshot that it cannot honour.
 
 use super::UNKNOWN;
+use crate::support::servers::start_all;
 use bytes::BytesMut;
 use raftwire::MemberId;
 use raftwire_consensus::{Founder, MemberChange, NodeConfig, NodeError, ProposeError, Role};
 use raftwire_etcd::Server;
-use raftwire_memberkit::servers::start_all;
 use raftwire_storage::disk::OsDisk;
 use raftwire_testkit::until;
 use std::io::ErrorKind;

@@ -6,6 +6,7 @@
 //! | `process.rs` | the process of one member |
 //! | `site.rs` | a member at which raftwire and etcd take turns |
 //! | `local.rs` | a cluster in the process of the test |
+//! | `servers.rs` | members in the process of the test, for tests on tokio |
 //! | `links.rs` | the network between members |
 //! | `load.rs` | clients that write and read |
 //! | `checks.rs` | checks of the clients' requests |
@@ -21,6 +22,7 @@ pub(crate) mod links;
 pub(crate) mod load;
 pub(crate) mod local;
 pub(crate) mod process;
+pub(crate) mod servers;
 pub(crate) mod site;
 
 use std::thread;
