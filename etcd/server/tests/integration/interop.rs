@@ -21,7 +21,7 @@ use raftwire_memberkit::client::Client;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalReader};
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -353,22 +353,12 @@ fn reads_the_logs_that_etcd_wrote() {
     }
 }
 
-/// A process of etcd, which is killed when this is dropped.
-struct EtcdServer(std::process::Child);
-
-impl Drop for EtcdServer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// A cluster of our member and one of etcd.
 pub(crate) struct MixedPair {
     /// A client of our member, and one of etcd.
     pub(crate) clients: [Client; 2],
     ours: Process,
-    _etcd: EtcdServer,
+    _etcd: Killed,
     _dir: TempDir,
 }
 
@@ -395,7 +385,7 @@ impl MixedPair {
         let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
         let mut etcd = process::command(Path::new(&folder).join(format!("member-{release}")));
         etcd.arg("etcd").args(flags("2")).stderr(std::process::Stdio::null());
-        let _etcd = EtcdServer(etcd.spawn().unwrap());
+        let _etcd = Killed(etcd.spawn().unwrap());
         let client = until(&format!("the member is ready beside etcd {release}"), || ours.client());
         let clients = [client, wait(async { Client::new(&format!("{host}:22379")) })];
         Self { clients, ours, _etcd, _dir: dir }

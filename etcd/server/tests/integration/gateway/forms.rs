@@ -5,11 +5,11 @@ use super::web::{Web, start};
 use crate::support::cluster::Options;
 use crate::support::until;
 use prost_reflect::DescriptorPool;
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use serde_json::{Value, json};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 /// A request, its body, the status, and the response without its headers. A number stands for an error with that code.
 #[rustfmt::skip]
@@ -96,15 +96,6 @@ fn requests_and_responses_have_the_json_of_etcd() {
     }
 }
 
-struct Etcd(Child);
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_gives_the_same_answers() {
@@ -118,7 +109,7 @@ fn etcd_gives_the_same_answers() {
         format!("--listen-client-urls=http://{host}:12379"),
         format!("--advertise-client-urls=http://{host}:12379"),
     ]);
-    let _etcd = Etcd(etcd.spawn().unwrap());
+    let _etcd = Killed(etcd.spawn().unwrap());
     let web = Web { address: format!("{host}:12379"), is_http2: false };
     until("etcd listens", || TcpStream::connect(&web.address).ok());
     check_talk(&web);

@@ -2,12 +2,12 @@
 
 #![allow(clippy::disallowed_methods, reason = "a measurement needs the clock")]
 
+use crate::support::load::StopOnDrop;
 use crate::support::site::{Program, Site, call, initial_cluster, lead};
 use crate::support::until;
 use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest, MembersResponse};
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use raftwire_testkit::process::folder_in;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{env, thread};
@@ -39,10 +39,9 @@ fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
     };
     let mut latencies: Vec<_> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|id| scope.spawn(move || client(id))).collect();
-        // The scope waits for the clients, also after a panic.
-        let worked = catch_unwind(AssertUnwindSafe(work));
-        is_done.store(true, Relaxed);
-        worked.unwrap_or_else(|panic| resume_unwind(panic));
+        let stop = StopOnDrop(is_done);
+        work();
+        drop(stop);
         clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
     });
     latencies.sort_unstable();

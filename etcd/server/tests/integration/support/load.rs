@@ -160,7 +160,8 @@ impl<'a> Running<'a> {
     }
 }
 
-struct StopOnDrop<'a>(&'a AtomicBool);
+/// Sets a flag when it is dropped, so that clients also stop after a panic.
+pub(crate) struct StopOnDrop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
