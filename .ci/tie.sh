@@ -5,7 +5,7 @@
 #     tie PATH_OF_THE_SCRIPT "$@"
 #
 # The script starts again with a mark in its environment, which all its processes inherit. A keeper in another session
-# waits for the end of the script. Then it ends each process that has the mark. Mounts in namespaces end with those.
+# waits for the end of the script. Then it ends each process that has the mark. A mount namespace ends with its last process.
 
 tie() {
     # A member warns of each unknown variable that begins with RAFTWIRE_.
@@ -31,7 +31,7 @@ keep() {
     for round in {0..99}; do
         mapfile -t marked < <(grep -lzxF "$2" /proc/[0-9]*/environ | cut -d / -f 3)
         [ ${#marked[@]} -gt 0 ] || return 0
-        # The processes get three seconds to remove their files. A stopped one must run for that.
+        # The processes get three seconds to remove their files. A stopped process needs SIGCONT for that.
         if [ "$round" -lt 30 ]; then
             [ $((round % 10)) != 0 ] || kill -TERM "${marked[@]}"
             kill -CONT "${marked[@]}"

@@ -1,7 +1,7 @@
 //! Tools for tests of a whole member.
 //!
-//! They use the server, and the tools of `raftwire-testkit` do not. So an edit of the server rebuilds no test of the
-//! crates below it.
+//! This crate depends on the server, and `raftwire-testkit` does not. So an edit of the server does not rebuild the tests
+//! that only use `raftwire-testkit`.
 
 #![forbid(unsafe_code)]
 #![allow(

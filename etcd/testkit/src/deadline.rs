@@ -10,14 +10,14 @@ const VARIABLE: &str = "RAFTWIRE_TEST_SECONDS";
 const SECONDS: u64 = 600;
 
 thread_local! {
-    /// The end of the thread drops this, and so stops the watcher.
+    /// The test's thread drops this sender when it ends. That stops the thread that watches the deadline.
     static RUNNING: OnceCell<Sender<()>> = const { OnceCell::new() };
 }
 
 /// Gives the current test 10 minutes from its first call, or the seconds in `RAFTWIRE_TEST_SECONDS`.
 ///
-/// After that the test program names the test and exits, because nothing can end a single thread. The program also exits
-/// if cargo started it and has ended.
+/// After that the test program prints the name of the test and exits, because Rust cannot kill a single thread. If cargo
+/// has started the program, the program also exits when cargo does.
 ///
 /// The tools that start a process, a member or a network call this. Call it only on a thread that ends with the test.
 pub fn deadline() {
@@ -52,7 +52,7 @@ fn watch() -> Sender<()> {
     running
 }
 
-/// Returns the parent process, if this program runs below cargo.
+/// Returns the id of the parent process, if cargo has started this program.
 fn cargo() -> Option<u32> {
     #[cfg(unix)]
     {

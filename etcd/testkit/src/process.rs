@@ -1,4 +1,4 @@
-//! Processes and folders that end with the test program, also if it gets SIGKILL.
+//! Kills the processes of tests and removes their folders when the test program ends, even by SIGKILL.
 //!
 //! A killed program runs no destructor, but the system closes its pipes. So a shell, the keeper, reads from a pipe of the
 //! test program. The processes of the tests join the keeper's process group. When the pipe closes, the keeper kills that
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 /// Returns a command whose process cannot outlive the test program. Starts the [`deadline()`] of the test.
 ///
-/// The process reads nothing, unless the caller gives it an input.
+/// The standard input is empty by default.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     deadline();
     let mut command = Command::new(program);
@@ -44,7 +44,7 @@ impl Drop for Killed {
 static KEEPER: LazyLock<Keeper> = LazyLock::new(Keeper::start);
 
 struct Keeper {
-    /// It holds the pipe to the keeper.
+    /// The keeper's shell. This value keeps the pipe to its standard input open.
     process: Child,
     /// This pipe closes when the keeper has killed its group.
     has_killed: PipeReader,
@@ -73,11 +73,11 @@ impl Keeper {
     }
 }
 
-/// Returns a shell in its own process group, which no signal to the group of the test program reaches.
+/// Returns a shell in its own process group. So a signal to the test program's group does not reach it.
 fn shell(script: &str) -> Command {
     let mut shell = Command::new("sh");
-    // The system sends SIGHUP to a group that loses its parent while a process of it is stopped. The end of `.ci/run`
-    // sends SIGTERM to all its processes.
+    // The shell must survive two signals. The kernel sends SIGHUP to an orphaned process group that has a stopped process.
+    // When `.ci/run` ends, all its processes get SIGTERM.
     shell
         .args(["-c", &format!("trap '' HUP TERM; {script}")])
         .process_group(0)

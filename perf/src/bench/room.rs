@@ -1,6 +1,6 @@
 //! Keeps the members' data within the disk and the memory that the machine has.
 //!
-//! Files on a tmpfs are memory. A tmpfs may be larger than the memory that is left, so both count.
+//! Files on a tmpfs use memory. A tmpfs may be larger than the free memory, so this module checks both limits.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,13 +11,13 @@ use rustix::fs::statvfs;
 use super::error::BenchError;
 use super::scratch::{TMPFS, medium_of, remove_leftovers};
 
-/// A member prepares segments of 64 MB in advance, and fills some more during a run.
+/// The space that one member needs. It preallocates log segments of 64 MB, and writes more during a run.
 const MEMBER_BYTES: u64 = 200 << 20;
-/// With values from this size on, it needs four times as much.
+/// With values of at least this size, a member needs four times [`MEMBER_BYTES`].
 const LARGE_VALUE_BYTES: usize = 16 << 10;
-/// The clusters of one load keep at most this much on a tmpfs.
+/// The budget on a tmpfs, for all clusters of one load together.
 const TMPFS_BYTES_MAX: u64 = 2 << 30;
-/// A run ends before it leaves less memory than this to the machine.
+/// The memory that a run leaves free for other programs.
 const MEMORY_RESERVE_BYTES: u64 = 256 << 20;
 
 /// Returns an error if `folder` has no room for so many members.
@@ -77,20 +77,20 @@ fn free_memory_bytes(read: impl Fn(&Path) -> Option<String>) -> u64 {
     let in_groups = Path::new(own).ancestors().filter_map(|group| {
         let group = Path::new("/sys/fs/cgroup").join(group);
         let stat = |label| number(&group.join("memory.stat"), label);
-        // The system can take back the rest, which caches files on a disk.
+        // The page cache does not count, because the kernel can reclaim it.
         let used = stat("anon ")? + stat("shmem ")?;
         Some(number(&group.join("memory.max"), "")?.saturating_sub(used))
     });
     in_groups.chain(machine).min().unwrap_or(u64::MAX)
 }
 
-/// Returns the room that the files below `path` take.
+/// Returns the allocated size of all files below `path`.
 fn used_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let bytes = |entry: fs::DirEntry| match entry.metadata() {
         Ok(file) if file.is_dir() => used_bytes(&entry.path()),
         Ok(file) => file.blocks() * 512,
-        // A member has just removed it.
+        // A member has just removed this file.
         Err(_) => 0,
     };
     entries.map(bytes).sum()
@@ -98,27 +98,31 @@ fn used_bytes(path: &Path) -> u64 {
 
 /// The clusters that take turns under one load, within a budget of bytes.
 ///
-/// A cluster stays between its turns, because a new one has empty pools. But its files grow with each turn. If the next
-/// turn might pass the budget, the largest cluster is dropped. It is founded again for its next turn.
+/// A cluster keeps running between its turns, because a new cluster must first fill its buffer pools. But its files grow
+/// with each turn. If the next turn might exceed the budget, this type stops the largest cluster and deletes its files.
+/// A new cluster then replaces it in its next turn.
 #[derive(Debug)]
 pub(crate) struct Clusters<C> {
     running: Vec<Option<C>>,
     folder_of: fn(&C) -> &Path,
     budget_bytes: u64,
-    /// The most that one founding has added so far, and the same for one turn.
+    /// The largest size of a cluster's files directly after its start.
     founding_bytes: u64,
+    /// The largest growth of a cluster's files in one turn.
     turn_bytes: u64,
     has_dropped: bool,
 }
 
 impl<C> Clusters<C> {
-    /// Makes places for `count` clusters in `folder`. `folder_of` returns the folder of one cluster.
+    /// Computes the budget for `count` clusters in `folder`, and starts none of them.
+    ///
+    /// `folder_of` returns the folder of one cluster.
     pub(crate) fn new(
         count: usize,
         folder: &Path,
         folder_of: fn(&C) -> &Path,
     ) -> Result<Self, BenchError> {
-        // The rest is for a turn that writes more than those before it.
+        // The last quarter is a reserve, because a turn may write more than all earlier turns.
         let share = free_bytes(folder)? / 4 * 3;
         let is_memory = medium_of(folder)? == TMPFS;
         Ok(Self {
@@ -131,7 +135,7 @@ impl<C> Clusters<C> {
         })
     }
 
-    /// Gives the cluster number `at` to `turn`. Calls `found` first if that cluster does not run.
+    /// Calls `turn` with the cluster at index `at`. If that cluster is not running, `found` starts it first.
     pub(crate) fn with<T>(
         &mut self,
         at: usize,

@@ -23,9 +23,9 @@ pub(crate) const DISK: &str = "disk";
 pub(crate) const TMPFS: &str = "tmpfs";
 
 const PREFIX: &str = "raftwire-bench-";
-/// A run ends when one of its folders has less room than this.
+/// A run fails when one of its folders has less free space than this.
 const FREE_BYTES_MIN: u64 = 32 << 20;
-/// How often the run looks at the room.
+/// The time between two checks of the free space.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);
 
 fn stat(folder: &Path) -> Result<StatFs, BenchError> {
@@ -145,11 +145,11 @@ impl Scratch {
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("{PREFIX}{}-{count}", std::process::id());
         let path = folder.canonicalize().map_err(failed)?.join(name);
-        // A signal must wait for this list, so that it cannot miss the new folder.
+        // The signal handler takes this lock too, so it cannot miss the new folder.
         let mut folders = folders();
         let lock = loop {
             fs::create_dir(&path).map_err(failed)?;
-            // A file system may have no locks. Then no run takes the folder for a leftover.
+            // A file system may not support locks. Then other runs cannot lock the folder either, and keep it.
             let lock = File::open(&path)
                 .ok()
                 .filter(|it| flock(it, FlockOperation::LockExclusive).is_ok());
@@ -256,7 +256,9 @@ async fn shortage() -> PathBuf {
     }
 }
 
-/// Makes SIGINT, SIGTERM, SIGHUP and a lack of room remove all folders and end the command.
+/// Starts a thread that removes all folders and exits the process in an emergency.
+///
+/// The thread does so on SIGINT, SIGTERM or SIGHUP, and when a folder is almost full.
 pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
     static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
     if IS_INSTALLED.swap(true, Ordering::Relaxed) {
@@ -278,7 +280,7 @@ pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
                     }
                 }
             });
-            // The list stays locked, so that the run creates no further folder and cannot end before this thread.
+            // This thread keeps the lock until it exits the process. So the run can neither create a folder nor exit first.
             let folders = folders();
             eprintln!("raftwire bench: {reason}, removing the members' data");
             folders.iter().for_each(|path| remove(path));

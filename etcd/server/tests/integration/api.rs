@@ -221,7 +221,7 @@ async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
 
 /// Grants a lease, puts a key with it, and renews it through `renewer`. Returns the lease.
 ///
-/// On a busy machine, a short lease may expire in between. Then this begins again with another lease.
+/// On a busy machine, a short lease may expire in between. Then the function tries again with a new lease.
 async fn put_with_lease(client: &Client, renewer: &Client, ttl: i64, key: &'static str) -> i64 {
     for _ in 0..10 {
         let grant = LeaseGrantRequest { ttl, id: 0 };
@@ -337,7 +337,7 @@ async fn a_lease_lives_while_any_member_renews_it() {
             client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
         assert_eq!((lease.granted_ttl, &*lease.keys), (600, &["a".into()][..]));
     }
-    // This one gets a single renewal.
+    // A second lease is renewed once, and must then expire.
     let mut watch = clients[2].watch("b").await;
     put_with_lease(&clients[0], &clients[1], 2, "b").await;
     while clients[0].get("b").await.is_some() {

@@ -72,7 +72,7 @@ async fn cluster_goes_on(tls: Option<Tls>) {
     let leader = Mutex::new(None);
     let configure = |config: &mut NodeConfig| {
         config.tls.clone_from(&tls);
-        // Stolen streams would cause an election within these 5 s, but a busy machine does not.
+        // The election timeout is 5 s, so that a busy machine causes no election.
         config.election_ticks = 50;
         if tls.is_some() {
             for url in config.members.iter_mut().flat_map(|member| &mut member.urls) {

@@ -43,7 +43,7 @@ fn made_by(test: &mut Killed) -> Vec<String> {
 }
 
 fn exists(path: &str) -> bool {
-    // In a container, nobody may collect a process that has ended.
+    // A zombie counts as ended, because a container may have no init process that reaps it.
     let has_ended = fs::read_to_string(format!("{path}/stat")).is_ok_and(|it| it.contains(") Z "));
     Path::new(path).exists() && !has_ended
 }

@@ -70,7 +70,9 @@ pub(super) fn measure(
     })
 }
 
-/// Measures all contenders under one load. The clusters exist side by side, as far as there is room.
+/// Measures all contenders under one load.
+///
+/// Their clusters run at the same time, as long as their files fit into the budget of [`Clusters`].
 fn compete(
     load: &Load,
     medium: &str,

@@ -92,7 +92,8 @@ fn ours() -> Result<[Contender; 2], BenchError> {
 
 /// Measures all contenders under one load.
 ///
-/// The clusters exist side by side, as far as there is room. An idle one sends a heartbeat each 100 ms.
+/// Their clusters run at the same time, as long as their files fit into the budget of [`Clusters`].
+/// An idle cluster only sends a heartbeat every 100 ms.
 fn compete(
     load: &Load,
     medium: &str,

@@ -6,7 +6,7 @@
 //! | `process.rs` | the process of one member |
 //! | `site.rs` | a member at which raftwire and etcd take turns |
 //! | `local.rs` | a cluster in the process of the test |
-//! | `servers.rs` | members in the process of the test, for tests on tokio |
+//! | `servers.rs` | starts members inside the test's process, for async tests |
 //! | `links.rs` | the network between members |
 //! | `load.rs` | clients that write and read |
 //! | `checks.rs` | checks of the clients' requests |

@@ -1,4 +1,4 @@
-//! Members in the process of the test, for tests on tokio.
+//! Starts members inside the test's process, for async tests.
 
 use raftwire_consensus::NodeConfig;
 use raftwire_etcd::Server;
