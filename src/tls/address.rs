@@ -1,16 +1,22 @@
 //! Checks that a client's certificate belongs to the address from which the client has connected.
 
 use super::handshake::invalid;
+use super::reverse::has_name;
 use super::x509::AltNames;
 use std::io;
 use std::net::IpAddr;
 use tokio::net::lookup_host;
-use tokio::task::spawn_blocking;
+use tokio::task::JoinSet;
+use tokio_rustls::rustls::crypto::SecureRandom;
 
 /// Checks that the certificate contains the address or one of its host names.
 ///
 /// Source: etcd `client/pkg/transport/listener_tls.go` (`checkCertSAN`).
-pub(super) async fn check_address(names: &AltNames, address: IpAddr) -> io::Result<()> {
+pub(super) async fn check_address(
+    names: &AltNames,
+    address: IpAddr,
+    random: &'static dyn SecureRandom,
+) -> io::Result<()> {
     let AltNames { hosts, addresses, .. } = names;
     if (hosts.is_empty() && addresses.is_empty())
         || addresses.iter().any(|it| it.to_canonical() == address)
@@ -18,18 +24,13 @@ pub(super) async fn check_address(names: &AltNames, address: IpAddr) -> io::Resu
         return Ok(());
     }
     if !hosts.is_empty() {
-        let found = spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
-        // Without a name, the lookup returns the address as text.
-        if let Ok(Ok(found)) = found
-            && found.parse::<IpAddr>().is_err()
-            && hosts.iter().any(|host| is_host(host, found.trim_end_matches('.')))
-        {
-            return Ok(());
-        }
-        for host in hosts.iter().filter(|host| !host.starts_with("*.")) {
-            if let Ok(mut found) = lookup_host((host.as_str(), 0)).await
-                && found.any(|found| found.ip().to_canonical() == address)
-            {
+        // Many networks do not answer reverse questions. Waiting for that would use up the time of the handshake.
+        let (mut lookups, wanted) = (JoinSet::new(), hosts.clone());
+        let is_wanted = move |name: &str| wanted.iter().any(|host| is_host(host, name));
+        lookups.spawn(has_name(address, is_wanted, random));
+        lookups.spawn(one_resolves_to(hosts.clone(), address));
+        while let Some(is_found) = lookups.join_next().await {
+            if is_found? {
                 return Ok(());
             }
         }
@@ -41,8 +42,21 @@ pub(super) async fn check_address(names: &AltNames, address: IpAddr) -> io::Resu
 
 /// Whether `name` is `host`. `*.a` is each name that ends with `.a`.
 fn is_host(host: &str, name: &str) -> bool {
+    let name = name.strip_suffix('.').unwrap_or(name);
     match host.strip_prefix('*') {
         Some(end) if end.starts_with('.') => name.ends_with(end),
         _ => host == name,
     }
+}
+
+async fn one_resolves_to(hosts: Vec<String>, address: IpAddr) -> bool {
+    for host in hosts {
+        if !host.starts_with("*.")
+            && let Ok(mut found) = lookup_host((host, 0)).await
+            && found.any(|found| found.ip().to_canonical() == address)
+        {
+            return true;
+        }
+    }
+    false
 }

@@ -26,7 +26,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Reads all certificates of a file in PEM. There is at least one.
+    /// Reads all certificates of a file in PEM. There is at least one. As in Go, a broken block of PEM is skipped.
     ///
     /// # Errors
     ///

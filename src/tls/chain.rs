@@ -2,12 +2,13 @@
 //!
 //! Source: Go `crypto/x509/verify.go`. An entry of the CA file is checked like each other certificate of the chain.
 
-use super::x509::{Extensions, Flaw, Parsed, Purpose, Serials};
+use super::lists::Lists;
+use super::x509::{Algorithms, Extensions, Flaw, Parsed, Purpose, have_valid_policies};
 use jiff::Timestamp;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio_rustls::rustls::pki_types::{SignatureVerificationAlgorithm, UnixTime};
+use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::{CertificateError, OtherError};
 
 /// How many issuers are tried for one handshake, as in Go.
@@ -43,12 +44,27 @@ impl Roots {
         self.entries.iter().map(|(_, parsed)| parsed)
     }
 
-    /// Returns the place of each entry that cannot issue certificates, and a text with the reason.
-    pub(super) fn faults(&self, now: UnixTime, revoked: &Serials) -> Vec<(usize, String)> {
-        let flawed = self.flawed.iter().map(|(place, Flaw(text))| (*place, format!("it {text}")));
+    /// Returns the place of each entry that needs a warning, and a text that continues a sentence about the entry.
+    pub(super) fn faults(
+        &self,
+        now: UnixTime,
+        revoked: &Lists,
+        algorithms: &Algorithms,
+    ) -> Vec<(usize, String)> {
+        const CANNOT: &str = "cannot issue certificates";
+        const SHARES: &str = "shares its serial number with a revoked certificate, so clients that send it are refused, as in etcd";
+        let flawed =
+            self.flawed.iter().map(|(place, Flaw(text))| (*place, format!("{CANNOT}: it {text}")));
         let faults = self.entries.iter().filter_map(|(place, it)| {
-            let fault = own_fault(it, now, revoked).or_else(|| issuer_fault(it))?;
-            Some((*place, format!("{} {fault}", name(it))))
+            let is_revoked = revoked.revoke_ca(it, self, algorithms);
+            let text = match own_fault(it, now, is_revoked).or_else(|| issuer_fault(it)) {
+                Some(fault) => format!("{CANNOT}: {} {fault}", name(it)),
+                None if revoked.have_number_of(it) => {
+                    format!("{SHARES}. If {} itself is revoked, remove it from the file", name(it))
+                }
+                None => return None,
+            };
+            Some((*place, text))
         });
         let mut all: Vec<_> = flawed.chain(faults).collect();
         all.sort();
@@ -59,8 +75,8 @@ impl Roots {
 /// What the certificates of one handshake are checked against.
 pub(super) struct Check<'a> {
     pub(super) roots: &'a Roots,
-    pub(super) revoked: &'a Serials,
-    pub(super) algorithms: &'a [&'static dyn SignatureVerificationAlgorithm],
+    pub(super) revoked: &'a Lists,
+    pub(super) algorithms: &'a Algorithms,
     pub(super) purpose: Purpose,
     pub(super) now: UnixTime,
 }
@@ -84,8 +100,12 @@ impl<'a> Check<'a> {
         own: &'a Parsed,
         others: &'a [Parsed],
     ) -> Result<(), CertificateError> {
-        // etcd refuses a listed serial number even in a certificate that the chain does not need.
-        if others.iter().chain([own]).any(|it| self.revoked.contains(&it.serial)) {
+        let is_revoked = match self.purpose {
+            // etcd refuses a number of any list, even in a certificate that the chain does not need.
+            Purpose::Client => others.iter().chain([own]).any(|it| self.revoked.have_number_of(it)),
+            Purpose::Server => self.revoked.revoke(own, self.roots, self.algorithms),
+        };
+        if is_revoked {
             return Err(CertificateError::Revoked);
         }
         let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
@@ -95,7 +115,7 @@ impl<'a> Check<'a> {
             return Err(CertificateError::NotValidYetContext { time, not_before });
         } else if time >= not_after {
             return Err(CertificateError::ExpiredContext { time, not_after });
-        } else if let Some(fault) = own_fault(own, self.now, self.revoked) {
+        } else if let Some(fault) = own_fault(own, self.now, false) {
             return Err(refusal(format!("{} {fault}", name(own))));
         }
         // A certificate in the CA file needs no issuer.
@@ -152,7 +172,7 @@ impl<'a> Check<'a> {
         is_root: bool,
         below: usize,
     ) -> Result<(), CertificateError> {
-        let Some(algorithm) = child.algorithm else {
+        let Some(algorithm) = child.signature.algorithm else {
             let text = "its signature is weak or unknown, such as one with SHA-1. Issue it again with SHA-256";
             return Err(refusal(text.into()));
         };
@@ -162,14 +182,13 @@ impl<'a> Check<'a> {
                 name(issuer)
             )));
         }
-        let algorithms = self.algorithms.iter().filter(|it| it.signature_alg_id() == algorithm);
         // A short key fails below, with a better reason.
-        if !issuer.key.is_short && !issuer.key.has_signed(algorithms, &child.body, &child.signature)
-        {
+        if issuer.key.has_made(&child.signature, self.algorithms) == Some(false) {
             return Err(CertificateError::BadSignature);
         }
         let limit = issuer.extensions.path_length.filter(|limit| below > *limit as usize);
-        let fault = own_fault(issuer, self.now, self.revoked)
+        let is_revoked = self.revoked.revoke_ca(issuer, self.roots, self.algorithms);
+        let fault = own_fault(issuer, self.now, is_revoked)
             .or_else(|| issuer_fault(issuer))
             .or_else(|| (!is_root && !issuer.is_version_3).then(|| "is no CA".to_owned()))
             .or_else(|| limit.map(|limit| format!("allows only {limit} CAs below it")));
@@ -197,8 +216,7 @@ impl<'a> Check<'a> {
             }
             below.push(&it.extensions);
         }
-        below.pop();
-        match Extensions::have_valid_policies(&below) {
+        match have_valid_policies(chain) {
             true => Ok(()),
             false => Err(refusal("the certificates of its chain have no common policy".into())),
         }
@@ -226,14 +244,14 @@ fn is_same_entity(a: &Parsed, b: &Parsed) -> bool {
 }
 
 /// Returns why a certificate is invalid at any place in a chain.
-fn own_fault(it: &Parsed, now: UnixTime, revoked: &Serials) -> Option<String> {
+fn own_fault(it: &Parsed, now: UnixTime, is_revoked: bool) -> Option<String> {
     let date =
         |seconds: u64| Timestamp::from_second(seconds.cast_signed()).unwrap_or(Timestamp::MAX);
     Some(if now.as_secs() < it.validity.start {
         format!("is not valid before {}", date(it.validity.start))
     } else if now.as_secs() >= it.validity.end {
         format!("has expired at {}", date(it.validity.end))
-    } else if revoked.contains(&it.serial) {
+    } else if is_revoked {
         "has a serial number that is in the list of revoked certificates".to_owned()
     } else if it.extensions.has_unknown_critical {
         "has a critical extension that etcd does not understand".to_owned()

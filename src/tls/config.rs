@@ -29,8 +29,9 @@ pub struct TlsConfig {
     pub server_ca: Option<PathBuf>,
     /// The certificates that the CAs have revoked, in PEM or DER. None by default.
     ///
-    /// As in etcd, only the serial numbers count, whoever has signed the list. A chain is refused if one of its
-    /// certificates has a listed number. All are refused while the file cannot be read.
+    /// As in etcd, a client is refused if it sends a certificate with a listed serial number, whoever has signed the list.
+    /// For servers, and for CAs that a client does not send, only the lists of their issuers count.
+    /// All are refused while the file cannot be read.
     pub crl: Option<PathBuf>,
     /// The names of which each certificate must have one. Any by default.
     pub allowed: AllowedNames,

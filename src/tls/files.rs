@@ -4,7 +4,7 @@ use super::chain::Roots;
 use super::pem::{Pem, joined};
 use super::revoked::Revoked;
 use super::verify::Verifier;
-use super::x509::{Outline, is_signed};
+use super::x509::{Outline, Parsed, is_signed};
 use super::{KeyPairFiles, TlsConfig, TlsError, TlsVersion};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,7 +17,7 @@ use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::NoServerSessionStorage;
-use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, InconsistentKeys, ServerConfig, version};
 
 /// The shortest time between two reads of the files.
@@ -125,7 +125,12 @@ impl Files {
         path: &Path,
     ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.pem(path)).collect();
-        let found = found.ok().filter(|found| !found.is_empty());
+        // rustls gives up at a broken block, or at one with header lines. Go reads on.
+        let found = found.ok().filter(|found| !found.is_empty()).or_else(|| {
+            let blocks = Pem::new(self.contents(path)).blocks.into_iter();
+            let found = blocks.filter_map(|(label, der)| der.filter(|_| label == "CERTIFICATE"));
+            Some(found.map(Into::into).collect::<Vec<_>>()).filter(|found| !found.is_empty())
+        });
         found.ok_or_else(|| TlsError::Content(path.to_owned(), "certificate"))
     }
 
@@ -134,23 +139,39 @@ impl Files {
         pair: &KeyPairFiles,
         provider: &CryptoProvider,
     ) -> Result<Arc<SingleCertAndKey>, TlsError> {
-        let pem = self.pem(&pair.key);
-        let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
-            let is_encrypted = String::from_utf8_lossy(&pem).contains("ENCRYPTED");
-            let what = if is_encrypted { "unencrypted private key" } else { "private key" };
-            TlsError::Content(pair.key.clone(), what)
-        })?;
+        let key = self.key(&pair.key, provider)?;
         let chain = self.certificates(&pair.certificate)?;
-        let rejected = |error| TlsError::Rejected(pair.key.clone(), error);
-        let key = provider.key_provider.load_private_key(key).map_err(rejected)?;
         // rustls would read the certificate with webpki, which refuses version 1.
         let outline = chain.first().and_then(|it| Outline::new(it));
         let outline = outline
             .ok_or_else(|| TlsError::Content(pair.certificate.clone(), "valid certificate"))?;
         if key.public_key().is_some_and(|public| *public != *outline.key) {
-            return Err(rejected(InconsistentKeys::KeyMismatch.into()));
+            return Err(TlsError::Rejected(pair.key.clone(), InconsistentKeys::KeyMismatch.into()));
         }
         Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+    }
+
+    /// Returns the first private key of a file that the provider can use.
+    ///
+    /// As in Go, the label of a block does not say how the key is encoded. Tools and scripts often get it wrong.
+    fn key(&self, path: &Path, provider: &CryptoProvider) -> Result<Arc<dyn SigningKey>, TlsError> {
+        let (pem, mut blocks) = (self.pem(path), Pem::new(self.contents(path)).blocks);
+        blocks.retain(|(label, _)| label.ends_with("PRIVATE KEY"));
+        let has_none = blocks.is_empty();
+        let keys = blocks.into_iter().filter_map(|(_, der)| PrivateKeyDer::try_from(der?).ok());
+        // rustls also reads some blocks that Go skips, such as one with text after its last line.
+        let mut keys = keys.chain(PrivateKeyDer::from_pem_slice(&pem));
+        keys.find_map(|key| provider.key_provider.load_private_key(key).ok()).ok_or_else(|| {
+            if String::from_utf8_lossy(&pem).contains("ENCRYPTED") {
+                TlsError::Content(path.to_owned(), "unencrypted private key")
+            } else if has_none {
+                TlsError::Content(path.to_owned(), "private key")
+            } else {
+                let reason = "its private key is damaged or of another type. Use PKCS #1, PKCS #8 or SEC 1, \
+                    with RSA of two primes and 2048 to 8192 bits, P-256, P-384 or Ed25519. aws-lc-rs also has P-521";
+                TlsError::rejected(path, reason.to_owned())
+            }
+        })
     }
 
     /// Returns the entries of a CA file. Some may be unreadable, as in the file of a system.
@@ -162,8 +183,10 @@ impl Files {
                     format!("entry {} is damaged. Remove or replace it", entries.len() + 1);
                 return Err(TlsError::rejected(path, reason));
             }
-            // OpenSSL also writes `X509 CERTIFICATE` and `TRUSTED CERTIFICATE`.
-            entries.extend(label.ends_with("CERTIFICATE").then_some(bytes));
+            // OpenSSL also writes `X509 CERTIFICATE` and `TRUSTED CERTIFICATE`. etcd ignores the label.
+            let is_entry = label.ends_with("CERTIFICATE")
+                || bytes.as_ref().is_some_and(|der| Parsed::new(der).is_ok());
+            entries.extend(is_entry.then_some(bytes));
         }
         let roots = Roots::new(&entries);
         match roots.iter().count() {

@@ -94,14 +94,15 @@ impl Tls {
     /// Returns a line for each entry of the [CA file](TlsConfig::ca) that cannot issue certificates now.
     ///
     /// Such an entry is no error. A client's own certificate in that file, for example, admits that one client.
+    /// A CA that has the serial number of another, [revoked](TlsConfig::crl) certificate gets a line too.
     #[must_use]
     pub fn ca_warnings(&self) -> Vec<String> {
-        let roots = lock(&self.0.sides).roots.clone();
+        let Sides { roots, server, .. } = lock(&self.0.sides).clone();
         let (Some(roots), Some(path)) = (roots, &self.0.config.ca) else { return Vec::new() };
-        let faults = roots.faults(UnixTime::now(), &self.0.revoked.serials().unwrap_or_default());
-        let line = |(place, fault)| {
-            format!("entry {place} of {} cannot issue certificates: {fault}", path.display())
-        };
+        let algorithms = server.crypto_provider().signature_verification_algorithms.all;
+        let revoked = self.0.revoked.lists().unwrap_or_default();
+        let faults = roots.faults(UnixTime::now(), &revoked, algorithms);
+        let line = |(place, fault)| format!("entry {place} of {} {fault}", path.display());
         faults.into_iter().map(line).collect()
     }
 
@@ -161,13 +162,14 @@ impl Tls {
         from: Option<IpAddr>,
     ) -> io::Result<TlsStream<S>> {
         let accepting = async {
-            let acceptor = TlsAcceptor::from(self.sides().await?.server);
-            let stream = acceptor.accept(socket).await?;
+            let server = self.sides().await?.server;
+            let random = server.crypto_provider().secure_random;
+            let stream = TlsAcceptor::from(server).accept(socket).await?;
             if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
                 && let Some(from) = from.filter(|_| self.0.config.check_addresses)
             {
                 let parsed = Parsed::new(certificate).map_err(|flaw| invalid(flaw.0))?;
-                check_address(&parsed.extensions.names, from.to_canonical()).await?;
+                check_address(&parsed.extensions.names, from.to_canonical(), random).await?;
             }
             Ok(stream.into())
         };

@@ -46,8 +46,10 @@ mod config;
 mod error;
 mod files;
 mod handshake;
+mod lists;
 mod pem;
 mod provider;
+mod reverse;
 mod revoked;
 #[cfg(feature = "tls")]
 mod self_signed;

@@ -1,4 +1,4 @@
-//! Splits the CA file and the list of revoked certificates into blocks of PEM.
+//! Splits a file into blocks of PEM.
 //!
 //! The parser of rustls reads blocks that Go skips, such as one with text after its last line. It also does not say
 //! what it has skipped, which may be a list. So here it only decodes single blocks.

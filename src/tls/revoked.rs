@@ -6,20 +6,20 @@
 use super::TlsError;
 use super::files::{self, RELOAD_PERIOD};
 use super::handshake::lock;
+use super::lists::Lists;
 use super::pem::Pem;
-use super::x509::{Serials, read_list};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 use tokio::time::Instant;
 
-/// The serial numbers that are revoked.
+/// The lists that the file has now.
 #[derive(Debug)]
 pub(super) struct Revoked {
     path: Option<PathBuf>,
     /// `None` while the file is invalid.
-    serials: Mutex<Option<Arc<Serials>>>,
+    lists: Mutex<Option<Arc<Lists>>>,
     /// Locked while a thread reads the file.
     last_read: Mutex<Option<LastRead>>,
 }
@@ -62,13 +62,13 @@ impl std::fmt::Debug for LastRead {
 impl Revoked {
     pub(super) fn new(path: Option<PathBuf>) -> Result<Self, TlsError> {
         let this =
-            Self { path, serials: Mutex::new(Some(Arc::default())), last_read: Mutex::default() };
+            Self { path, lists: Mutex::new(Some(Arc::default())), last_read: Mutex::default() };
         this.update(Instant::now()).map(|()| this)
     }
 
-    /// Returns the serial numbers as of the last [`update`](Self::update), or `None` if that has failed.
-    pub(super) fn serials(&self) -> Option<Arc<Serials>> {
-        lock(&self.serials).clone()
+    /// Returns the lists as of the last [`update`](Self::update), or `None` if that has failed.
+    pub(super) fn lists(&self) -> Option<Arc<Lists>> {
+        lock(&self.lists).clone()
     }
 
     /// Reads the file if it has changed. It blocks.
@@ -76,11 +76,11 @@ impl Revoked {
         let Some(path) = &self.path else { return Ok(()) };
         let mut last = lock(&self.last_read);
         if let Err(error) = self.read(path, now, &mut last) {
-            (*last, *lock(&self.serials)) = (None, None);
+            (*last, *lock(&self.lists)) = (None, None);
             return Err(error);
         }
         let reason = || "it is no valid list of revoked certificates, in DER or PEM".to_owned();
-        self.serials().map(drop).ok_or_else(|| TlsError::rejected(path, reason()))
+        self.lists().map(drop).ok_or_else(|| TlsError::rejected(path, reason()))
     }
 
     fn read(&self, path: &Path, now: Instant, last: &mut Option<LastRead>) -> Result<(), TlsError> {
@@ -93,8 +93,8 @@ impl Revoked {
         }
         let contents = files::read(path).map_err(failed)?;
         if last.as_ref().is_none_or(|it| it.contents != contents) {
-            let serials = from_der(&contents).or_else(|| from_pem(&contents));
-            *lock(&self.serials) = serials.map(Arc::new);
+            let lists = from_der(&contents).or_else(|| from_pem(&contents));
+            *lock(&self.lists) = lists.map(Arc::new);
         }
         *last = Some(LastRead { at: now, stamp, contents });
         Ok(())
@@ -104,24 +104,24 @@ impl Revoked {
 /// Reads lists that follow each other.
 ///
 /// Only white space may be between and after them. Anything else could be the rest of a list.
-fn from_der(mut rest: &[u8]) -> Option<Serials> {
-    let mut serials = Serials::new();
+fn from_der(mut rest: &[u8]) -> Option<Lists> {
+    let mut lists = Lists::default();
     loop {
         let list;
         (list, rest) = asn1::strip_tlv(rest).ok()?;
-        read_list(list.full_data(), &mut serials)?;
+        lists.add(list.full_data())?;
         rest = rest.trim_ascii_start();
         if rest.is_empty() {
-            return Some(serials);
+            return Some(lists);
         }
     }
 }
 
 /// Reads all lists. The file may also have certificates and plain text.
-fn from_pem(contents: &[u8]) -> Option<Serials> {
-    let (Pem { blocks, has_debris }, mut serials) = (Pem::new(contents), Serials::new());
-    let mut lists = blocks.into_iter().filter(|(label, _)| label != "CERTIFICATE").peekable();
-    lists.peek().filter(|_| !has_debris)?;
-    lists.try_for_each(|(_, list)| read_list(&list?, &mut serials))?;
-    Some(serials)
+fn from_pem(contents: &[u8]) -> Option<Lists> {
+    let (Pem { blocks, has_debris }, mut lists) = (Pem::new(contents), Lists::default());
+    let mut blocks = blocks.into_iter().filter(|(label, _)| label != "CERTIFICATE").peekable();
+    blocks.peek().filter(|_| !has_debris)?;
+    blocks.try_for_each(|(_, list)| lists.add(&list?))?;
+    Some(lists)
 }

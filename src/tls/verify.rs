@@ -58,7 +58,7 @@ impl Verifier {
         let others = others.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         // Anybody can write any name into a certificate that is not checked.
         let Some(roots) = &self.roots else { return Ok(()) };
-        let revoked = self.revoked.serials();
+        let revoked = self.revoked.lists();
         let revoked = revoked
             .ok_or_else(|| refusal("the list of revoked certificates cannot be read".into()))?;
         let purpose = server.map_or(Purpose::Client, |_| Purpose::Server);

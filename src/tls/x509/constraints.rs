@@ -81,11 +81,17 @@ impl NameConstraints {
     fn allow_address(&self, address: IpAddr) -> bool {
         let (permitted, excluded) = (&self.permitted.networks, &self.excluded.networks);
         let is_mapped = |it: IpAddr| it.to_canonical() != it;
-        // Go finds a network by its base. Among several, it may miss one whose base has host bits.
+        // Go looks only at the nearest base that is not above the address. So it may miss a base with host bits.
         let is_alone =
             permitted.iter().filter(|it| it.base.is_ipv4() == address.is_ipv4()).count() == 1;
+        let nearest = permitted.iter().map(|it| it.base).filter(|base| *base <= address).max();
+        let is_nearest = |it: &Network| {
+            Some(it.base) == nearest
+                && permitted.iter().all(|other| other.base != it.base || other == it)
+        };
         let counts = |it: &&Network| {
-            !is_mapped(it.base) && (is_alone || bits(it.base).trailing_zeros() >= it.host_bits)
+            !is_mapped(it.base)
+                && (is_alone || bits(it.base).trailing_zeros() >= it.host_bits || is_nearest(it))
         };
         // Go also misses networks if one of them touches the mapped addresses.
         if address.is_ipv6() && !is_alone && permitted.iter().any(Network::touches_mapped) {

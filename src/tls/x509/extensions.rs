@@ -3,14 +3,14 @@
 use super::Flaw;
 use super::constraints::NameConstraints;
 use super::names::AltNames;
+use super::policies::Policies;
 use super::schema::{
     Attribute, AuthorityKeyId, BasicConstraints, DistributionPoint, Extension, Oid, Policy,
-    PolicyConstraints, PolicyMapping,
+    PolicyConstraints,
 };
 use asn1::{Asn1Readable, BitString, ObjectIdentifier, SequenceOf, oid, parse_single};
 use std::collections::HashSet;
 
-const ANY_POLICY: ObjectIdentifier = oid!(2, 5, 29, 32, 0);
 const ANY_PURPOSE: ObjectIdentifier = oid!(2, 5, 29, 37, 0);
 /// The bit `keyCertSign`, and the number of bits in a key usage.
 const SIGNS_CERTIFICATES: usize = 5;
@@ -40,10 +40,7 @@ pub(in crate::tls) struct Extensions {
     /// The extended key usages. An empty list allows all.
     purposes: Vec<ObjectIdentifier>,
     constraints: Option<NameConstraints>,
-    policies: HashSet<ObjectIdentifier>,
-    requires_policy: bool,
-    maps_policies: bool,
-    maps_any_policy: bool,
+    pub(super) policies: Policies,
 }
 
 impl Extensions {
@@ -86,22 +83,21 @@ impl Extensions {
             }
             [0x55, 0x1d, 31] => _ = many::<DistributionPoint<'_>>(value)?,
             [0x55, 0x1d, 32] => {
-                many::<Policy<'_>>(value)?.all(|it| self.policies.insert(it.id)).then_some(())?;
+                many::<Policy<'_>>(value)?
+                    .all(|it| self.policies.ids.insert(it.id))
+                    .then_some(())?;
             }
-            [0x55, 0x1d, 33] => {
-                for PolicyMapping { issuer, subject } in many(value)? {
-                    self.maps_policies = true;
-                    self.maps_any_policy |= issuer == ANY_POLICY || subject == ANY_POLICY;
-                }
-            }
+            [0x55, 0x1d, 33] => self.policies.mappings = many(value)?.collect(),
             [0x55, 0x1d, 35] => {
                 self.issuer_key_id = one::<AuthorityKeyId<'_>>(value)?.id.unwrap_or(&[]).to_vec();
             }
             [0x55, 0x1d, 36] => {
-                self.requires_policy = one::<PolicyConstraints>(value)?.require_explicit.is_some();
+                let PolicyConstraints { require_explicit, inhibit_mapping } = one(value)?;
+                self.policies.require_after = require_explicit;
+                self.policies.map_until = inhibit_mapping;
             }
             [0x55, 0x1d, 37] => self.purposes = many::<Oid>(value)?.map(|it| it.0).collect(),
-            [0x55, 0x1d, 54] => _ = one::<i64>(value)?,
+            [0x55, 0x1d, 54] => self.policies.any_until = Some(one(value)?),
             // Each entry of `authorityInfoAccess` has the form of an attribute.
             _ if id.0 == oid!(1, 3, 6, 1, 5, 5, 7, 1, 1) => {
                 many::<Attribute<'_>>(value).filter(|_| !is_critical)?;
@@ -126,19 +122,6 @@ impl Extensions {
     /// Returns whether the name constraints of this CA allow the names of a certificate below it.
     pub(in crate::tls) fn allow_names(&self, names: &AltNames) -> bool {
         self.constraints.as_ref().is_none_or(|it| it.allow(names))
-    }
-
-    /// Returns whether the policies of a chain without its root are valid.
-    ///
-    /// If a certificate requires a policy, all must name the same one. Go also follows mappings and `anyPolicy`.
-    pub(in crate::tls) fn have_valid_policies(chain: &[&Self]) -> bool {
-        let is_common = |policy: &ObjectIdentifier| {
-            let has = |it: &&Self| it.policies.contains(policy) && !it.maps_policies;
-            *policy != ANY_POLICY && chain.iter().all(has)
-        };
-        let has_common = || chain.first().is_some_and(|it| it.policies.iter().any(is_common));
-        !chain.iter().any(|it| it.maps_any_policy)
-            && (!chain.iter().any(|it| it.requires_policy) || has_common())
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! The limits in this file hold for each provider of cryptography. They are those of aws-lc and Go.
 
-use super::Flaw;
 use super::curve::Curve;
 use super::schema::{KeyInfo, RsaKey};
+use super::{Flaw, Signature};
 use asn1::{Tlv, parse_single};
 use tokio_rustls::rustls::pki_types::{
     AlgorithmIdentifier, SignatureVerificationAlgorithm, alg_id,
@@ -25,6 +25,9 @@ const RSA_SIGNATURES: &[AlgorithmIdentifier] = &[
     alg_id::RSA_PSS_SHA384,
     alg_id::RSA_PSS_SHA512,
 ];
+
+/// The signatures that the provider can verify.
+pub(in crate::tls) type Algorithms = [&'static dyn SignatureVerificationAlgorithm];
 
 /// A key of a type that both Go and rustls know.
 #[derive(Debug)]
@@ -86,6 +89,13 @@ impl PublicKey {
     fn fits(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
         *algorithm.public_key_alg_id() == *self.algorithm
             && self.signatures.contains(&algorithm.signature_alg_id())
+    }
+
+    /// Returns whether this key has made a signature, or `None` if the `algorithms` cannot tell.
+    pub(in crate::tls) fn has_made(&self, it: &Signature, algorithms: &Algorithms) -> Option<bool> {
+        let id = it.algorithm.filter(|id| !self.is_short && !self.needs_other(algorithms, *id))?;
+        let algorithms = algorithms.iter().filter(|it| it.signature_alg_id() == id);
+        Some(self.has_signed(algorithms, &it.body, &it.value))
     }
 
     /// Verifies a signature with the first of the `algorithms` that is for this type of key.

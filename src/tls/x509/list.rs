@@ -1,38 +1,54 @@
-//! Reads the serial numbers in a list of revoked certificates.
+//! Reads a list of revoked certificates.
 
+use super::Signature;
 use super::names::common_name;
-use super::schema::{Algorithm, AuthorityKeyId, ListBody, Signed};
+use super::schema::{AuthorityKeyId, ListBody, Signed};
 use asn1::{BigInt, Enumerated, oid, parse_single};
 use std::collections::HashSet;
 
-/// Serial numbers, as [`magnitude`] returns them.
-pub(in crate::tls) type Serials = HashSet<Vec<u8>>;
+/// A list of revoked certificates, which is not verified. As in etcd, its dates do not matter.
+#[derive(Debug)]
+pub(in crate::tls) struct List {
+    /// The name of the issuer in DER, and the id of its key, which may be empty.
+    pub(in crate::tls) issuer: Vec<u8>,
+    pub(in crate::tls) issuer_key_id: Vec<u8>,
+    /// The serial numbers, as [`magnitude`] returns them.
+    pub(in crate::tls) serials: HashSet<Vec<u8>>,
+    pub(in crate::tls) signature: Signature,
+}
 
-/// Adds the serial numbers of a list in version 1 or 2. Returns `None` if it is malformed.
-///
-/// As in etcd, the issuer, the signature and the dates of the list do not matter.
-pub(in crate::tls) fn read_list(der: &[u8], serials: &mut Serials) -> Option<()> {
-    let signed: Signed<'_> = parse_single(der).ok()?;
-    let body: ListBody<'_> = signed.body.parse().ok()?;
-    body.algorithm.parse::<Algorithm<'_>>().ok()?;
-    common_name(&body.issuer).ok()?;
-    for it in body.extensions.into_iter().flatten() {
-        if it.id.0 == oid!(2, 5, 29, 20) {
-            parse_single::<BigInt<'_>>(it.value).ok()?;
-        } else if it.id.0 == oid!(2, 5, 29, 35) {
-            parse_single::<AuthorityKeyId<'_>>(it.value).ok()?;
-            (it.is_critical != Some(true)).then_some(())?;
-        }
-    }
-    for entry in body.entries.into_iter().flatten() {
-        for it in entry.extensions.into_iter().flatten() {
-            if it.id.0 == oid!(2, 5, 29, 21) {
-                parse_single::<Enumerated>(it.value).ok()?;
+impl List {
+    /// Reads a list in version 1 or 2. Returns `None` if it is malformed.
+    pub(in crate::tls) fn new(der: &[u8]) -> Option<Self> {
+        let signed: Signed<'_> = parse_single(der).ok()?;
+        let body: ListBody<'_> = signed.body.parse().ok()?;
+        common_name(&body.issuer).ok()?;
+        let mut list = Self {
+            issuer: body.issuer.full_data().to_vec(),
+            issuer_key_id: Vec::new(),
+            serials: HashSet::new(),
+            signature: Signature::new(&signed).ok()?,
+        };
+        for it in body.extensions.into_iter().flatten() {
+            if it.id.0 == oid!(2, 5, 29, 20) {
+                parse_single::<BigInt<'_>>(it.value).ok()?;
+            } else if it.id.0 == oid!(2, 5, 29, 35) {
+                let key = parse_single::<AuthorityKeyId<'_>>(it.value).ok()?;
+                list.issuer_key_id = key.id.unwrap_or(&[]).to_vec();
+                (it.is_critical != Some(true)).then_some(())?;
             }
         }
-        serials.insert(magnitude(&entry.serial));
+        for entry in body.entries.into_iter().flatten() {
+            for it in entry.extensions.into_iter().flatten() {
+                if it.id.0 == oid!(2, 5, 29, 21) {
+                    parse_single::<Enumerated>(it.value).ok()?;
+                }
+            }
+            list.serials.insert(magnitude(&entry.serial));
+        }
+        (matches!(body.version, None | Some(1)) && body.algorithm == signed.algorithm)
+            .then_some(list)
     }
-    (matches!(body.version, None | Some(1)) && body.algorithm == signed.algorithm).then_some(())
 }
 
 /// Returns a number without its sign, and without zeros at its start.

@@ -14,12 +14,14 @@ mod extensions;
 mod key;
 mod list;
 mod names;
+mod policies;
 mod schema;
 
 pub(super) use extensions::{Extensions, Purpose};
-pub(super) use key::PublicKey;
-pub(super) use list::{Serials, read_list};
+pub(super) use key::{Algorithms, PublicKey};
+pub(super) use list::List;
 pub(super) use names::AltNames;
+pub(super) use policies::have_valid_policies;
 
 use asn1::{ParseError, parse_single};
 use schema::{CertificateBody, Signed};
@@ -42,11 +44,17 @@ pub(super) struct Parsed {
     pub(super) key: PublicKey,
     pub(super) is_version_3: bool,
     pub(super) extensions: Extensions,
+    pub(super) signature: Signature,
+}
+
+/// The signature of a certificate or of a list.
+#[derive(Debug)]
+pub(super) struct Signature {
     /// The bytes that the issuer has signed.
-    pub(super) body: Vec<u8>,
-    /// The algorithm of the signature. It is `None` if it is weak or unknown.
+    body: Vec<u8>,
+    /// `None` if the algorithm is weak or unknown.
     pub(super) algorithm: Option<AlgorithmIdentifier>,
-    pub(super) signature: Vec<u8>,
+    value: Vec<u8>,
 }
 
 /// Why a certificate cannot be read.
@@ -86,9 +94,17 @@ impl Parsed {
             key: PublicKey::new(&body.key)?,
             is_version_3: body.version == Some(2),
             extensions: Extensions::new(body.extensions.into_iter().flatten())?,
+            signature: Signature::new(&signed)?,
+        })
+    }
+}
+
+impl Signature {
+    fn new(signed: &Signed<'_>) -> Result<Self, Flaw> {
+        Ok(Self {
             body: signed.body.full_data().to_vec(),
-            algorithm: algorithm::signature_algorithm(&body.algorithm)?,
-            signature: signed.signature.as_bytes().to_vec(),
+            algorithm: algorithm::signature_algorithm(&signed.algorithm)?,
+            value: signed.signature.as_bytes().to_vec(),
         })
     }
 }

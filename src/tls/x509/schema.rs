@@ -192,7 +192,7 @@ pub(super) struct Policy<'a> {
     qualifiers: Option<Sequence<'a>>,
 }
 
-#[derive(Asn1Read)]
+#[derive(Asn1Read, Debug)]
 pub(super) struct PolicyMapping {
     pub(super) issuer: ObjectIdentifier,
     pub(super) subject: ObjectIdentifier,
@@ -203,7 +203,7 @@ pub(super) struct PolicyConstraints {
     #[implicit(0)]
     pub(super) require_explicit: Option<i64>,
     #[implicit(1)]
-    inhibit_mapping: Option<i64>,
+    pub(super) inhibit_mapping: Option<i64>,
 }
 
 /// An object identifier whose numbers have at most 31 bits, as Go demands.

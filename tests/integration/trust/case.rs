@@ -1,6 +1,7 @@
 //! One handshake: the files of a member, and the chain that the other side sends.
 
 use super::draft::{Draft, Key, pem};
+use super::own_files::OwnFiles;
 use raftwire::tls::{AllowedNames, Tls, TlsConfig, TlsVersion, common_name};
 use std::fs;
 use std::path::Path;
@@ -27,6 +28,7 @@ pub(super) struct Case {
     pub(super) role: Role,
     pub(super) chain: Vec<Vec<u8>>,
     pub(super) key: &'static Key,
+    pub(super) own: OwnFiles,
     pub(super) ca_file: String,
     pub(super) list: Option<Vec<u8>>,
     pub(super) allowed: AllowedNames,
@@ -48,6 +50,7 @@ impl Case {
             ca_file: ca_file.iter().map(entry).collect(),
             chain: signed,
             key: chain[0].key,
+            own: OwnFiles::new(11),
             list: None,
             allowed: AllowedNames::Any,
             host: "127.0.0.1",
@@ -61,10 +64,9 @@ impl Case {
             fs::write(folder.join(name), contents).unwrap();
             folder.join(name)
         };
-        let own = Draft::leaf("member", 11);
         let mut config = TlsConfig::new(
-            write("crt", pem("CERTIFICATE", &own.sign()).as_bytes()),
-            write("key", own.key.pair.serialize_pem().as_bytes()),
+            write("crt", self.own.certificate.as_bytes()),
+            write("key", self.own.key.as_bytes()),
         );
         config.ca = Some(write("ca", self.ca_file.as_bytes()));
         config.crl = self.list.as_ref().map(|list| write("crl", list));
@@ -96,7 +98,7 @@ impl Case {
             tokio::join!(member.connect(near, self.host), accept).0
         } else {
             let mut roots = RootCertStore::empty();
-            roots.add(Draft::leaf("member", 11).sign().into()).unwrap();
+            roots.add(self.own.draft.sign().into()).unwrap();
             let client = ClientConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()
                 .unwrap()

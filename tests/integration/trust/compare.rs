@@ -2,7 +2,7 @@
 //!
 //! `RAFTWIRE_CHAINS` is the number of cases, and `RAFTWIRE_SEED` the seed of the first. A seed repeats all but the keys.
 
-use super::case::{Case, Verdict};
+use super::case::{Case, Role, Verdict};
 use super::quirks::{Dice, stricter};
 use super::random;
 use raftwire::tls::{AllowedNames, TlsVersion};
@@ -65,7 +65,6 @@ fn explains(kind: &str, reason: &str, is_by_list: bool) -> bool {
         stricter::KEY => &["no valid key"],
         stricter::ODD_NAME => &["name constraints"],
         stricter::OLD_CA => &["is no CA"],
-        stricter::POLICY => &["policy"],
         stricter::UNSENT | stricter::SERVER => return is_by_list,
         // The last two happen if the malformed certificate is in the CA file.
         _ => &["of the chain", "cannot use", "no valid cert", "UnknownIssuer", "BadSignature"],
@@ -96,6 +95,10 @@ async fn accepts_no_chain_that_etcd_refuses() {
             && case.verdict().await.is_ok();
         // With another reason beside the list, the text of the refusal has to tell.
         let is_by_list = is_by_list || reason.to_lowercase().contains("revoked");
+        // etcd does not read the list when it dials, so it does not notice a damaged one.
+        if case.role == Role::Server && reason.contains("no valid list") {
+            dice.stricter.push(stricter::SERVER);
+        }
         let kind = dice.stricter.iter().find(|kind| explains(kind, reason, is_by_list));
         let outcome = match (&theirs, &ours, kind) {
             _ if is_unreadable && reason.contains("is damaged") => "neither starts".to_owned(),

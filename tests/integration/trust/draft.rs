@@ -10,9 +10,11 @@ pub(super) const ALT_NAMES: u8 = 17;
 pub(super) const BASIC: u8 = 19;
 pub(super) const NAME_CONSTRAINTS: u8 = 30;
 pub(super) const POLICIES: u8 = 32;
+pub(super) const POLICY_MAPPINGS: u8 = 33;
 pub(super) const ISSUER_KEY_ID: u8 = 35;
 pub(super) const POLICY_CONSTRAINTS: u8 = 36;
 pub(super) const PURPOSES: u8 = 37;
+pub(super) const INHIBIT_ANY_POLICY: u8 = 54;
 
 pub(super) const TRUE: &[u8] = &[1, 1, 0xff];
 pub(super) const UTF8: u8 = 12;
@@ -25,7 +27,7 @@ pub(super) struct Key {
     algorithm: Vec<u8>,
 }
 
-/// The first four keys are of different types.
+/// The first four keys and the last one are of different types.
 pub(super) static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let ecdsa = |hash| sequence(&[&der(6, &[&[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, hash]])]);
     let rsa = der(6, &[&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11]]);
@@ -35,6 +37,7 @@ pub(super) static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         (&rcgen::PKCS_ED25519, sequence(&[&[6, 3, 0x2b, 0x65, 0x70]])),
     ];
     kinds.resize(12, (&rcgen::PKCS_ECDSA_P256_SHA256, ecdsa(2)));
+    kinds.push((&rcgen::PKCS_ECDSA_P521_SHA512, ecdsa(4)));
     let key = |(kind, algorithm)| Key { pair: KeyPair::generate_for(kind).unwrap(), algorithm };
     kinds.into_iter().map(key).collect()
 });

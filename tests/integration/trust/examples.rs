@@ -2,14 +2,19 @@
 
 use super::case::{Case, Role};
 use super::draft::{
-    ALT_NAMES, BASIC, Draft, KEY_USAGE, NAME_CONSTRAINTS, PAST, PURPOSES, TRUE, der, list, pem,
-    purpose, sequence,
+    ALT_NAMES, BASIC, Draft, INHIBIT_ANY_POLICY, KEY_USAGE, NAME_CONSTRAINTS, PAST, POLICIES,
+    POLICY_CONSTRAINTS, POLICY_MAPPINGS, PURPOSES, TRUE, der, list, pem, purpose, sequence,
 };
 use raftwire::tls::Tls;
 use std::fs;
 
 /// An empty `expected` means that the chain is accepted.
-async fn check(chain: &[&Draft], ca_file: &[&Draft], list: Option<Vec<u8>>, expected: &str) {
+pub(super) async fn check(
+    chain: &[&Draft],
+    ca_file: &[&Draft],
+    list: Option<Vec<u8>>,
+    expected: &str,
+) {
     for role in [Role::Client, Role::Peer, Role::Server] {
         let verdict =
             Case { list: list.clone(), ..Case::new(role, chain, ca_file) }.verdict().await;
@@ -21,7 +26,7 @@ async fn check(chain: &[&Draft], ca_file: &[&Draft], list: Option<Vec<u8>>, expe
 }
 
 /// Returns a root, a CA below it, and a certificate of that CA.
-fn three() -> [Draft; 3] {
+pub(super) fn three() -> [Draft; 3] {
     let root = Draft::ca("root", 3);
     let middle = Draft::ca("middle", 4).by(&root);
     let leaf = Draft::leaf("app", 5).by(&middle);
@@ -71,27 +76,47 @@ async fn each_issuer_keeps_its_limits_also_in_the_ca_file() {
 }
 
 #[tokio::test]
+async fn a_required_policy_may_be_any_policy_or_a_mapped_one() {
+    let (one, two, any): (&[u8], &[u8], &[u8]) =
+        (&[6, 2, 0x2a, 1], &[6, 2, 0x2a, 2], &[6, 4, 0x55, 0x1d, 32, 0]);
+    let with = |it: &Draft, id: &[u8]| it.clone().with(POLICIES, &sequence(&[&sequence(&[id])]));
+    let [root, middle, leaf] = three();
+    let after = |count| middle.clone().with(POLICY_CONSTRAINTS, &sequence(&[&[0x80, 1, count]]));
+    let maps = with(&after(0), one).with(POLICY_MAPPINGS, &sequence(&[&sequence(&[one, two])]));
+    let inhibits = with(&after(0), one).with(INHIBIT_ANY_POLICY, &[2, 1, 0]);
+    for (middle, leaf, expected) in [
+        (with(&after(0), any), with(&leaf, one), ""),
+        (with(&after(0), any), leaf.clone(), "policy"),
+        (with(&after(0), one), with(&leaf, two), "policy"),
+        (with(&after(0), one), with(&leaf, any), ""),
+        (inhibits, with(&leaf, any), "policy"),
+        (maps.clone(), with(&leaf, two), ""),
+        (maps, with(&leaf, one), "policy"),
+        (after(1), leaf.clone(), "policy"),
+        (after(2), leaf.clone(), ""),
+    ] {
+        check(&[&leaf, &middle], &[&root], None, expected).await;
+    }
+}
+
+/// OpenSSL writes `permitted;IP:127.0.0.1/255.0.0.0` as it is.
+#[tokio::test]
+async fn a_permitted_network_may_have_host_bits() {
+    let [root, middle, leaf] = three();
+    for (first, expected) in [(127, ""), (126, "name constraints")] {
+        let [a, b] = [10, first].map(|it| sequence(&[&[0x87, 8, it, 0, 0, 1, 255, 0, 0, 0]]));
+        let root = root.clone().with(NAME_CONSTRAINTS, &sequence(&[&der(0xa0, &[&a, &b])]));
+        check(&[&leaf, &middle], &[&root], None, expected).await;
+    }
+}
+
+#[tokio::test]
 async fn a_ca_may_connect_with_its_own_certificate() {
     let [root, _, leaf] = three();
     let sub = leaf.by(&root).with(BASIC, &sequence(&[TRUE]));
     check(&[&sub], &[&root], None, "").await;
     check(&[&sub], &[&sub], Some(list(&root, &[&[66]], 2, true)), "").await;
     check(&[&sub], &[&sub], Some(list(&root, &[&sub.serial], 2, true)), "Revoked").await;
-}
-
-#[tokio::test]
-async fn a_listed_serial_number_is_refused_wherever_it_stands() {
-    let [root, middle, leaf] = three();
-    let stranger = Draft::ca("stranger", 6);
-    for signer in [&root, &middle, &stranger] {
-        let of = |revoked: &Draft| Some(list(signer, &[&[66], &revoked.serial], 2, true));
-        check(&[&leaf, &middle], &[&root], of(&stranger), "").await;
-        check(&[&leaf, &middle], &[&root], of(&leaf), "Revoked").await;
-        check(&[&leaf, &middle], &[&root, &middle], of(&middle), "Revoked").await;
-        check(&[&leaf, &middle, &stranger], &[&root], of(&stranger), "Revoked").await;
-        check(&[&leaf], &[&root, &middle], of(&middle), "list of revoked").await;
-        check(&[&leaf, &middle], &[&root], of(&root), "list of revoked").await;
-    }
 }
 
 #[tokio::test]
@@ -161,6 +186,7 @@ async fn reads_the_blocks_of_a_ca_file_as_go_does() {
     let (block, end) = (pem("CERTIFICATE", &root.sign()), "-----END CERTIFICATE-----");
     for (text, is_trusted) in [
         (block.replace("CERTIFICATE", "X509 CERTIFICATE"), true),
+        (block.replace("CERTIFICATE", "CERTIFICATE AUTHORITY"), true),
         (block.replacen("-----\r\n", "-----\nComment: ours\n\n", 1), true),
         (format!("{}\n{block}", &other[..100]), true),
         (format!("{}\u{feff}{block}", other.trim()), true),

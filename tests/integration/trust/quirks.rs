@@ -1,8 +1,9 @@
 //! Random changes to one certificate. Some make it invalid, and some only unusual.
 
 use super::draft::{
-    ALT_NAMES, BASIC, Draft, FUTURE, ISSUER_KEY_ID, KEY_ID, KEY_USAGE, KEYS, NAME_CONSTRAINTS,
-    PAST, POLICIES, POLICY_CONSTRAINTS, PURPOSES, TRUE, der, extension, purpose, sequence,
+    ALT_NAMES, BASIC, Draft, FUTURE, INHIBIT_ANY_POLICY, ISSUER_KEY_ID, KEY_ID, KEY_USAGE, KEYS,
+    NAME_CONSTRAINTS, PAST, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS, PURPOSES, TRUE, der,
+    extension, purpose, sequence,
 };
 use fastrand::Rng;
 
@@ -11,11 +12,10 @@ pub(super) mod stricter {
     pub(crate) const MALFORMED: &str = "a certificate or list that is not strict DER";
     pub(crate) const KEY: &str = "a key of another type";
     pub(crate) const ODD_NAME: &str = "an unusual name under name constraints";
-    pub(crate) const POLICY: &str = "a required policy";
-    pub(crate) const UNSENT: &str = "a listed CA that the client does not send";
-    pub(crate) const SERVER: &str = "a listed server";
+    pub(crate) const UNSENT: &str = "a revoked CA that the client does not send";
+    pub(crate) const SERVER: &str = "a revoked server";
     pub(crate) const OLD_CA: &str = "an issuer in version 1";
-    pub(crate) const ALL: [&str; 7] = [OLD_CA, MALFORMED, KEY, ODD_NAME, POLICY, UNSENT, SERVER];
+    pub(crate) const ALL: [&str; 6] = [OLD_CA, MALFORMED, KEY, ODD_NAME, UNSENT, SERVER];
 }
 
 /// The random numbers of one case, and what they have chosen.
@@ -132,7 +132,11 @@ pub(super) fn name_constraints(dice: &mut Dice) -> Vec<u8> {
                     &[dice.pick_or(
                         &networks,
                         stricter::ODD_NAME,
-                        &[&[127, 0, 0, 9, 255, 0, 0, 0], &first_80_bits],
+                        &[
+                            &[127, 0, 0, 9, 255, 0, 0, 0],
+                            &[127, 0, 0, 1, 255, 0, 0, 0],
+                            &first_80_bits,
+                        ],
                     )],
                 ),
             }])
@@ -142,9 +146,28 @@ pub(super) fn name_constraints(dice: &mut Dice) -> Vec<u8> {
     sequence(&[&subtrees(0xa0), &subtrees(0xa1)])
 }
 
-pub(super) fn policies(dice: &mut Dice) -> Vec<u8> {
-    let ids: [&[u8]; 4] = [&[6, 2, 0x2a, 1], &[6, 2, 0x2a, 1], &[6, 2, 0x2a, 2], ANY_POLICY];
-    sequence(&[&dice.several(2, |dice| sequence(&[dice.pick(&ids)]))])
+/// Gives a certificate policies, and perhaps mappings and limits for those below it.
+pub(super) fn set_policies(draft: &mut Draft, dice: &mut Dice) {
+    let ids: [&[u8]; 3] = [&[6, 2, 0x2a, 1], &[6, 2, 0x2a, 2], ANY_POLICY];
+    let mut own: Vec<_> = ids.into_iter().filter(|_| dice.one_in(2)).collect();
+    // This may name a policy twice, which is invalid.
+    own.extend(dice.one_in(if own.is_empty() { 2 } else { 30 }).then_some(ids[0]));
+    let own: Vec<_> = own.into_iter().flat_map(|id| sequence(&[id])).collect();
+    draft.set(POLICIES, dice.one_in(2), &sequence(&[&own]));
+    let counts = [0, 0, 0, 1, 1, 2, 3, 0xff];
+    if dice.one_in(2) {
+        let tags = dice.pick(&[&[0x80][..], &[0x80], &[0x81], &[0x80, 0x81]]);
+        let limits: Vec<_> = tags.iter().flat_map(|tag| [*tag, 1, dice.pick(&counts)]).collect();
+        draft.set(POLICY_CONSTRAINTS, dice.one_in(2), &sequence(&[&limits]));
+    }
+    if dice.one_in(4) {
+        let id = |dice: &mut Dice| if dice.one_in(16) { ANY_POLICY } else { dice.pick(&ids[..2]) };
+        let mappings = dice.several(2, |dice| sequence(&[id(dice), id(dice)]));
+        draft.set(POLICY_MAPPINGS, dice.one_in(2), &sequence(&[&mappings]));
+    }
+    if dice.one_in(4) {
+        draft.set(INHIBIT_ANY_POLICY, dice.one_in(2), &[2, 1, dice.pick(&counts)]);
+    }
 }
 
 /// Changes one thing in a certificate, and returns what.
@@ -277,20 +300,9 @@ pub(super) fn change(draft: &mut Draft, dice: &mut Dice) -> &'static str {
             dice.stricter.push(stricter::KEY);
             "another key"
         }
-        21 => {
-            draft.set(
-                POLICY_CONSTRAINTS,
-                is_critical,
-                &sequence(&[&[dice.pick(&[0x80, 0x81]), 1, dice.rng.u8(..4)]]),
-            );
-            dice.stricter.push(stricter::POLICY);
-            "policy constraints"
-        }
-        22 => {
-            let to = dice.pick_or(&[&[6, 2, 0x2a, 2][..]], stricter::POLICY, &[ANY_POLICY]);
-            draft.set(33, is_critical, &sequence(&[&sequence(&[&[6, 2, 0x2a, 1], to])]));
-            draft.set(POLICIES, is_critical, &policies(dice));
-            "policy mappings"
+        21 | 22 => {
+            set_policies(draft, dice);
+            "policies"
         }
         23 => {
             draft.set(ALT_NAMES, is_critical, &alt_names(dice, false));

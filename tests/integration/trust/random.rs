@@ -1,8 +1,9 @@
 //! Makes a case from a seed: a valid chain, with a few changes to it and to the files.
 
 use super::case::{Case, Role};
-use super::draft::{ALT_NAMES, Draft, KEYS, NAME_CONSTRAINTS, POLICIES, UTF8, list, name, pem};
-use super::quirks::{Dice, alt_names, change, name_constraints, policies, stricter};
+use super::draft::{ALT_NAMES, Draft, KEYS, NAME_CONSTRAINTS, UTF8, list, name, pem};
+use super::own_files::OwnFiles;
+use super::quirks::{Dice, alt_names, change, name_constraints, set_policies, stricter};
 use raftwire::tls::{AllowedNames, TlsVersion};
 
 const HOSTS: [&str; 8] = [
@@ -38,6 +39,9 @@ pub(super) fn case(dice: &mut Dice) -> (Case, bool) {
     if dice.one_in(4) {
         case.ca_file = format!("a comment\n{}", case.ca_file.replace('\r', ""));
     }
+    if dice.one_in(3) {
+        case.own = OwnFiles::random(dice);
+    }
     case.version = dice.pick(&[TlsVersion::V1_2, TlsVersion::V1_3]);
     case.host = if dice.one_in(3) { dice.pick(&HOSTS) } else { HOSTS[0] };
     case.allowed = match dice.rng.u8(..12) {
@@ -60,12 +64,19 @@ pub(super) fn case(dice: &mut Dice) -> (Case, bool) {
 fn chain(dice: &mut Dice, role: Role) -> Vec<Draft> {
     let mut keys: Vec<_> = KEYS.iter().collect();
     dice.rng.shuffle(&mut keys);
-    let (has_constraints, has_policies) = (dice.one_in(4), dice.one_in(8));
+    let (has_constraints, has_policies) = (dice.one_in(4), dice.one_in(6));
+    // Many tools let each CA count from the same start. Most give the root a random number.
+    let start = dice.one_in(3).then(|| dice.pick(&[&[][..], &[0x10]]));
     let mut drafts: Vec<Draft> = Vec::new();
     for place in (0..dice.pick(&[1u8, 2, 2, 2, 3, 3, 3, 4, 5])).rev() {
         let new = if place == 0 { Draft::leaf } else { Draft::ca };
         let mut draft = new(&place.to_string(), place + 1);
         draft.key = keys[usize::from(place)];
+        if let Some(start) = start {
+            let is_random = drafts.is_empty() && dice.one_in(2);
+            let counted = [start, &[dice.rng.u8(1..3)]].concat();
+            draft.serial = if is_random { vec![0x5a; 20] } else { counted };
+        }
         if dice.one_in(8) {
             draft.subject = subject(dice, drafts.first());
         }
@@ -79,7 +90,7 @@ fn chain(dice: &mut Dice, role: Role) -> Vec<Draft> {
             draft.set(NAME_CONSTRAINTS, dice.one_in(2), &name_constraints(dice));
         }
         if has_policies {
-            draft.set(POLICIES, dice.one_in(2), &policies(dice));
+            set_policies(&mut draft, dice);
         }
         while dice.one_in(4) {
             let what = change(&mut draft, dice);
@@ -127,17 +138,13 @@ fn revocations(
 ) -> (Option<Vec<u8>>, bool) {
     let mut serials: Vec<_> =
         all.iter().filter(|_| dice.one_in(6)).map(|it| &it.serial[..]).collect();
-    if ca_file.iter().any(|it| serials.contains(&&it.serial[..])) {
-        dice.stricter.push(stricter::UNSENT);
-    }
     // The last one is -1, which etcd takes for 1.
     serials.extend(dice.one_in(2).then(|| dice.pick(&[&[66][..], &[1, 1], &[0, 0xff], &[0xff]])));
-    if serials.contains(&&[0xff][..]) {
-        dice.stricter.push(stricter::UNSENT);
-    }
     let (version, is_pem) = (dice.pick(&[1, 2, 2, 2]), dice.one_in(4));
-    let signer =
-        Draft { subject: name(UTF8, &[dice.pick(&[b"1", b"2"])]), ..dice.pick(all).clone() };
+    let mut signer = dice.pick(all).clone();
+    if dice.one_in(4) {
+        signer.subject = name(UTF8, &[dice.pick(&[b"1", b"2"])]);
+    }
     let mut bytes = list(&signer, &serials, version, dice.one_in(2));
     let damage = dice.rng.u8(..12);
     let at = dice.rng.usize(..1 << 20) % bytes.len();
@@ -147,7 +154,26 @@ fn revocations(
         _ => {}
     }
     dice.stricter.extend((damage == 1).then_some(stricter::MALFORMED));
-    dice.stricter.extend((role == Role::Server).then_some(stricter::SERVER));
+    // Only a list in the name of its issuer may make us refuse a certificate that etcd accepts.
+    let is_revoked = |it: &&Draft| {
+        let is_listed = serials.iter().any(|serial| match serial {
+            [0xff] => it.serial == [1],
+            [0x80] => it.serial == [0, 0x80],
+            _ => it.serial == *serial,
+        });
+        damage == 1 || it.flip.is_some() || (is_listed && it.issuer == signer.subject)
+    };
+    if role == Role::Server && all.iter().any(is_revoked) {
+        dice.stricter.push(stricter::SERVER);
+    } else if ca_file.iter().filter(|it| !is_counted_root(it)).any(is_revoked) {
+        dice.stricter.push(stricter::UNSENT);
+    }
     dice.story.push(format!("revoked {serials:?} in version {version}, damage {damage}"));
     (Some(if is_pem { pem("X509 CRL", &bytes).into() } else { bytes }), version == 1 || is_pem)
+}
+
+/// Returns whether this is a root with a serial number that one of its clients may have too.
+fn is_counted_root(it: &Draft) -> bool {
+    let is_intact = it.algorithm.is_none() && it.key_info.is_none() && it.flip.is_none();
+    is_intact && it.subject == it.issuer && std::ptr::eq(it.signer, it.key) && it.serial.len() < 8
 }
