@@ -3,6 +3,7 @@
 //! openraft drops a call after `heartbeat_interval`, and calls again with the same entries. It sends no heartbeat
 //! meanwhile. So a transfer outlives its call, and each later call sends a heartbeat instead of the entries.
 
+use crate::pause::Pause;
 use crate::types::RaftTypes;
 use crate::wire::Nine;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -26,7 +27,10 @@ type Response<C> = Result<
 
 /// The appends to one node.
 #[derive(Debug)]
-pub(crate) struct Appends<C: RaftTypes>(Option<Transfer<C>>);
+pub(crate) struct Appends<C: RaftTypes> {
+    transfer: Option<Transfer<C>>,
+    pub(crate) pause: Pause,
+}
 
 #[derive(Debug)]
 struct Transfer<C: RaftTypes> {
@@ -37,8 +41,8 @@ struct Transfer<C: RaftTypes> {
 }
 
 impl<C: RaftTypes> Appends<C> {
-    pub(crate) const fn new() -> Self {
-        Self(None)
+    pub(crate) fn new() -> Self {
+        Self { transfer: None, pause: Pause::default() }
     }
 
     /// openraft drops the call after `within`. It sends the rest of the entries after a partial success.
@@ -52,17 +56,44 @@ impl<C: RaftTypes> Appends<C> {
             let outcome = heartbeat(target, &request, within).await?;
             return response(target, &request, outcome);
         }
-        self.0.take_if(|transfer| transfer.vote != request.vote);
-        let transfer = self.0.get_or_insert_with(|| Transfer {
+        if self.pause.is_on() {
+            return self.wait(target, &request, within).await;
+        }
+        self.transfer.take_if(|transfer| transfer.vote != request.vote);
+        let transfer = self.transfer.get_or_insert_with(|| Transfer {
             vote: request.vote.clone(),
             flight: Flight::new(target, within),
             accepted: None,
         });
         let outcome = transfer.go_on(target, &request, within).await;
         if !matches!(outcome, Ok(Some(Outcome::Accepted(_)) | None)) {
-            self.0 = None;
+            self.transfer = None;
+        }
+        if let Err(Fault::Refused(text) | Fault::Busy(text)) = outcome {
+            self.pause.begin();
+            return Err(Fault::Broken(text));
         }
         response(target, &request, outcome?.ok_or_else(|| target.timed_out(within))?)
+    }
+
+    /// Sends a heartbeat instead of the entries. openraft calls again at once, so this uses up the time of the call.
+    async fn wait(
+        &self,
+        target: &Target<Nine<C>>,
+        request: &AppendEntriesRequest<C>,
+        within: Duration,
+    ) -> Response<C> {
+        let within = within - MARGIN.min(within / 4);
+        match tokio::join!(heartbeat(target, request, within), sleep(within)).0 {
+            // openraft panics at a partial success without a log id.
+            Ok(Outcome::Accepted(None)) => Err(target.broken("it has refused the entries before")),
+            Ok(outcome) => response(target, request, outcome),
+            Err(fault @ (Fault::Unreachable(_) | Fault::Refused(_))) => {
+                self.pause.end();
+                Err(fault)
+            }
+            Err(fault) => Err(fault),
+        }
     }
 }
 
@@ -115,7 +146,9 @@ impl<C: RaftTypes> Transfer<C> {
             (Some(_), _) => return Err(target.broken("the node has refused earlier entries")),
             (None, Some(Ok(_))) => {}
             (None, _) if is_new && self.accepted.is_some() => {}
-            (None, None | Some(Err(Fault::Timeout { .. } | Fault::Broken(_)))) => return Ok(None),
+            (None, None | Some(Err(Fault::Timeout { .. } | Fault::Broken(_) | Fault::Busy(_)))) => {
+                return Ok(None);
+            }
             (None, Some(Err(fault))) => return Err(fault),
         }
         let last = request.entries.last().map(|entry| entry.log_id.clone());

@@ -1,6 +1,7 @@
 //! The calls that one node makes to another.
 
 use crate::appends::Appends;
+use crate::pause;
 use crate::snapshots::{self, Chunks, Snapshots};
 use crate::types::RaftTypes;
 use crate::wire::{self, MetaOf, Nine, RpcError};
@@ -8,7 +9,7 @@ use openraft::error::{
     Fatal, InstallSnapshotError, RaftError, RemoteError, ReplicationClosed, SnapshotMismatch,
     StreamingError,
 };
-use openraft::network::{RPCOption, RaftNetwork};
+use openraft::network::{Backoff, RPCOption, RaftNetwork};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     SnapshotResponse, VoteRequest, VoteResponse,
@@ -27,7 +28,7 @@ pub struct Client<C: RaftTypes, S = Chunks> {
 }
 
 impl<C: RaftTypes, S> Client<C, S> {
-    pub(crate) const fn new(target: Target<Nine<C>>) -> Self {
+    pub(crate) fn new(target: Target<Nine<C>>) -> Self {
         Self { target, appends: Appends::new(), snapshots: PhantomData }
     }
 }
@@ -83,12 +84,17 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<C::NodeId>, StreamingError<C, Fatal<C::NodeId>>> {
+        let send = S::send(self, vote.clone(), snapshot, option);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            vote = S::send(self, vote, snapshot, option) => {
+            vote = pause::with_heartbeats(&self.target, &vote, send) => {
                 vote.map(SnapshotResponse::new).map_err(|it| wire::error(RPCTypes::InstallSnapshot, it))
             }
         }
+    }
+
+    fn backoff(&self) -> Backoff {
+        self.appends.pause.backoff()
     }
 }

@@ -5,7 +5,7 @@ use crate::wire::Nine;
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use raftwire::raftpb::{Message, MessageType};
-use raftwire_openraft_core::internal::{Caller, Link, Outcome, Received, failure};
+use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, Received, failure};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
 
@@ -26,12 +26,12 @@ impl<C: RaftTypes> Follower<C> {
         let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
         match self.link.read_append(caller.peer, message) {
             Ok(append) if is_heartbeat => {
-                self.link.spawn(caller, self.clone().answer(caller, append));
+                self.link.spawn(Place::Heartbeat, caller, self.clone().answer(caller, append));
             }
             Ok(append) => {
                 let ((done, last), follower) = (oneshot::channel(), self.clone());
                 let before = self.last.lock().unwrap_or_else(PoisonError::into_inner).replace(last);
-                self.link.spawn(caller, async move {
+                self.link.spawn(Place::Append, caller, async move {
                     if let Some(before) = before {
                         let _ = before.await;
                     }

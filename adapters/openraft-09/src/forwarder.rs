@@ -7,15 +7,31 @@ use openraft::raft::ClientWriteResponse;
 use openraft::{LogId, LogIdOptionExt, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{BoxFuture, Local, NotWritten};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use tokio::sync::Mutex;
 
 raftwire_openraft_core::define_forwarder!(Nine);
 
 /// The raft of this node.
-pub(crate) struct Own<C: RaftTypes>(pub(crate) Raft<C>);
+pub(crate) struct Own<C: RaftTypes> {
+    raft: Raft<C>,
+    /// openraft sends heartbeats for each read. So all reads that arrive during one round share the next one.
+    rounds_begun: AtomicU64,
+    /// The number and the result of the last round that has ended. The read that runs a round holds the lock.
+    last_round: Mutex<(u64, Confirmed<C::NodeId>)>,
+}
+
+type Confirmed<I> = Result<Option<LogId<I>>, String>;
+
+impl<C: RaftTypes> Own<C> {
+    pub(crate) fn new(raft: Raft<C>) -> Self {
+        Self { raft, rounds_begun: AtomicU64::new(0), last_round: Mutex::new((0, Ok(None))) }
+    }
+}
 
 impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own<C> {
     fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {
-        let mut metrics = self.0.server_metrics();
+        let mut metrics = self.raft.server_metrics();
         Box::pin(async move {
             let is_new = |leader: &C::NodeId| Some(leader) != old;
             let metrics = metrics.wait_for(|it| it.current_leader.as_ref().is_some_and(is_new));
@@ -25,23 +41,41 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
 
     fn write(&self, command: C::D) -> BoxFuture<'_, Result<(LogId<C::NodeId>, C::R), NotWritten>> {
         Box::pin(async move {
-            if self.0.metrics().borrow().state != ServerState::Leader {
+            if self.raft.metrics().borrow().state != ServerState::Leader {
                 return Err(NotWritten::Refused("it is not the leader".to_owned()));
             }
             // This release also returns `ForwardToLeader` for an entry that it has sent and then removed from its own log.
-            match self.0.client_write(command).await {
+            match self.raft.client_write(command).await {
                 Ok(ClientWriteResponse { log_id, data, .. }) => Ok((log_id, data)),
                 Err(error) => Err(NotWritten::Unknown(error.to_string())),
             }
         })
     }
 
-    fn read(&self) -> BoxFuture<'_, Result<u64, BoxError>> {
-        Box::pin(async move { Ok(self.0.get_read_log_id().await?.0.next_index()) })
+    fn read(&self) -> BoxFuture<'_, Result<Option<LogId<C::NodeId>>, BoxError>> {
+        Box::pin(async move {
+            let begun_before = self.rounds_begun.load(SeqCst);
+            let mut last = self.last_round.lock().await;
+            // A round that began before this read may lack a write that the reader knows of.
+            if last.0 <= begun_before {
+                let number = self.rounds_begun.fetch_add(1, SeqCst) + 1;
+                let confirmed = self.raft.get_read_log_id().await;
+                *last = (number, confirmed.map(|it| it.0).map_err(|error| error.to_string()));
+            }
+            Ok(last.1.clone()?)
+        })
+    }
+
+    fn last_log_id(&self) -> BoxFuture<'_, Option<LogId<C::NodeId>>> {
+        Box::pin(async move {
+            // Raft publishes its metrics before it answers any call.
+            self.raft.is_initialized().await.ok()?;
+            self.raft.data_metrics().borrow().last_log.clone()
+        })
     }
 
     fn applied(&self, count: u64) -> BoxFuture<'_, Option<()>> {
-        let mut metrics = self.0.metrics();
+        let mut metrics = self.raft.metrics();
         Box::pin(async move {
             metrics.wait_for(|it| it.last_applied.next_index() >= count).await.ok().map(drop)
         })

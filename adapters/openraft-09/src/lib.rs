@@ -14,7 +14,7 @@
 //!
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let host = Host::listen(1, ClusterId(7), "127.0.0.1:0")?;
-//! let network = host.network_with(GroupId(0), Serde);
+//! let network = host.network_with(GroupId(0), Serde::STRICT);
 //! // `Store` is your `RaftStateMachine`.
 //! let raft = Raft::<Types>::new(1, Default::default(), network.clone(), MemoryLog::new(), Store::default()).await?;
 //! network.serve(&raft);
@@ -45,6 +45,11 @@
 //! A [`Forwarder`] sends writes to the leader, and makes reads on a follower linearizable. [`Host::call`] makes your own calls.
 //! They all use the port and the TLS of the host. For TLS, see [`Host::bind`] and [`HostConfig`].
 //!
+//! # Upgrades
+//!
+//! With a [`Strict`] format, a node refuses a command whose field or variant it lacks, and waits for its upgrade. It
+//! starts no election. The node and its leader log the cause with `tracing`.
+//!
 //! # Addresses
 //!
 //! Each host follows the addresses in the memberships of its groups. To move a node, change it with `ChangeMembers::SetNodes`,
@@ -72,6 +77,7 @@ mod host;
 #[cfg(feature = "storage-v2")]
 mod memory_log;
 mod network;
+mod pause;
 mod server;
 mod snapshots;
 mod types;
@@ -89,7 +95,7 @@ pub use raftwire::{ClusterId, GroupId, transport};
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, Format, HostConfig, Method, Prost, Raw, member_of,
+    BoxError, Error, Format, HostConfig, Method, Prost, Raw, Strict, member_of,
 };
 pub use snapshots::{Chunks, Full, Snapshots};
 pub use types::{NodeAddress, RaftTypes, SnapshotData};

@@ -49,7 +49,7 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
     where
         C: RaftTypes<Responder = OneshotResponder<C>>,
     {
-        let local = Arc::new(Own(raft.clone()));
+        let local = Arc::new(Own::new(raft.clone()));
         Forwarder { inner: internal::Forwarder::new(self.link.clone(), local, Coder::of::<F>()) }
     }
 }
@@ -62,8 +62,10 @@ fn follow_addresses<C: RaftTypes>(
     let (mut metrics, mut server) = (raft.metrics(), raft.server_metrics());
     async move {
         loop {
-            let committed = link.committed();
-            metrics.wait_for(|it| it.last_log_index.next_index() >= committed).await.ok()?;
+            metrics
+                .wait_for(|it| it.last_log_index.next_index() >= link.committed(&it.vote))
+                .await
+                .ok()?;
             let membership = server.borrow_and_update().membership_config.clone();
             link.learn(membership.membership());
             tokio::select! {

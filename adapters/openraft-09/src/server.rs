@@ -9,7 +9,7 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
-use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, failure, not_valid};
+use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
 use std::io::{self, Read};
 use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +33,7 @@ impl<C: RaftTypes, S> Server<C, S> {
     fn vote(&self, caller: Caller, Ballot { vote, last, .. }: Ballot<Nine<C>>) {
         let (link, raft) = (self.link.clone(), self.raft.clone());
         link.host.hear_candidate(caller.peer);
-        self.link.spawn(caller, async move {
+        self.link.spawn(Place::Vote, caller, async move {
             let answer = |VoteResponse { vote, last_log_id: last, vote_granted: flag }| {
                 link.codec.vote_answer(Ballot { vote, last, flag })
             };
@@ -71,8 +71,7 @@ impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
         reader: &mut SnapshotReader,
     ) -> io::Result<()> {
         let Self { link, raft, .. } = self;
-        let read = link.codec.read_snapshot_request(peer, request);
-        let (vote, meta) = read.map_err(|error| io::Error::other(not_valid(error)))?;
+        let (vote, meta) = link.read_snapshot(peer, request)?;
         let (id, offset) = (meta.id.clone(), request.index);
         // openraft seeks to any offset, and a snapshot in memory would then grow to that size.
         let follows = |(last, end): &(String, u64)| *last == id && offset <= *end;

@@ -118,8 +118,11 @@ where
     E: Error + From<Unreachable> + From<NetworkError> + From<Timeout<I>>,
 {
     match fault {
-        Fault::Unreachable(text) => Unreachable::new(&AnyError::error(text)).into(),
-        Fault::Broken(text) => NetworkError::new(&AnyError::error(text)).into(),
+        Fault::Unreachable(text) | Fault::Refused(text) => {
+            Unreachable::new(&AnyError::error(text)).into()
+        }
+        // After `Unreachable`, the refusal of one heartbeat would delay all appends.
+        Fault::Broken(text) | Fault::Busy(text) => NetworkError::new(&AnyError::error(text)).into(),
         Fault::Timeout { local, target, timeout } => {
             Timeout { action, id: local, target, timeout }.into()
         }

@@ -90,7 +90,8 @@ impl<R: Release> Flight<R> {
         let (prev, entries) = (append.prev.cloned(), append.entries);
         let empty = Append { entries: &[], ..append };
         let encoded = target.link.codec.append(message_type, append);
-        let Encoded { message, count, bytes } = encoded.map_err(|it| target.unreachable(it))?;
+        let Encoded { message, count, bytes } =
+            encoded.map_err(|it| target.refused(it)).inspect_err(|it| target.warn(it))?;
         if bytes > UNCONFIRMED_BYTES_MAX && !self.is_confirmed && prev.is_some() {
             self.window_bytes = 0;
             return if self.is_empty() { self.send(target, message_type, empty) } else { Ok(None) };
@@ -122,7 +123,8 @@ impl<R: Release> Flight<R> {
         if answer.as_ref().is_some_and(|answer| answer.message_type == calls::INTERRUPTED) {
             return Poll::Ready(Err(target.broken("a connection has ended before the answer")));
         }
-        let (count, outcome) = target.read_answer(answer, Codec::read_append_answer)?;
+        let answer = target.read_answer(answer, Codec::read_append_answer);
+        let (count, outcome) = answer.inspect_err(|fault| target.warn(fault))?;
         let sent = self.remove(count, &outcome).ok_or_else(|| target.broken("a message was lost"));
         Poll::Ready(sent.map(|sent| (outcome, sent)))
     }

@@ -8,6 +8,7 @@ use crate::format::{BoxError, Coder};
 use crate::groups::{BoxFuture, Forwarded};
 use crate::link::Link;
 use crate::release::Release;
+use crate::restart::Restart;
 use crate::wire::forwarded::{Answer, READ, WRITE};
 use bytes::Bytes;
 use raftwire::transport::CallErrorKind;
@@ -31,8 +32,11 @@ pub trait Local<R: Release, T>: Send + Sync {
 
     fn write(&self, command: R::Command) -> BoxFuture<'_, Result<(R::LogId, T), NotWritten>>;
 
-    /// Confirms the leadership. Returns how many entries a node must apply before it reads.
-    fn read(&self) -> BoxFuture<'_, Result<u64, BoxError>>;
+    /// Confirms the leadership. Returns the last entry that a node must apply before it reads.
+    fn read(&self) -> BoxFuture<'_, Result<Option<R::LogId>, BoxError>>;
+
+    /// Waits until the raft has started or stopped, and returns the end of its log.
+    fn last_log_id(&self) -> BoxFuture<'_, Option<R::LogId>>;
 
     /// Waits until so many entries are applied. Returns `None` if the raft has stopped.
     fn applied(&self, count: u64) -> BoxFuture<'_, Option<()>>;
@@ -50,6 +54,7 @@ pub enum NotWritten {
 pub struct Forwarder<R: Release, T> {
     link: Arc<Link<R>>,
     local: Arc<dyn Local<R, T>>,
+    restart: Arc<Restart<R>>,
     responses: Coder<T>,
     pub timeout: Duration,
 }
@@ -64,7 +69,12 @@ enum Failure {
 impl<R: Release, T: 'static> Forwarder<R, T> {
     /// From now on the group also takes the requests of other nodes.
     pub fn new(link: Arc<Link<R>>, local: Arc<dyn Local<R, T>>, responses: Coder<T>) -> Self {
-        let forwarder = Self { link, local, responses, timeout: TIMEOUT };
+        let restart = Arc::new(Restart::new());
+        let early = (restart.clone(), local.clone());
+        link.host.runtime.spawn(async move {
+            early.0.last_log_id(&*early.1).await;
+        });
+        let forwarder = Self { link, local, restart, responses, timeout: TIMEOUT };
         let Link { host, group, .. } = &*forwarder.link;
         if let Some(forwarded) = host.groups.all().get_mut(group) {
             *forwarded = Some(Arc::new(forwarder.clone()));
@@ -191,7 +201,7 @@ impl<R: Release, T: 'static> Forwarded for Forwarder<R, T> {
             command.map(|bytes| (codec.commands.decode)(bytes).map(|it| self.local.write(it)));
         Box::pin(async move {
             let answer = match write {
-                None => match self.local.read().await {
+                None => match self.restart.read(&*self.local).await {
                     Ok(applied) => Answer::of_read(applied),
                     Err(error) => Answer::refused(error.to_string(), false),
                 },
@@ -213,7 +223,8 @@ impl<R: Release, T: 'static> Forwarded for Forwarder<R, T> {
 
 impl<R: Release, T> Clone for Forwarder<R, T> {
     fn clone(&self) -> Self {
-        Self { link: self.link.clone(), local: self.local.clone(), ..*self }
+        let (link, local, restart) = (self.link.clone(), self.local.clone(), self.restart.clone());
+        Self { link, local, restart, ..*self }
     }
 }
 

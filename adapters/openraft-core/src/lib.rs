@@ -27,11 +27,15 @@ mod link;
 mod macros;
 mod method;
 #[doc(hidden)]
+mod places;
+#[doc(hidden)]
 mod release;
+mod restart;
 #[doc(hidden)]
 mod snapshots;
 #[doc(hidden)]
 mod target;
+mod throttle;
 #[doc(hidden)]
 mod wire;
 
@@ -39,7 +43,7 @@ pub use config::HostConfig;
 pub use error::Error;
 #[cfg(feature = "serde")]
 pub use format::Serde;
-pub use format::{BoxError, Format, Prost, Raw};
+pub use format::{BoxError, Format, Prost, Raw, Strict};
 pub use id::member_of;
 pub use method::Method;
 
@@ -54,6 +58,7 @@ pub mod internal {
     pub use crate::host::Host;
     pub use crate::id::{NodeId, member_id};
     pub use crate::link::{Caller, Link};
+    pub use crate::places::Place;
     pub use crate::release::{Content, Leader, Release};
     pub use crate::target::{Fault, Target};
     pub use crate::wire::append::{Append, ENTRIES_MAX, Encoded, Outcome, REQUEST_BYTES, Received};

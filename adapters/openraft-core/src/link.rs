@@ -1,21 +1,23 @@
 //! What all parts of one group on one host share.
 
 use crate::calls::Calls;
+use crate::format::BoxError;
 use crate::host::Host;
+use crate::places::{Place, Places};
 use crate::release::Release;
+use crate::throttle::Throttle;
 use crate::wire::append::{Outcome, Received};
-use crate::wire::{self, Codec};
+use crate::wire::{self, Codec, Meta};
 use raftwire::raftpb::Message;
 use raftwire::transport::{Event, MessageHandler};
 use raftwire::{GroupId, MemberId};
+use std::borrow::Cow;
 use std::fmt;
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::Instant;
-
-/// How many votes, heartbeats and streams of a group may wait for its raft. Further ones get an error.
-const TASKS_MAX: usize = 256;
 
 /// The call that a request belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,15 +31,19 @@ pub struct Link<R: Release> {
     pub group: GroupId,
     pub calls: Arc<Calls>,
     pub codec: Codec<R>,
-    tasks: Arc<Semaphore>,
+    places: Places,
     pub(crate) is_served: AtomicBool,
-    /// How many entries any leader has called committed.
-    committed: AtomicU64,
+    /// The latest leader that has sent an append, and how many entries it has called committed.
+    committed: Mutex<(Rank<R>, u64)>,
     /// The last leader that raft has accepted.
     leader: AtomicU64,
     new_leader: Notify,
     last_fault: Mutex<Option<(Instant, String)>>,
+    refusals: Throttle,
 }
+
+/// The term and the node of a vote. Raft accepts no leader whose rank is below that of its own vote.
+type Rank<R> = (Option<u64>, Option<<R as Release>::Id>);
 
 impl<R: Release> Link<R> {
     /// Replaces an earlier network of the group. Requests get an error until [`serve`](Self::serve).
@@ -47,12 +53,13 @@ impl<R: Release> Link<R> {
             group,
             calls: Arc::new(Calls::new()),
             codec,
-            tasks: Arc::new(Semaphore::new(TASKS_MAX)),
+            places: Places::new(),
             is_served: AtomicBool::new(false),
-            committed: AtomicU64::new(0),
+            committed: Mutex::default(),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
             last_fault: Mutex::default(),
+            refusals: Throttle::default(),
         });
         host.fallback.watch(&link.calls);
         host.router.insert(group, Arc::new(Idle(link.clone())));
@@ -73,16 +80,51 @@ impl<R: Release> Link<R> {
     ) -> Result<Received<R>, Box<Message>> {
         let committed = message.commit;
         let append = self.codec.read_append(peer, message);
-        let append = append.map_err(|error| Box::new(wire::failure(wire::not_valid(error))))?;
-        self.committed.fetch_max(committed, Relaxed);
+        let append = append.map_err(|error| Box::new(wire::failure(self.refuse(peer, &error))))?;
+        // This cannot wait for raft's answer. An old membership in the entries would take effect before it.
+        let claim = (rank::<R>(&append.vote), committed);
+        let mut latest = self.committed.lock().unwrap_or_else(PoisonError::into_inner);
+        if claim > *latest {
+            *latest = claim;
+        }
         Ok(append)
     }
 
+    /// Reads the request of a snapshot.
+    pub fn read_snapshot(
+        &self,
+        peer: MemberId,
+        request: &Message,
+    ) -> io::Result<(R::Vote, Meta<R>)> {
+        let read = self.codec.read_snapshot_request(peer, request);
+        read.map_err(|error| io::Error::other(self.refuse(peer, &error)))
+    }
+
+    /// Logs a request that cannot be read, and returns the text for its sender. openraft never sees such a request.
+    fn refuse(&self, peer: MemberId, error: &BoxError) -> String {
+        let reason = wire::one_line(&error.to_string());
+        if self.refusals.allows() {
+            tracing::warn!(
+                group = self.group.0,
+                %peer,
+                reason,
+                "refused a request of a leader: if that node is newer, upgrade this one"
+            );
+        }
+        *self.last_fault() = Some((Instant::now(), format!("this node: {reason}")));
+        wire::not_valid(reason)
+    }
+
     /// Runs a task that answers `caller`, or answers that there are too many.
-    pub fn spawn(&self, caller: Caller, task: impl Future<Output = ()> + Send + 'static) {
-        let Ok(permit) = self.tasks.clone().try_acquire_owned() else {
-            let text = format_args!("{TASKS_MAX} requests wait for the node, which is the limit");
-            return self.answer(caller, wire::failure(text.to_string()));
+    pub fn spawn(
+        &self,
+        place: Place,
+        caller: Caller,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let permit = match self.places.take(place) {
+            Ok(permit) => permit,
+            Err(text) => return self.answer(caller, wire::failure(text)),
         };
         self.host.runtime.spawn(async move {
             task.await;
@@ -118,8 +160,12 @@ impl<R: Release> Link<R> {
     }
 
     /// Returns how many entries the log needs before its membership is current. A shorter log may have old addresses.
-    pub fn committed(&self) -> u64 {
-        self.committed.load(Relaxed)
+    ///
+    /// `vote` is that of this node's raft. Once raft has a later leader, the commit index of an earlier one does not count.
+    pub fn committed(&self, vote: &R::Vote) -> u64 {
+        let (leader, count) = &*self.committed.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_deposed = R::split_vote(vote).1 && *leader < rank::<R>(vote);
+        if is_deposed { 0 } else { *count }
     }
 
     /// Takes the addresses of a current membership.
@@ -131,7 +177,7 @@ impl<R: Release> Link<R> {
         }
     }
 
-    /// Returns when and why this node last failed to reach another one. openraft only logs that.
+    /// Returns when and why this node last failed to reach another one, or to read its request. openraft only logs that.
     pub(crate) fn last_fault(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
         self.last_fault.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -147,6 +193,11 @@ impl<R: Release> fmt::Debug for Link<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Link").field("group", &self.group).finish_non_exhaustive()
     }
+}
+
+fn rank<R: Release>(vote: &R::Vote) -> Rank<R> {
+    let leader = R::split_vote(vote).0;
+    (leader.term, leader.node.map(Cow::into_owned))
 }
 
 /// The handler of a group that has no raft yet.

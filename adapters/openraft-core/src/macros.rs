@@ -290,7 +290,7 @@ macro_rules! define_forwarder {
             /// Waits until this node has applied all that was committed before the call.
             ///
             /// A read of the local state machine is then linearizable. The leader confirms its leadership with a quorum, so
-            /// this depends on no clock.
+            /// this depends on no clock. It also holds after a restart with a store that does not save the commit index.
             ///
             /// # Errors
             ///

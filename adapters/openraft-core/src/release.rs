@@ -27,7 +27,7 @@ pub trait Release: 'static {
     type Node;
     type Command;
     type Vote: Clone;
-    type LogId: Clone + Ord;
+    type LogId: Clone + Ord + Send + Sync;
     type Membership;
     type Entry;
 

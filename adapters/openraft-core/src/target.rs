@@ -4,7 +4,9 @@ use crate::calls::{Call, Kind};
 use crate::format::BoxError;
 use crate::id::{from_number, member, member_id};
 use crate::link::Link;
+use crate::places::Places;
 use crate::release::Release;
+use crate::throttle::Throttle;
 use crate::wire::{self, Codec};
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
@@ -20,6 +22,10 @@ use tokio::time::{Instant, timeout};
 pub enum Fault<I> {
     /// openraft waits before it tries again.
     Unreachable(String),
+    /// The node may be up, but the request cannot be encoded, or the node has not passed it to its raft.
+    Refused(String),
+    /// The node is up, but has no place for the request now.
+    Busy(String),
     /// openraft may try again at once.
     Broken(String),
     Timeout {
@@ -37,6 +43,7 @@ pub struct Target<R: Release> {
     is_peer: AtomicBool,
     /// How many calls of appends have timed out.
     pub(crate) timeouts: AtomicU32,
+    refusals: Throttle,
 }
 
 impl<R: Release> Target<R> {
@@ -46,7 +53,14 @@ impl<R: Release> Target<R> {
         let _ =
             link.host.directory.learn(Some(link.group), &id, &link.codec.address(node), is_newer);
         let is_peer = link.host.directory.dial(&id).is_ok().into();
-        Self { link, member: member(&id), node: id, is_peer, timeouts: AtomicU32::new(0) }
+        Self {
+            link,
+            member: member(&id),
+            node: id,
+            is_peer,
+            timeouts: AtomicU32::new(0),
+            refusals: Throttle::default(),
+        }
     }
 
     pub fn open(&self) -> Call {
@@ -82,7 +96,8 @@ impl<R: Release> Target<R> {
     ) -> Result<T, Fault<R::Id>> {
         let answer = answer.ok_or_else(|| self.lost("messages to the node were lost"))?;
         match wire::read_failure(&answer) {
-            Some(failure) => Err(self.unreachable(failure)),
+            Some(failure) if Places::were_full(&failure) => Err(Fault::Busy(self.record(failure))),
+            Some(failure) => Err(self.refused(failure)),
             None => read(&self.link.codec, &answer)
                 .map_err(|error| self.broken(format_args!("the answer is not valid: {error}"))),
         }
@@ -108,9 +123,27 @@ impl<R: Release> Target<R> {
     }
 
     pub fn unreachable(&self, reason: impl Display) -> Fault<R::Id> {
+        Fault::Unreachable(self.record(reason))
+    }
+
+    pub(crate) fn refused(&self, reason: impl Display) -> Fault<R::Id> {
+        Fault::Refused(self.record(reason))
+    }
+
+    /// Keeps a fault for the errors of the forwarder, and returns its text.
+    fn record(&self, reason: impl Display) -> String {
         let text = format!("node {}: {reason}", self.node);
         *self.link.last_fault() = Some((Instant::now(), text.clone()));
-        Fault::Unreachable(text)
+        text
+    }
+
+    /// Logs a refusal of entries. openraft's own line is lost among those for each node that is down.
+    pub(crate) fn warn(&self, fault: &Fault<R::Id>) {
+        if let Fault::Refused(reason) = fault
+            && self.refusals.allows()
+        {
+            tracing::warn!(group = self.link.group.0, reason, "cannot replicate to a node");
+        }
     }
 
     pub fn broken(&self, reason: impl Display) -> Fault<R::Id> {

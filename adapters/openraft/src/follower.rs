@@ -8,7 +8,7 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftStateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
-use raftwire_openraft_core::internal::{Caller, Link, Outcome, REQUESTS_MAX, failure};
+use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, REQUESTS_MAX, failure};
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,7 +43,11 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
         match self.link.read_append(caller.peer, message).map(wire::append_request) {
             Ok(request) if is_heartbeat => {
-                self.link.spawn(caller, self.clone().answer_heartbeat(caller, request));
+                self.link.spawn(
+                    Place::Heartbeat,
+                    caller,
+                    self.clone().answer_heartbeat(caller, request),
+                );
             }
             Ok(request) => self.append(caller, request),
             Err(refusal) => self.link.answer(caller, *refusal),
@@ -74,7 +78,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         let _ = stream.try_send(request);
         streams.insert(caller.peer, (caller, stream));
         drop(streams);
-        self.link.spawn(caller, self.clone().serve_stream(caller, requests));
+        self.link.spawn(Place::Append, caller, self.clone().serve_stream(caller, requests));
     }
 
     /// Passes the appends of a call to raft. One answer covers all results that are ready together.

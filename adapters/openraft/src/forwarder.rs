@@ -46,10 +46,18 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Alpha<C>, C::R> for Own<C, S> {
         })
     }
 
-    fn read(&self) -> BoxFuture<'_, Result<u64, BoxError>> {
+    fn read(&self) -> BoxFuture<'_, Result<Option<LogIdOf<C>>, BoxError>> {
         Box::pin(async move {
             let linearizer = self.0.get_read_linearizer(ReadPolicy::ReadIndex).await?;
-            Ok(linearizer.read_log_id().index() + 1)
+            Ok(Some(linearizer.read_log_id().log_id().clone()))
+        })
+    }
+
+    fn last_log_id(&self) -> BoxFuture<'_, Option<LogIdOf<C>>> {
+        Box::pin(async move {
+            // Raft publishes its metrics before it answers any call.
+            self.0.is_initialized().await.ok()?;
+            self.0.data_metrics().borrow_watched().last_log.clone()
         })
     }
 

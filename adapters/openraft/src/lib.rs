@@ -51,6 +51,11 @@
 //! A [`Forwarder`] sends writes to the leader, and makes reads on a follower linearizable. [`Host::call`] makes your own calls.
 //! They all use the port and the TLS of the host. For TLS, see [`Host::bind`] and [`HostConfig`].
 //!
+//! # Upgrades
+//!
+//! With a [`Strict`] format, a node refuses a command whose field or variant it lacks, and waits for its upgrade. It
+//! starts no election. The node and its leader log the cause with `tracing`.
+//!
 //! # Addresses
 //!
 //! Each host follows the addresses in the memberships of its groups. To move a node, change it with `ChangeMembers::SetNodes`,
@@ -88,7 +93,7 @@ pub use raftwire::{ClusterId, GroupId, transport};
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, Format, HostConfig, Method, Prost, Raw, member_of,
+    BoxError, Error, Format, HostConfig, Method, Prost, Raw, Strict, member_of,
 };
 pub use types::{
     LeaderIdParts, NodeAddress, Payload, RaftTypes, SnapshotData, TypeConfig, member_id,

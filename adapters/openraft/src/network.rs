@@ -7,7 +7,7 @@ use crate::types::{RaftTypes, SnapshotData};
 use crate::wire::Alpha;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftStateMachine;
-use openraft::{LogIndexOptionExt, Raft, RaftNetworkFactory};
+use openraft::{LogIndexOptionExt, Raft, RaftMetrics, RaftNetworkFactory};
 use raftwire::GroupId;
 use raftwire::raftpb::MessageType;
 use raftwire_openraft_core::Format;
@@ -77,8 +77,7 @@ fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
     let (mut metrics, mut server) = (raft.metrics(), raft.server_metrics());
     async move {
         loop {
-            let committed = link.committed();
-            while metrics.borrow_watched().last_log_index.next_index() < committed {
+            while !is_current(&link, &metrics.borrow_watched()) {
                 metrics.changed().await.ok()?;
             }
             let membership = server.borrow_watched().membership_config.clone();
@@ -89,6 +88,10 @@ fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
             }
         }
     }
+}
+
+fn is_current<C: RaftTypes>(link: &Link<Alpha<C>>, metrics: &RaftMetrics<C>) -> bool {
+    metrics.last_log_index.next_index() >= link.committed(&metrics.vote)
 }
 
 impl<C: RaftTypes, D: SnapshotData> RaftNetworkFactory<C> for Network<C, D> {

@@ -10,7 +10,7 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, failure, not_valid};
+use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
 use std::io;
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: SnapshotData>> MessageHa
             MessageType::APP | MessageType::HEARTBEAT => self.follower.receive(caller, message),
             _ => {
                 let (link, raft) = (self.link.clone(), self.raft.clone());
-                self.link.spawn(caller, async move {
+                self.link.spawn(Place::Vote, caller, async move {
                     let answer = answer(&raft, &link, peer, message).await;
                     link.answer(caller, answer.unwrap_or_else(failure));
                 });
@@ -85,8 +85,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: SnapshotData>> MessageHa
         reader: &mut SnapshotReader,
     ) -> io::Result<()> {
         let Self { link, raft, .. } = self;
-        let read = link.codec.read_snapshot_request(peer, request);
-        let (vote, meta) = read.map_err(|error| io::Error::other(not_valid(error)))?;
+        let (vote, meta) = link.read_snapshot(peer, request)?;
         let snapshot = S::SnapshotData::receive(reader)?;
         // Read to the end of the body. Only that shows that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;

@@ -162,3 +162,26 @@ async fn an_old_answer_does_not_renew_the_lease_of_the_leader() {
     let since = nodes[0].raft.metrics().borrow().millis_since_quorum_ack;
     assert!(since > Some(1000), "{since:?}");
 }
+
+/// openraft sends a heartbeat for each read that the application makes without a `Forwarder`.
+#[tokio::test(start_paused = true)]
+async fn the_heartbeats_of_reads_take_no_place_of_an_append() {
+    let nodes = cluster(&Links::new(1000, MS), 3).await;
+    let before = term(&nodes[0]);
+    for round in 0..10 {
+        let reads = || {
+            for raft in std::iter::repeat_n(nodes[0].raft.clone(), 300) {
+                tokio::spawn(async move { raft.get_read_log_id().await.is_ok() });
+            }
+        };
+        // The commit of the first write is a heartbeat too, and its refusal must not delay the second write.
+        let begin = Instant::now();
+        for key in ["first", "second", "third"] {
+            reads();
+            tokio::task::yield_now().await;
+            nodes[0].put(key, "value").await;
+        }
+        assert!(begin.elapsed() < 100 * MS, "{:?} in round {round}", begin.elapsed());
+    }
+    assert_eq!(term(&nodes[1]), before);
+}

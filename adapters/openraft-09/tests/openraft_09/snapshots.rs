@@ -2,11 +2,11 @@
 
 use crate::Types;
 use crate::node::{Tested, start};
-use crate::shared::cluster::{MINUTE, WAIT, host};
-use openraft::error::{RPCError, RaftError};
+use crate::shared::cluster::{MINUTE, WAIT, host, until};
+use openraft::error::{RPCError, RaftError, StreamingError};
 use openraft::network::{RPCOption, RaftNetwork};
 use openraft::raft::InstallSnapshotRequest;
-use openraft::{BasicNode, RaftNetworkFactory, SnapshotMeta, Vote};
+use openraft::{BasicNode, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote};
 use raftwire_openraft_09::{GroupId, Host, Network, Serde, Snapshots, member_of};
 
 /// Adds a learner after the log is purged. Returns how many transfers its snapshot of 2.5 MiB took.
@@ -107,4 +107,24 @@ async fn a_chunk_must_follow_the_one_before() {
     let _node = start(1, &network(1).with_full_snapshots()).await;
     let error = send(0).await.unwrap_err().to_string();
     assert!(error.contains("node 1") && error.contains("with_full_snapshots"), "{error}");
+}
+
+/// openraft sends no heartbeat during a snapshot, and none for half a second after `Unreachable`.
+#[tokio::test]
+async fn a_node_that_refuses_a_snapshot_still_hears_its_leader() {
+    let hosts = [0, 1].map(host);
+    let network = |id: usize| hosts[id].network_with::<Types, _>(GroupId(0), Serde);
+    let node = start(1, &network(1).with_full_snapshots()).await;
+    let mut client = network(0).new_client(1, &BasicNode::new(hosts[1].url())).await;
+    let vote = Vote::new_committed(1, 0);
+    until(async || {
+        let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::default() };
+        let (cancel, option) = (std::future::pending(), RPCOption::new(MINUTE));
+        match client.full_snapshot(vote, snapshot, cancel, option).await {
+            Err(StreamingError::Network(it)) if it.to_string().contains("with_full") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    node.raft.wait(WAIT).vote(vote, "a heartbeat").await.unwrap();
 }

@@ -18,8 +18,18 @@ type Meta<C> = SnapshotMeta<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>
 /// The response is the old value.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Command {
-    Put { key: String, value: String },
+    Put {
+        key: String,
+        value: String,
+    },
     Delete(String),
+    /// Appends "!" or the suffix to all values. An old node lacks the field.
+    Append {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        suffix: Option<String>,
+    },
+    /// An old node lacks this variant.
+    Clear,
 }
 
 /// The data of a snapshot.
@@ -64,6 +74,15 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(Command::Put { key, value }) => state.pairs.insert(key, value),
                 EntryPayload::Normal(Command::Delete(key)) => state.pairs.remove(&key),
+                EntryPayload::Normal(Command::Append { suffix }) => {
+                    let suffix = suffix.as_deref().unwrap_or("!");
+                    state.pairs.values_mut().for_each(|value| value.push_str(suffix));
+                    None
+                }
+                EntryPayload::Normal(Command::Clear) => {
+                    state.pairs.clear();
+                    None
+                }
                 EntryPayload::Membership(members) => {
                     state.meta.last_membership = StoredMembership::new(Some(log_id), members);
                     None

@@ -16,9 +16,13 @@ struct Place {
     slot: u8,
 }
 
+/// A place in rack 0 is the same member as the node with the number of its slot.
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.rack, self.slot)
+        match self.rack {
+            0 => write!(f, "{}", self.slot),
+            rack => write!(f, "{rack}/{}", self.slot),
+        }
     }
 }
 
@@ -31,7 +35,6 @@ struct Addresses {
 openraft::declare_raft_types!(
     Own: D = Command, R = Option<String>, NodeId = Place, Node = Addresses
 );
-openraft::declare_raft_types!(Small: D = Command, R = Option<String>, NodeId = u32);
 
 #[tokio::test]
 async fn replicates_more_entries_than_one_message_holds() {
@@ -71,12 +74,14 @@ async fn ids_and_nodes_may_be_structs() {
 async fn groups_with_different_types_share_the_hosts() {
     let hosts = [0, 1].map(host);
     let first = group(&hosts, 0).await;
-    let second = |id: u32| {
-        let network = hosts[id as usize].network_with(GroupId(1), Serde);
-        async move { start::<Small, _>(id, &network).await }
-    };
-    let second = [second(0).await, second(1).await];
-    second[1].found((0..).zip(hosts.iter().map(|it| openraft::BasicNode::new(it.url())))).await;
+    let (mut second, mut members) = (Vec::new(), Vec::new());
+    for (slot, host) in (0..).zip(&hosts) {
+        let network = host.network_with_nodes(GroupId(1), Serde, |it: &Addresses| it.raft.clone());
+        let place = Place { rack: 0, slot };
+        second.push(start::<Own, _>(place, &network).await);
+        members.push((place, Addresses { api: String::new(), raft: host.url().to_string() }));
+    }
+    second[1].found(members).await;
     let (a, b) = (first[0].put("group", "first").await, second[1].put("group", "second").await);
     assert_eq!(first[1].pairs_at(a).await["group"], "first");
     assert_eq!(second[0].pairs_at(b).await["group"], "second");

@@ -1,10 +1,12 @@
 //! How an application's types become bytes.
 
+mod strict;
 #[cfg(feature = "serde")]
 mod tagged;
 
 use bytes::Bytes;
 use std::fmt;
+pub use strict::Strict;
 
 /// Any error.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -93,6 +95,8 @@ raw!(
 );
 
 /// The format of every message of prost 0.14: protobuf.
+///
+/// It drops a field that it does not know. For commands, take [`Prost::STRICT`].
 #[derive(Clone, Copy, Debug)]
 pub struct Prost;
 
@@ -112,6 +116,8 @@ impl<T: prost::Message + Default> Format<T> for Prost {
 /// The format is binary, and has the names of fields and variants as JSON does. So all of serde's attributes work, and so does
 /// `serde_json::Value`. Unlike JSON, it keeps `Some(None)`, NaN and keys of any type, so that all nodes apply the same
 /// command. A `Vec<u8>` grows by less than 1 %. A value may be nested 256 levels deep.
+///
+/// It drops a field that it does not know. For commands, take [`Serde::STRICT`].
 #[cfg(feature = "serde")]
 #[derive(Clone, Copy, Debug)]
 pub struct Serde;

@@ -102,7 +102,7 @@ pub(crate) fn read_failure(answer: &Message) -> Option<String> {
     Some(one_line(&read_details(answer).ok()?.error?))
 }
 
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.chars().filter(|char| !char.is_control()).take(FAILURE_CHARS_MAX).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use crate::adapter::{ClusterId, Forwarder, GroupId, Host, HostConfig, Method, Serde};
 use crate::store::{Command, Store};
-use crate::{Log, Raft, Types, log};
+use crate::{Log, Network, Raft, Types, log};
 use openraft::{BasicNode, ChangeMembers, Config, ServerState};
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
@@ -85,6 +85,7 @@ pub(crate) async fn until<T, E: Debug>(mut attempt: impl AsyncFnMut() -> Result<
 }
 
 pub(crate) struct Node {
+    pub(crate) id: u64,
     pub(crate) host: Host,
     pub(crate) raft: Raft,
     pub(crate) log: Log,
@@ -108,12 +109,23 @@ pub(crate) async fn group(hosts: &[Host], group: u64, leader: usize) -> Vec<Node
 
 impl Node {
     pub(crate) async fn start(id: u64, host: &Host, group: u64, log: Log) -> Self {
-        let (network, store) = (host.network_with(GroupId(group), Serde), Store::default());
-        let raft = Raft::new(id, Arc::new(config()), network.clone(), log.clone(), store.clone());
+        let network = host.network_with(GroupId(group), Serde);
+        Self::on(id, host, network, config(), log, Store::default()).await
+    }
+
+    pub(crate) async fn on(
+        id: u64,
+        host: &Host,
+        network: Network,
+        config: Config,
+        log: Log,
+        store: Store<Types>,
+    ) -> Self {
+        let raft = Raft::new(id, Arc::new(config), network.clone(), log.clone(), store.clone());
         let raft = raft.await.unwrap();
         network.serve(&raft);
         let forwarder = network.forwarder(&raft, Serde).with_timeout(MINUTE);
-        Self { host: host.clone(), raft, log, store, forwarder }
+        Self { id, host: host.clone(), raft, log, store, forwarder }
     }
 
     pub(crate) async fn found(&self, members: impl IntoIterator<Item = (u64, BasicNode)>) {

@@ -4,4 +4,7 @@ mod calls;
 pub(crate) mod cluster;
 mod forwarding;
 mod moves;
+mod reads;
+mod simulated;
 mod tls;
+mod upgrades;

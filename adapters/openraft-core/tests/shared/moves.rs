@@ -1,9 +1,11 @@
 //! Nodes that change their address.
 
-use super::cluster::{MINUTE, Node, URL, address, group, host, until, was_dialed};
-use crate::adapter::{Host, member_of};
-use crate::log;
-use openraft::{BasicNode, ChangeMembers};
+use super::cluster::{MINUTE, Node, URL, WAIT, address, group, host, until, was_dialed};
+use crate::adapter::{GroupId, Host, Serde, member_of};
+use crate::{Network, RaftNetwork as _, log};
+use openraft::network::RPCOption;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::{BasicNode, ChangeMembers, RaftNetworkFactory};
 use raftwire::transport::StreamKind;
 use std::net::TcpListener;
 
@@ -119,4 +121,34 @@ async fn a_wrong_address_in_one_group_does_not_cut_off_another_group() {
         hosts[1].call(&2u64, URL, &(), MINUTE).await.unwrap();
         nodes[0].put("color", "blue").await;
     }
+}
+
+#[tokio::test]
+async fn the_commit_index_of_a_deposed_leader_does_not_stop_the_addresses() {
+    let hosts = [0, 1, 3].map(host);
+    let follower = Node::start(1, &hosts[1], 0, log()).await;
+    let (old, new) =
+        (Node::start(0, &hosts[0], 0, log()).await, Node::start(3, &hosts[2], 0, log()).await);
+    old.found([0, 1, 3].into_iter().zip(hosts.iter().map(address))).await;
+    new.applied(old.put("color", "blue").await).await;
+    let metrics =
+        old.raft.wait(WAIT).metrics(|it| it.last_applied.is_some(), "a log").await.unwrap();
+    old.raft.shutdown().await.unwrap();
+    new.lead().await;
+    new.put("color", "red").await;
+
+    let (vote, mut commit) = (metrics.vote, metrics.last_applied.unwrap());
+    commit.index = 1 << 60;
+    let mut network: Network = hosts[0].network_with(GroupId(0), Serde);
+    let mut client = network.new_client(1, &address(&follower.host)).await;
+    let response = until(async || {
+        let (entries, leader_commit) = (Vec::new(), Some(commit));
+        let request = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit };
+        client.append_entries(request, RPCOption::new(MINUTE)).await
+    });
+    assert!(matches!(response.await, AppendEntriesResponse::HigherVote(_)));
+
+    let added = host(2);
+    new.change(ChangeMembers::AddNodes([(2, address(&added))].into())).await;
+    finds(&follower.host, &added).await;
 }

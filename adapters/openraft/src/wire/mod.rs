@@ -154,7 +154,9 @@ pub(crate) fn snapshot_meta<C: RaftTypes>(meta: Meta<Alpha<C>>) -> SnapshotMetaO
 
 pub(crate) fn rpc_error<C: RaftTypes>(action: RPCTypes, fault: Fault<C::NodeId>) -> RPCError<C> {
     match fault {
-        Fault::Unreachable(text) => RPCError::Unreachable(Unreachable::from_string(text)),
+        Fault::Unreachable(text) | Fault::Refused(text) | Fault::Busy(text) => {
+            RPCError::Unreachable(Unreachable::from_string(text))
+        }
         Fault::Broken(text) => RPCError::Network(NetworkError::from_string(text)),
         Fault::Timeout { local, target, timeout } => {
             RPCError::Timeout(Timeout { action, id: local, target, timeout })

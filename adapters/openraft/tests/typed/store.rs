@@ -13,8 +13,18 @@ use std::{fmt, io};
 /// The response is the old value.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Command {
-    Put { key: String, value: String },
+    Put {
+        key: String,
+        value: String,
+    },
     Delete(String),
+    /// Appends "!" or the suffix to all values. An old node lacks the field.
+    Append {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        suffix: Option<String>,
+    },
+    /// An old node lacks this variant.
+    Clear,
 }
 
 impl fmt::Display for Command {
@@ -63,6 +73,15 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
                 EntryPayload::Normal(command) => match command.into() {
                     Command::Put { key, value } => state.pairs.insert(key, value),
                     Command::Delete(key) => state.pairs.remove(&key),
+                    Command::Append { suffix } => {
+                        let suffix = suffix.as_deref().unwrap_or("!");
+                        state.pairs.values_mut().for_each(|value| value.push_str(suffix));
+                        None
+                    }
+                    Command::Clear => {
+                        state.pairs.clear();
+                        None
+                    }
                 },
                 EntryPayload::Membership(members) => {
                     state.meta.last_membership = StoredMembership::new(Some(entry.log_id), members);

@@ -10,12 +10,15 @@ mod read;
 mod tests;
 mod write;
 
-pub(super) use read::read;
+pub(super) use read::{read, read_strictly};
 use serde::de::value::Error;
-pub(super) use write::write;
+pub(super) use write::{write, write_within};
 
 /// Limits the stack of the reader. `serde_json` reads up to 128 levels, and a command may wrap such a value.
-const DEPTH_MAX: usize = 256;
+pub(super) const DEPTH_MAX: usize = 256;
+
+/// A store wraps a command in an entry, and a part of a command in the state. So it needs more levels than the network.
+pub(super) const STORED_DEPTH_MAX: usize = DEPTH_MAX + 32;
 
 const UNIT: u8 = 0;
 const NONE: u8 = 1;
@@ -39,10 +42,10 @@ const MAP: u8 = 13;
 const END: u8 = 14;
 
 /// Counts one more level.
-fn descend(depth: &mut usize) -> Result<(), Error> {
+fn descend(depth: &mut usize, depth_max: usize) -> Result<(), Error> {
     *depth += 1;
-    if *depth > DEPTH_MAX {
-        let text = format!("the value is nested deeper than the limit of {DEPTH_MAX} levels");
+    if *depth > depth_max {
+        let text = format!("the value is nested deeper than the limit of {depth_max} levels");
         return Err(serde::de::Error::custom(text));
     }
     Ok(())

@@ -3,32 +3,76 @@
 use super::*;
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _};
-use serde::de::{MapAccess, SeqAccess, Visitor};
+use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Serialize};
 
 type Result<T> = std::result::Result<T, Error>;
 
 const TRUNCATED: &str = "the bytes end within a value";
 
 pub(in crate::format) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    Ok(read_within(bytes, DEPTH_MAX)?.0)
+}
+
+/// Fails if the bytes have a field that `T` does not keep.
+pub(in crate::format) fn read_strictly<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    depth_max: usize,
+) -> Result<T> {
+    let (value, may_have_dropped) = read_within(bytes, depth_max)?;
+    if may_have_dropped {
+        // serde drops the fields of a tagged enum or a flattened struct from a buffer of its own. Only writing shows that.
+        let written = write_within(&value, depth_max)?;
+        let mut kept = keys(&written, depth_max)?.into_iter();
+        // The keys within an unknown field are missing too. They are deeper, so they come later.
+        if let Some((_, name)) =
+            keys(bytes, depth_max)?.into_iter().find(|key| !kept.any(|it| it == *key))
+        {
+            return Err(Error::custom(format_args!("unknown field `{name}`")));
+        }
+    }
+    Ok(value)
+}
+
+/// Also returns whether `T` may have dropped a field.
+fn read_within<T: DeserializeOwned>(bytes: &[u8], depth_max: usize) -> Result<(T, bool)> {
     let attempt = |skips_some| {
-        let mut reader = Reader { bytes, run: 0, depth: 0, skips_some };
+        let mut reader = Reader { bytes, depth_max, skips_some, ..Reader::default() };
         let value = T::deserialize(&mut reader)?;
         reader
             .bytes
             .is_empty()
-            .then_some(value)
+            .then_some((value, reader.may_have_dropped))
             .ok_or_else(|| Error::custom("bytes follow the value"))
     };
     attempt(false).or_else(|error| attempt(true).map_err(|_| error))
 }
 
+/// Returns all keys that are strings. They are sorted, because a `HashMap` writes its keys in any order.
+fn keys(bytes: &[u8], depth_max: usize) -> Result<Vec<Key<'_>>> {
+    let mut reader = Reader { bytes, depth_max, keys: Some(Vec::new()), ..Reader::default() };
+    IgnoredAny::deserialize(&mut reader)?;
+    let mut keys = reader.keys.unwrap_or_default();
+    keys.sort_unstable();
+    Ok(keys)
+}
+
+/// The depth and the name of a field.
+type Key<'a> = (usize, &'a str);
+
+#[derive(Default)]
 struct Reader<'a> {
     bytes: &'a [u8],
     /// How many bytes of a run are left.
     run: u8,
     depth: usize,
+    depth_max: usize,
     /// Reads `Some(None)` as JSON does. A type that is made for JSON may add the outer `Some` itself, with `deserialize_with`.
     skips_some: bool,
+    /// Whether the type has skipped a value, or has taken one without knowing its type.
+    may_have_dropped: bool,
+    /// Collects the keys of all maps, if it is set.
+    keys: Option<Vec<Key<'a>>>,
 }
 
 impl<'a> Reader<'a> {
@@ -72,7 +116,7 @@ impl<'a> Reader<'a> {
     }
 
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        descend(&mut self.depth)?;
+        descend(&mut self.depth, self.depth_max)?;
         let value = read(self);
         self.depth -= 1;
         value
@@ -85,12 +129,8 @@ impl<'a> Reader<'a> {
         let value = self.nested(|reader| read(Items { reader, len }))?;
         self.skip(END).then_some(value).ok_or_else(|| Error::custom("a list or a map is too long"))
     }
-}
 
-impl<'a> Deserializer<'a> for &mut Reader<'a> {
-    type Error = Error;
-
-    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+    fn value<V: Visitor<'a>>(&mut self, visitor: V) -> Result<V::Value> {
         if self.run > 0 {
             return self.deserialize_u8(visitor);
         }
@@ -131,10 +171,29 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
             tag => Err(Error::custom(format_args!("no value begins with the byte {tag}"))),
         }
     }
+}
+
+/// Defines methods that read the next value, whichever type the caller expects.
+macro_rules! by_tag {
+    ($($method:ident($($hint:ty),*))*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'a>>(self, $(_: $hint,)* visitor: V) -> Result<V::Value> {
+            self.value(visitor)
+        }
+    )*};
+}
+
+impl<'a> Deserializer<'a> for &mut Reader<'a> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        self.may_have_dropped = true;
+        self.value(visitor)
+    }
 
     #[inline]
     fn deserialize_u8<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-        let Some(left) = self.run.checked_sub(1) else { return self.deserialize_any(visitor) };
+        let Some(left) = self.run.checked_sub(1) else { return self.value(visitor) };
         self.run = left;
         visitor.visit_u8(self.take::<1>()?[0])
     }
@@ -158,14 +217,21 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         } else if self.skip(MAP) {
             self.items(0, |items| visitor.visit_enum(MapAccessDeserializer::new(items)))
         } else {
-            self.deserialize_any(visitor)
+            self.value(visitor)
         }
     }
 
-    serde::forward_to_deserialize_any! {
-        <V: Visitor<'a>>
-        bool i8 i16 i32 i64 i128 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
-        tuple_struct map struct identifier ignored_any
+    fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_any(visitor)
+    }
+
+    by_tag! {
+        deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
+        deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
+        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf() deserialize_identifier()
+        deserialize_unit() deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
+        deserialize_tuple(usize) deserialize_tuple_struct(&str, usize) deserialize_struct(&str, &[&str])
     }
 }
 
@@ -194,6 +260,13 @@ impl<'a> MapAccess<'a> for Items<'_, 'a> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        let Reader { bytes, run, depth, .. } = *self.reader;
+        if let Some(keys) = &mut self.reader.keys {
+            let mut ahead = Reader { bytes, run, ..Reader::default() };
+            if ahead.skip(STRING) {
+                keys.push((depth, ahead.string()?));
+            }
+        }
         self.next_element_seed(seed)
     }
 

@@ -4,13 +4,14 @@ use proptest::prelude::*;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
 use std::net::IpAddr;
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
     let bytes = write(&value).unwrap();
     assert_eq!(read::<T>(&bytes).unwrap(), value);
+    assert_eq!(read_strictly::<T>(&bytes, DEPTH_MAX).unwrap(), value);
     for cut in 0..bytes.len() {
         assert!(read::<T>(&bytes[..cut]).is_err(), "{value:?} cut at {cut}");
     }
@@ -79,6 +80,63 @@ fn reads_a_type_that_adds_its_outer_some() {
         field: Option<Option<u8>>,
     }
     [None, Some(None), Some(Some(1))].into_iter().for_each(|field| check(Patch { field }));
+}
+
+/// Checks that `T` reads `known`, and refuses it with one more field in the map at `path`.
+fn refuses_a_new_field<T: Serialize + DeserializeOwned + Debug>(mut known: Value, path: &str) {
+    read_strictly::<T>(&write(&known).unwrap(), DEPTH_MAX).unwrap();
+    known.pointer_mut(path).unwrap()["ttl"] = json!({"key": 5});
+    let bytes = write(&known).unwrap();
+    read::<T>(&bytes).unwrap();
+    let error = read_strictly::<T>(&bytes, DEPTH_MAX).unwrap_err();
+    assert_eq!(error.to_string(), "unknown field `ttl`", "{known}");
+}
+
+#[test]
+fn a_strict_reader_refuses_an_unknown_field_in_each_shape() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Put {
+        key: String,
+        /// The writer is older, and lacks this field.
+        #[serde(default)]
+        lease: u8,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    enum External {
+        Put { key: String },
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum Internal {
+        Clear,
+        Put(Put),
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "op", content = "data")]
+    enum Adjacent {
+        Put { key: String },
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Bare {
+        Put(Put),
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        put: Put,
+    }
+    let put = || json!({"key": "color"});
+    refuses_a_new_field::<Put>(put(), "");
+    refuses_a_new_field::<Vec<Option<Put>>>(json!([null, put(), put()]), "/2");
+    refuses_a_new_field::<External>(json!({"Put": put()}), "/Put");
+    refuses_a_new_field::<Internal>(json!({"op": "Clear"}), "");
+    refuses_a_new_field::<Internal>(json!({"op": "Put", "key": "color"}), "");
+    refuses_a_new_field::<Adjacent>(json!({"op": "Put", "data": put()}), "/data");
+    refuses_a_new_field::<Bare>(put(), "");
+    refuses_a_new_field::<Flat>(put(), "");
+    let many: Value = (0..50).map(|number| (number.to_string(), put())).collect();
+    refuses_a_new_field::<HashMap<String, Bare>>(many, "/7");
 }
 
 #[test]

@@ -6,7 +6,11 @@ use serde::ser::{self, Serialize, Serializer};
 type Result<T = ()> = std::result::Result<T, Error>;
 
 pub(in crate::format) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
-    let mut writer = Writer { bytes: Vec::with_capacity(128), run: None, depth: 0 };
+    write_within(value, DEPTH_MAX)
+}
+
+pub(in crate::format) fn write_within(value: &impl Serialize, depth_max: usize) -> Result<Vec<u8>> {
+    let mut writer = Writer { bytes: Vec::with_capacity(128), run: None, depth: 0, depth_max };
     value.serialize(&mut writer)?;
     Ok(writer.bytes)
 }
@@ -16,6 +20,7 @@ struct Writer {
     /// The position of the count, while the bytes end with a run.
     run: Option<usize>,
     depth: usize,
+    depth_max: usize,
 }
 
 impl Writer {
@@ -56,7 +61,7 @@ impl Writer {
 
     /// Writes a value that has no tag of its own, but takes a level of the reader's stack.
     fn wrapped(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
-        descend(&mut self.depth)?;
+        descend(&mut self.depth, self.depth_max)?;
         value.serialize(&mut *self)?;
         self.depth -= 1;
         Ok(())
@@ -181,7 +186,7 @@ impl Serializer for &mut Writer {
     }
 
     fn serialize_seq(self, len: Option<usize>) -> Result<Self> {
-        descend(&mut self.depth)?;
+        descend(&mut self.depth, self.depth_max)?;
         self.number(LIST, len.unwrap_or(0) as u128)?;
         Ok(self)
     }
@@ -199,7 +204,7 @@ impl Serializer for &mut Writer {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Self> {
-        descend(&mut self.depth)?;
+        descend(&mut self.depth, self.depth_max)?;
         self.put(MAP, &[])?;
         Ok(self)
     }

@@ -1,0 +1,86 @@
+//! The pause after a node has refused entries or a snapshot.
+//!
+//! After `Unreachable`, openraft sends nothing for a while, not even heartbeats. A node that is up would then start an
+//! election. So the adapter makes that pause itself, and the heartbeats go on.
+
+use crate::types::RaftTypes;
+use crate::wire::Nine;
+use openraft::Vote;
+use openraft::network::Backoff;
+use raftwire::raftpb::MessageType;
+use raftwire_openraft_core::internal::{Append, Codec, Fault, Outcome, Target};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// As long as openraft's default backoff.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// As openraft's default `heartbeat_interval`. The call for a snapshot does not tell the actual one.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// When the pause for the entries to one node ends.
+#[derive(Debug, Default)]
+pub(crate) struct Pause(Arc<Mutex<Option<Instant>>>);
+
+impl Pause {
+    pub(crate) fn begin(&self) {
+        *lock(&self.0) = Some(Instant::now() + PAUSE);
+    }
+
+    pub(crate) fn end(&self) {
+        *lock(&self.0) = None;
+    }
+
+    /// Ends the pause if its time has passed.
+    pub(crate) fn is_on(&self) -> bool {
+        let mut end = lock(&self.0);
+        end.take_if(|end| *end <= Instant::now());
+        end.is_some()
+    }
+
+    /// openraft keeps a backoff until a call succeeds. So it must not delay the calls to a node that was down, and now refuses.
+    pub(crate) fn backoff(&self) -> Backoff {
+        let end = self.0.clone();
+        Backoff::new(std::iter::repeat_with(move || {
+            if lock(&end).is_some() { Duration::ZERO } else { PAUSE }
+        }))
+    }
+}
+
+/// Sends heartbeats while `send` sends a snapshot, because openraft sends none. A failure returns after a pause.
+pub(crate) async fn with_heartbeats<C: RaftTypes, T>(
+    target: &Target<Nine<C>>,
+    vote: &Vote<C::NodeId>,
+    send: impl Future<Output = Result<T, Fault<C::NodeId>>>,
+) -> Result<T, Fault<C::NodeId>> {
+    let is_up = AtomicBool::new(false);
+    let heartbeats = async {
+        loop {
+            sleep(HEARTBEAT_INTERVAL).await;
+            let append = Append { vote, prev: None, entries: &[], commit: None };
+            let request = target.link.codec.append(MessageType::HEARTBEAT, append);
+            let answer =
+                target.call(request.map(|it| it.message), PAUSE, Codec::read_append_answer);
+            is_up.store(matches!(answer.await, Ok((_, Outcome::Accepted(_)))), Relaxed);
+        }
+    };
+    let send = async {
+        let text = match send.await {
+            Err(Fault::Unreachable(text) | Fault::Refused(text)) => text,
+            sent => return sent,
+        };
+        sleep(PAUSE).await;
+        Err(if is_up.load(Relaxed) { Fault::Broken(text) } else { Fault::Unreachable(text) })
+    };
+    tokio::select! {
+        biased;
+        sent = send => sent,
+        never = heartbeats => never,
+    }
+}
+
+fn lock(end: &Mutex<Option<Instant>>) -> MutexGuard<'_, Option<Instant>> {
+    end.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,132 @@
+//! A rolling upgrade of an application whose commands get a field and a variant.
+
+use super::cluster::Node;
+use super::simulated::{MS, cluster};
+use crate::adapter::{BoxError, Format, Serde, Strict};
+use crate::store::{Command, Store};
+use bytes::Bytes;
+use std::cell::RefCell;
+use std::io;
+use tokio::time::sleep;
+
+/// The format of a node before the upgrade. An own `TypeConfig` would compile openraft once more.
+#[derive(Clone, Copy)]
+struct Old;
+
+#[derive(serde::Serialize, serde::Deserialize)]
+enum OldCommand {
+    Put { key: String, value: String },
+    Append {},
+}
+
+impl Format<Command> for Old {
+    fn encode(command: &Command) -> Result<Bytes, BoxError> {
+        Serde::encode(command)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
+        Ok(match Strict::<Serde>::decode(bytes)? {
+            OldCommand::Put { key, value } => Command::Put { key, value },
+            OldCommand::Append {} => Command::Append { suffix: None },
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_node_waits_at_a_new_field() {
+    upgrade_with(Command::Append { suffix: Some("?".into()) }, "unknown field `suffix`").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_node_waits_at_a_new_variant() {
+    upgrade_with(Command::Clear, "unknown variant `Clear`").await;
+}
+
+/// Upgrades one node after the other, and writes `command` too early.
+async fn upgrade_with(command: Command, cause: &str) {
+    Warnings::collect();
+    let mut nodes = cluster(Old).await;
+    nodes[0].put("color", "blue").await;
+    nodes[1].restart(Serde::STRICT, Store::default()).await;
+    let error = nodes[1].forwarder.write(command.clone()).await.unwrap_err();
+    assert!(error.to_string().contains(cause) && !error.may_have_run(), "{error}");
+
+    nodes[0].restart(Serde::STRICT, Store::default()).await;
+    nodes[1].forwarder.write(Command::Append { suffix: None }).await.unwrap();
+    for node in &nodes {
+        assert_eq!(node.get("color").await.unwrap(), "blue!");
+    }
+
+    let (term, old_state) = (nodes[0].term().await, nodes[2].pairs());
+    nodes[1].forwarder.write(command).await.unwrap();
+    keeps_its_leader(&nodes, term).await;
+    assert_eq!(nodes[2].pairs(), old_state);
+    let hasty = nodes[2].forwarder.clone().with_timeout(500 * MS);
+    let error = hasty.ensure_linearizable().await.unwrap_err();
+    assert!(error.to_string().contains(cause), "{error}");
+    for line in ["cannot replicate to a node", "refused a request of a leader"] {
+        assert!((1..=3).contains(&Warnings::count(line, cause)), "{line}");
+    }
+
+    // While the old node is down, openraft begins to pause between its calls.
+    nodes[2].raft.shutdown().await.unwrap();
+    sleep(2000 * MS).await;
+    nodes[2].restart(Old, Store::default()).await;
+    nodes[2].raft.runtime_config().elect(false);
+    sleep(600 * MS).await;
+    nodes[2].raft.runtime_config().elect(true);
+    keeps_its_leader(&nodes, term).await;
+
+    nodes[2].restart(Serde::STRICT, Store::default()).await;
+    for node in &nodes {
+        node.forwarder.ensure_linearizable().await.unwrap();
+        assert_eq!(node.pairs(), nodes[0].pairs());
+    }
+    assert_ne!(nodes[2].pairs(), old_state);
+}
+
+async fn keeps_its_leader(nodes: &[Node], term: u64) {
+    for second in 0..15 {
+        sleep(1000 * MS).await;
+        nodes[1].put("second", &second.to_string()).await;
+        nodes[1].get("color").await;
+        for node in nodes {
+            assert_eq!(node.term().await, term, "node {} after {second} s", node.id);
+        }
+    }
+}
+
+/// The log of the current thread, on which a test runs all its nodes.
+struct Warnings;
+
+thread_local! {
+    static WARNINGS: RefCell<String> = RefCell::default();
+}
+
+impl Warnings {
+    /// The subscriber is global, because tracing turns a line off if a thread without a subscriber reaches it first.
+    fn collect() {
+        use tracing_subscriber::prelude::*;
+
+        let ours = tracing_subscriber::filter::Targets::new()
+            .with_target("raftwire_openraft", tracing::Level::WARN);
+        let _ = tracing_subscriber::fmt().with_writer(|| Self).finish().with(ours).try_init();
+        WARNINGS.take();
+    }
+
+    fn count(line: &str, cause: &str) -> usize {
+        let matches = |it: &&str| it.contains(line) && it.contains(cause);
+        WARNINGS.with_borrow(|text| text.lines().filter(matches).count())
+    }
+}
+
+impl io::Write for Warnings {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        WARNINGS.with_borrow_mut(|text| text.push_str(&String::from_utf8_lossy(bytes)));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
