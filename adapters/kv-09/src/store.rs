@@ -4,7 +4,7 @@
 
 #![allow(clippy::result_large_err, reason = "openraft's traits return StorageError")]
 
-use crate::disk::Disk;
+use crate::disk::{self, Disk};
 use crate::state::{Command, Response, State};
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{BasicNode, EntryPayload, ErrorSubject, ErrorVerb, LogState, RaftLogReader};
@@ -12,7 +12,7 @@ use openraft::{RaftSnapshotBuilder, StorageError, StoredMembership, Vote};
 use std::io::{self, Cursor};
 use std::ops::RangeBounds;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
@@ -31,13 +31,15 @@ pub struct Store {
     disk: Disk,
     /// The state, with the last entry and the last membership that were applied.
     applied: Arc<Mutex<(Meta, State)>>,
+    /// Why the leader's snapshot was not saved. The log must then stay.
+    failure: Arc<OnceLock<StorageError<u64>>>,
 }
 
 impl Store {
     pub async fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         let disk = Disk::open(path.as_ref()).await?;
         let applied = Arc::new(Mutex::new(disk.get("snapshot")?.unwrap_or_default()));
-        Ok(Self { disk, applied })
+        Ok(Self { disk, applied, failure: Arc::default() })
     }
 
     pub async fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
@@ -99,7 +101,11 @@ impl RaftLogStorage<Types> for Store {
         // openraft 0.9 does not wait until the leader's snapshot is saved. After a crash, the node would have neither
         // that nor its log. `install_snapshot` holds the lock until it has saved.
         for _ in 0..1000 {
-            if self.applied.lock().await.0.last_log_id >= Some(last) {
+            let applied = self.applied.lock().await.0.last_log_id;
+            if let Some(failure) = self.failure.get() {
+                return Err(failure.clone());
+            }
+            if applied >= Some(last) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -145,8 +151,11 @@ impl RaftStateMachine<Types> for Store {
 
     async fn install_snapshot(&mut self, meta: &Meta, data: Box<Cursor<Vec<u8>>>) -> Result<()> {
         let mut applied = self.applied.lock().await;
-        *applied = (meta.clone(), serde_json::from_slice(data.get_ref()).map_err(reading)?);
-        self.disk.set("snapshot", &*applied).await.map_err(writing)
+        let install = async {
+            *applied = (meta.clone(), disk::decode(data.get_ref()).map_err(reading)?);
+            self.disk.set("snapshot", &*applied).await.map_err(writing)
+        };
+        install.await.map_err(|error| self.failure.get_or_init(|| error).clone())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>> {
@@ -166,7 +175,7 @@ impl RaftSnapshotBuilder<Types> for Store {
 }
 
 fn snapshot((meta, state): &(Meta, State)) -> Result<Snapshot> {
-    let data = serde_json::to_vec(state).map_err(writing)?;
+    let data = disk::export(state).map_err(writing)?;
     Ok(Snapshot { meta: meta.clone(), snapshot: Box::new(Cursor::new(data)) })
 }
 

@@ -1,3 +1,6 @@
+#[path = "../../kv/src/disk_tests.rs"]
+mod disk;
+
 use crate::store::{Store, Types};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
@@ -56,4 +59,15 @@ async fn the_log_is_purged_only_after_the_snapshot_is_saved() {
     };
     tokio::join!(log.purge(last), install).0.unwrap();
     assert_eq!(reader.get_log_state().await.unwrap().last_purged_log_id, Some(last));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_cannot_be_read_does_not_cost_the_log() {
+    let (_folder, mut log, mut machine) = Builder.build().await.unwrap();
+    let last = LogId::new(CommittedLeaderId::new(1, 1), 9);
+    let meta = SnapshotMeta { last_log_id: Some(last), ..SnapshotMeta::default() };
+    let data = Box::new(Cursor::new(br#"{"pairs":5}"#.to_vec()));
+    let (purged, installed) = tokio::join!(log.purge(last), machine.install_snapshot(&meta, data));
+    assert!(purged.is_err() && installed.is_err());
+    assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, None);
 }

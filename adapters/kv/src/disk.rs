@@ -1,6 +1,8 @@
-//! The file of a node: the entries of its log and a few named values, as JSON in redb.
+//! The file of a node: the entries of its log and a few named values, in redb.
+//!
+//! They have the network's format, because JSON cannot keep each command. The leader would stop at an infinite `f64`.
 
-use raftwire_openraft::BoxError;
+use raftwire_openraft::{BoxError, Serde};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 use std::io;
@@ -10,6 +12,10 @@ use std::sync::Arc;
 
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
 const VALUES: TableDefinition<&str, &[u8]> = TableDefinition::new("values");
+
+pub trait Stored: Serialize + DeserializeOwned {}
+
+impl<T: Serialize + DeserializeOwned> Stored for T {}
 
 /// Each change is atomic, and is on the disk when its call returns.
 #[derive(Clone)]
@@ -29,35 +35,35 @@ impl Disk {
         Ok(disk)
     }
 
-    pub fn get<T: DeserializeOwned>(&self, name: &str) -> io::Result<Option<T>> {
+    pub fn get<T: Stored>(&self, name: &str) -> io::Result<Option<T>> {
         self.read(|view| {
             let table = view.open_table(VALUES)?;
-            Ok(table.get(name)?.map(|it| serde_json::from_slice(it.value())).transpose()?)
+            Ok(table.get(name)?.map(|it| decode(it.value())).transpose()?)
         })
     }
 
     pub async fn set(&self, name: &'static str, value: &impl Serialize) -> io::Result<()> {
-        let value = serde_json::to_vec(value)?;
+        let value = Serde::save(value)?;
         self.write(move |change| set(change, name, &value)).await
     }
 
-    pub fn entries<T: DeserializeOwned>(&self, range: impl RangeBounds<u64>) -> io::Result<Vec<T>> {
+    pub fn entries<T: Stored>(&self, range: impl RangeBounds<u64>) -> io::Result<Vec<T>> {
         self.read(|view| {
             let table = view.open_table(ENTRIES)?;
             let entries = table.range(bounds(range))?;
-            entries.map(|it| Ok(serde_json::from_slice(it?.1.value())?)).collect()
+            entries.map(|it| Ok(decode(it?.1.value())?)).collect()
         })
     }
 
-    pub fn last_entry<T: DeserializeOwned>(&self) -> io::Result<Option<T>> {
+    pub fn last_entry<T: Stored>(&self) -> io::Result<Option<T>> {
         self.read(|view| {
             let table = view.open_table(ENTRIES)?;
-            Ok(table.last()?.map(|it| serde_json::from_slice(it.1.value())).transpose()?)
+            Ok(table.last()?.map(|it| decode(it.1.value())).transpose()?)
         })
     }
 
     pub async fn append(&self, entries: Vec<(u64, impl Serialize)>) -> io::Result<()> {
-        let encode = |(index, entry)| Ok((index, serde_json::to_vec(&entry)?));
+        let encode = |(index, entry)| Ok((index, Serde::save(&entry)?));
         let entries = entries.into_iter().map(encode).collect::<io::Result<Vec<_>>>()?;
         self.write(move |change| {
             let mut table = change.open_table(ENTRIES)?;
@@ -76,7 +82,7 @@ impl Disk {
 
     /// Removes the entries up to `last`, and keeps the `id` of that entry as the value "purged".
     pub async fn purge(&self, last: u64, id: &impl Serialize) -> io::Result<()> {
-        let id = serde_json::to_vec(id)?;
+        let id = Serde::save(id)?;
         self.write(move |change| remove(change, ..=last).and(set(change, "purged", &id))).await
     }
 
@@ -99,6 +105,30 @@ impl Disk {
             Ok(change.commit()?)
         });
         task.await?.map_err(io::Error::other)
+    }
+}
+
+/// Encodes a state for another node, as JSON if that loses nothing. The first version of this store reads only JSON.
+///
+/// A state with a `HashMap`, or with keys that are no strings, may count as inexact. If no node has that version, call
+/// `Serde::save` instead, which is faster.
+pub fn export<T: Stored>(state: &T) -> io::Result<Vec<u8>> {
+    let (exact, mut json) = (Serde::save(state)?, vec![b' ']);
+    let is_exact = serde_json::to_writer(&mut json, state).is_ok()
+        && decode::<T>(&json).and_then(|copy| Serde::save(&copy)).is_ok_and(|copy| copy == exact);
+    Ok(if is_exact { json } else { exact })
+}
+
+/// Fails at a field or a variant that `T` lacks, so that an old program never has another state than a new one.
+pub fn decode<T: Stored>(bytes: &[u8]) -> io::Result<T> {
+    match bytes.first() {
+        // JSON of `export`. serde_json would drop an unknown field.
+        Some(b' ') => {
+            Serde::load(&Serde::save(&serde_json::from_slice::<serde_json::Value>(bytes)?)?)
+        }
+        // JSON of the first version.
+        Some(b'!'..) => Ok(serde_json::from_slice(bytes)?),
+        _ => Serde::load(bytes),
     }
 }
 

@@ -6,10 +6,10 @@ mod store;
 
 use openraft::BasicNode;
 use raftwire_openraft::tls::{Tls, TlsConfig};
-use raftwire_openraft::{BoxError, ClusterId, GroupId, Host, HostConfig, Serde};
+use raftwire_openraft::{BoxError, ClusterId, Forwarder, GroupId, Host, HostConfig, Serde};
 use state::Command;
 use std::collections::BTreeMap;
-use store::{Raft, Store};
+use store::{Raft, Store, Types};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -22,11 +22,11 @@ async fn main() -> Result<(), BoxError> {
     let mut tls = TlsConfig::new("node.pem", "node.key");
     tls.ca = Some("ca.pem".into());
     let host = Host::bind(HostConfig::new(&id, ClusterId(7)).tls(Tls::new(tls)?), address)?;
-    let network = host.network_with(GroupId(0), Serde);
+    let network = host.network_with(GroupId(0), Serde::STRICT);
     let config = Default::default();
     let raft = Raft::new(id, config, network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);
-    let forwarder = network.forwarder(&raft, Serde);
+    let forwarder: Forwarder<Types> = network.forwarder(&raft, Serde);
     // ...to here.
 
     let answer = async |words: &[&str]| -> Result<Option<String>, BoxError> {

@@ -2,7 +2,7 @@
 //!
 //! The state lives in memory. After a restart, openraft applies the log to the last snapshot.
 
-use crate::disk::Disk;
+use crate::disk::{self, Disk};
 use crate::state::{Command, Response, State};
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine};
@@ -136,7 +136,7 @@ impl RaftStateMachine<Types> for Store {
 
     async fn install_snapshot(&mut self, meta: &Meta, data: Vec<u8>) -> Result<()> {
         let mut applied = self.applied.lock().await;
-        *applied = (meta.clone(), serde_json::from_slice(&data)?);
+        *applied = (meta.clone(), disk::decode(&data)?);
         self.disk.set("snapshot", &*applied).await
     }
 
@@ -157,5 +157,5 @@ impl RaftSnapshotBuilder<Types> for Store {
 }
 
 fn snapshot((meta, state): &(Meta, State)) -> Result<Snapshot> {
-    Ok(Snapshot { meta: meta.clone(), snapshot: serde_json::to_vec(state)? })
+    Ok(Snapshot { meta: meta.clone(), snapshot: disk::export(state)? })
 }

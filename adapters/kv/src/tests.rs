@@ -1,3 +1,6 @@
+#[path = "disk_tests.rs"]
+mod disk;
+
 use crate::store::{Store, Types};
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};

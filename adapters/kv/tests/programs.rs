@@ -1,6 +1,7 @@
 //! Runs both programs as a user does.
 
 use raftwire_testkit::process;
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
@@ -50,6 +51,29 @@ fn the_guide_leads_to_a_cluster() {
     assert_eq!(nodes[0].ask(&format!("init {two} {three}")), "None");
     nodes[1].ask("put color blue");
     assert_eq!(nodes[2].ask("get color"), r#"Some("blue")"#);
+}
+
+/// The second start finds the JSON of the sample and the newer format in one file.
+#[test]
+fn the_file_of_the_first_version_keeps_opening() {
+    let dir = tempfile::tempdir().unwrap();
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/released/582a4ece");
+    let sample = samples.join(concat!(env!("CARGO_PKG_NAME"), ".redb"));
+    fs::copy(sample, dir.path().join("node-1.redb")).unwrap();
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    fs::write(dir.path().join("ca.pem"), own.cert.pem()).unwrap();
+    fs::write(dir.path().join("node.pem"), own.cert.pem()).unwrap();
+    fs::write(dir.path().join("node.key"), own.signing_key.serialize_pem()).unwrap();
+
+    for (before, after) in [("blue", "green"), ("green", "white")] {
+        let mut node = Node::start(dir.path(), "1");
+        node.read_line();
+        for (key, value) in [("color", before), ("shape", "round"), ("last", "yes")] {
+            assert_eq!(node.ask(&format!("get {key}")), format!("Some({value:?})"));
+        }
+        assert_eq!(node.ask("get size"), "None");
+        node.ask(&format!("put color {after}"));
+    }
 }
 
 struct Node(Child, BufReader<ChildStdout>);
