@@ -33,7 +33,7 @@ use raftwire_raft::{Position, Raft, Role, StoredState};
 use raftwire_storage::disk::{Disk, DiskError};
 use raftwire_storage::wal::{self, Wal};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// The maximum size of a message with entries, as in etcd. A single entry may be larger.
@@ -89,8 +89,7 @@ impl<S: StateMachine> Member<S> {
         check(&config)?;
         let member_dir = config.dir.join("member");
         let snap_dir = member_dir.join("snap");
-        // Collecting the components drops a slash at the end, which would spoil the name `DIR.tmp`.
-        let elsewhere = options.wal_dir.as_ref().map(|dir| dir.components().collect::<PathBuf>());
+        let elsewhere = options.wal_dir.clone();
         let wal_parent = elsewhere.as_deref().and_then(Path::parent);
         let wal_parent = wal_parent.filter(|parent| parent.file_name().is_some());
         for dir in [&*config.dir, &member_dir, &snap_dir].into_iter().chain(wal_parent) {
@@ -198,11 +197,7 @@ fn create_dir(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
         }
         (created, _) => created?,
     }
-    match disk.sync_dir(parent.unwrap_or_else(|| Path::new("."))) {
-        // The parent may belong to another user, who created the data directory for this member.
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
-        synced => synced,
-    }
+    wal::sync_name(disk, path)
 }
 
 fn check(config: &NodeConfig) -> Result<(), NodeError> {

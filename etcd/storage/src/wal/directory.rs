@@ -3,7 +3,7 @@
 use super::error::WalError;
 use super::reader::WalReader;
 use super::segment::{Segment, SegmentName};
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, File};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -53,13 +53,34 @@ pub(super) fn open(
     let open = |name: &SegmentName| {
         let path = dir.join(name.to_string());
         let mut file = disk.open(&path)?;
-        match file.lock() {
-            Ok(()) => Ok(Segment { name: *name, path, file }),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(WalError::Locked { path }),
-            Err(error) => Err(error.into()),
-        }
+        lock(&mut *file, &path)?;
+        Ok(Segment { name: *name, path, file })
     };
     names.iter().map(open).collect()
+}
+
+pub(super) fn lock(file: &mut dyn File, path: &Path) -> Result<(), WalError> {
+    file.lock().map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => WalError::Locked { path: path.to_owned() },
+        _ => error.into(),
+    })
+}
+
+/// Makes the name of `dir` durable, unless its parent is closed to this user or cannot be written at all.
+///
+/// Somebody else has created `dir` then.
+///
+/// # Errors
+///
+/// Another I/O error.
+pub fn sync_name(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+    use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+    disk.sync_dir(parent.unwrap_or_else(|| Path::new("."))).or_else(|error| match error.kind() {
+        // A file system that is always read-only, such as SquashFS, answers with `EINVAL`.
+        PermissionDenied | ReadOnlyFilesystem | InvalidInput => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Opens segments for reading, even if another process has locked them.

@@ -67,6 +67,7 @@
 //!   snapshot.
 
 mod batch;
+mod create;
 mod directory;
 mod error;
 mod frame;
@@ -84,6 +85,10 @@ mod witness;
 mod writer;
 mod zeros;
 
+#[doc(hidden)]
+pub use create::obstacles;
+#[doc(hidden)]
+pub use directory::sync_name;
 pub use error::{Corruption, CorruptionKind, WalError};
 #[doc(hidden)]
 pub use open::dry_run;

@@ -1,107 +1,21 @@
-//! Creates a log, or opens and repairs an existing one.
+//! Opens and repairs an existing log.
 
 use super::batch::Batch;
 use super::directory;
 use super::error::WalError;
 use super::loss::{Rest, lost};
 use super::reader::WalReader;
-use super::record::{EncodedFields, Metadata, RecordKind, SnapshotRecord};
+use super::record::{Metadata, SnapshotRecord};
 use super::replay::{Replay, ReplayBuilder};
-use super::segment::{Segment, SegmentName};
-use super::spare;
 use super::witness::Witness;
 use super::writer::Wal;
-use super::{WalOptions, exists, repair};
+use super::{WalOptions, repair};
 use crate::disk::Disk;
 use bytes::Bytes;
-use raftwire::raftpb::{Entry, HardState, Message, RaftMessage};
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 impl Wal {
-    /// Creates a log in `dir`. The parent of `dir` must exist.
-    ///
-    /// The first segment has the metadata and an empty snapshot. It is written to `dir.tmp`, which
-    /// is then renamed.
-    ///
-    /// # Errors
-    ///
-    /// [`WalError::Exists`], [`WalError::SegmentsRemoved`] and [`WalError::Disk`].
-    pub fn create(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        metadata: Metadata,
-        options: WalOptions,
-    ) -> Result<Self, WalError> {
-        Self::create_with(disk, dir, metadata, options, &[], HardState::default())
-    }
-
-    /// Creates a log like [`create`](Self::create), with its first entries and their hard state.
-    ///
-    /// After a crash there is all of it, or no log.
-    ///
-    /// # Errors
-    ///
-    /// As [`create`](Self::create).
-    pub fn create_with(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        metadata: Metadata,
-        options: WalOptions,
-        entries: &[Entry],
-        hard_state: HardState,
-    ) -> Result<Self, WalError> {
-        if exists(&*disk, dir)? {
-            return Err(WalError::Exists { dir: dir.to_owned() });
-        }
-        match disk.list(dir) {
-            Ok(names) if names.is_empty() => {}
-            Ok(mut names) => {
-                return Err(WalError::SegmentsRemoved {
-                    dir: dir.to_owned(),
-                    found: names.swap_remove(0),
-                });
-            }
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(error.into()),
-        }
-        let mut unfinished = dir.as_os_str().to_owned();
-        unfinished.push(".tmp");
-        let unfinished = PathBuf::from(unfinished);
-        disk.remove_dir_all(&unfinished)?;
-        disk.create_dir(&unfinished)?;
-
-        let name = SegmentName { sequence: 0, index: 0 };
-        let path = unfinished.join(name.to_string());
-        let mut file = spare::prepare(disk.create(&path)?, options.segment_bytes)?;
-        let mut batch = Batch::new(&[], 0, 0);
-        let metadata = metadata.encode();
-        batch.put(RecordKind::CRC, &[]);
-        batch.put(RecordKind::METADATA, &[&metadata]);
-        batch.put(RecordKind::SNAPSHOT, &[&SnapshotRecord::default().encode()]);
-        for entry in entries {
-            let entry = Message::entry(entry);
-            let data = entry.data.map_or(&[][..], |data| data);
-            batch.put(RecordKind::ENTRY, &[EncodedFields::entry(&entry).as_slice(), data]);
-        }
-        if hard_state != HardState::default() {
-            batch.put(RecordKind::HARD_STATE, &[EncodedFields::hard_state(hard_state).as_slice()]);
-        }
-        batch.write(&mut *file)?;
-        disk.sync_dir(&unfinished)?;
-
-        disk.rename(&unfinished, dir)?;
-        disk.sync_dir(parent(dir))?;
-        let path = dir.join(name.to_string());
-        file.renamed(&path);
-
-        let last = Segment { name, path, file };
-        let mut wal = Self::new(disk, dir, options, metadata.into(), Vec::new(), last, batch);
-        wal.resume(hard_state, entries.last().map_or(0, |entry| entry.index));
-        Ok(wal)
-    }
-
     /// Opens the log in `dir` and returns the state after the snapshot `from`. Cuts off a torn
     /// record.
     ///
@@ -139,7 +53,7 @@ impl Wal {
         let names = directory::segments(&*disk, dir)?;
         let names = directory::from_index(dir, &names, from.index)?;
         // An earlier process may have ended after a rename and before the sync.
-        disk.sync_dir(parent(dir))?;
+        directory::sync_name(&*disk, dir)?;
         disk.sync_dir(dir)?;
         let mut reader = WalReader::new(directory::open(&*disk, dir, names)?)?;
         let (builder, metadata, metadata_bytes) = replay(&mut reader, dir, from)?;
@@ -203,13 +117,5 @@ fn replay<'a>(
         // New records in such a segment would not continue the chain of CRCs.
         (_, Some(path)) => Err(lost(path, "the segment lacks its first records")),
         (Some((metadata, bytes)), None) => Ok((builder, metadata, bytes)),
-    }
-}
-
-/// Returns the directory that contains `path`.
-fn parent(path: &Path) -> &Path {
-    match path.parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
     }
 }

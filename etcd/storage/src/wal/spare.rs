@@ -216,8 +216,13 @@ impl Maker {
 }
 
 /// Locks a new file, and makes it a segment full of zeros.
-pub(super) fn prepare(mut file: Box<dyn File>, bytes: u64) -> Result<Box<dyn File>, DiskError> {
+fn prepare(mut file: Box<dyn File>, bytes: u64) -> Result<Box<dyn File>, DiskError> {
     file.lock()?;
+    fill(file, bytes)
+}
+
+/// Makes an empty file a segment full of zeros.
+pub(super) fn fill(mut file: Box<dyn File>, bytes: u64) -> Result<Box<dyn File>, DiskError> {
     file.write_whole_blocks();
     file.allocate(bytes.max(1).next_multiple_of(BLOCK_BYTES as u64))?;
     file.sync()?;

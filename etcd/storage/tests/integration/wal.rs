@@ -410,3 +410,45 @@ fn distinguishes_a_missing_log_from_a_removed_one() {
     drop(create(&disk, options(4096)).unwrap());
     assert!(wal::exists(&disk, Path::new(DIR)).unwrap());
 }
+
+#[test]
+fn creates_a_log_beside_what_a_file_system_keeps_whenever_it_crashes() {
+    let (dir, first) = (Path::new(DIR), [entry(1, 1, vec![7; 5000])]);
+    let state = hard_state(1, 0, 1);
+    let create_with = |disk: &FaultDisk, entries: &[_], state| {
+        Wal::create_with(shared(disk), dir, METADATA, options(16 << 10), entries, state)
+    };
+    let (mut unfinished, mut created) = (0, 0);
+    for (crash_at, seed) in (0..12).flat_map(|at| (0..20).map(move |seed| (at, seed))) {
+        let disk = FaultDisk::new(seed);
+        let foreign = [dir.join("lost+found/#12"), dir.join(".keep")];
+        foreign.iter().for_each(|path| disk.put(path, b"foreign"));
+        disk.crash_at(disk.operations() + crash_at);
+        let is_created = create_with(&disk, &first, state).is_ok();
+        created += usize::from(is_created);
+        let (disk, mut expected) = (disk.crash(), &first[..]);
+        if !wal::exists(&disk, dir).unwrap() {
+            assert!(!is_created);
+            unfinished += disk.files().len() - foreign.len();
+            // The second attempt is shorter, and must not inherit records of the first one.
+            expected = &[];
+            create_with(&disk, expected, HardState::default()).unwrap();
+        }
+        let disk = disk.crash();
+        let (_, replay) = Wal::open(shared(&disk), dir, &origin(), options(16 << 10)).unwrap();
+        assert!(replay.entries == expected && replay.repaired.is_none(), "{crash_at}, {seed}");
+        assert!(foreign.iter().all(|path| disk.contents(path).is_some()));
+    }
+    assert!(unfinished > 0 && created > 0, "{unfinished}, {created}");
+}
+
+#[test]
+fn only_one_of_two_processes_creates_the_log() {
+    let (temp, disk) = (tempfile::tempdir().unwrap(), Arc::new(OsDisk::new()));
+    let create = || Wal::create(disk.clone(), temp.path(), METADATA, options(4096));
+    let mut other = disk.create(&temp.path().join("0-raftwire-new.tmp")).unwrap();
+    other.lock().unwrap();
+    other.write_at(b"unfinished", 0).unwrap();
+    assert!(matches!(create(), Err(WalError::Locked { .. })));
+    assert_eq!(other.read_at(0, 100).unwrap(), b"unfinished");
+}

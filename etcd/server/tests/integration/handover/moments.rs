@@ -14,14 +14,36 @@ use std::sync::Arc;
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn the_other_program_continues_a_founding() {
     let (etcd, ours) = (Program::Etcd("3.7"), Program::Raftwire);
-    for (first, file, second) in [(etcd, "wal", ours), (ours, "snap/db", etcd), (ours, "wal", etcd)]
-    {
+    for (first, file, second) in [
+        (etcd, "wal", ours),
+        (ours, "snap/db", etcd),
+        (ours, "wal", etcd),
+        (ours, "wal/0000000000000000-0000000000000000.wal", etcd),
+    ] {
         let [mut site] = Site::founders(["a"], &[]);
         site.start(first);
         until(file, || site.data_dir().join("member").join(file).exists().then_some(()));
         site.end(Signal::KILL);
         site.start(second);
         until("a put", || put(&site.client(), "key"));
+    }
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn either_program_founds_after_an_unfinished_log_and_the_other_goes_on() {
+    let (etcd, ours) = (Program::Etcd("3.7"), Program::Raftwire);
+    for (first, second) in [(ours, etcd), (etcd, ours)] {
+        let (folder, [mut site]) = (tempfile::tempdir().unwrap(), Site::founders(["a"], &[]));
+        let wal = folder.path().join("wal");
+        fs::create_dir_all(wal.join("lost+found")).unwrap();
+        fs::write(wal.join("0-raftwire-new.tmp"), [7; 5000]).unwrap();
+        site.flags.push(format!("--wal-dir={}", wal.display()));
+        site.start(first);
+        until("a put", || put(&site.client(), "key"));
+        site.end(Signal::KILL);
+        site.start(second);
+        assert!(revisions(&site).contains_key("key"));
     }
 }
 
