@@ -81,6 +81,11 @@ impl Default for Acceptor {
 }
 
 impl Acceptor {
+    /// Returns an acceptor with places of its own. A supervisor would restart a member whose probe has to wait.
+    pub(crate) fn for_probes(&self) -> Self {
+        Self { places: Arc::new(self.places.split_for_probes()), ..self.clone() }
+    }
+
     /// Answers each request with a text, in HTTP/1.1. `endpoint` says in the log who connects.
     pub(crate) async fn answer(
         self,

@@ -17,7 +17,7 @@ use bytes::BytesMut;
 use raftwire::transport::BoxSocket;
 use raftwire_http2::{Budget, Limits, PREFACE, serve_within};
 use std::error::Error;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::io::AsyncReadExt;
@@ -38,6 +38,8 @@ pub(crate) struct Clients {
     limits: Limits,
     /// Its token for the stop and its count of calls also serve the listeners and HTTP/2.
     http1: Http1,
+    /// The same two for the ports for metrics and probes, if there are any.
+    probes: OnceLock<(Acceptor, Http1)>,
     /// Counts the connections of HTTP/2.
     connections: TaskTracker,
 }
@@ -84,14 +86,36 @@ impl Clients {
         let access = Access::new(config);
         let v2 = has_v2.then(|| v2::Port::new(dispatcher.clone(), pressure));
         let site = Arc::new(Site { dispatcher, access, gateway, v2, certificates_name_users });
-        Self { site, acceptor, limits, http1, connections: TaskTracker::new() }
+        Self {
+            site,
+            acceptor,
+            limits,
+            http1,
+            probes: OnceLock::new(),
+            connections: TaskTracker::new(),
+        }
     }
 
     /// Answers the clients that connect to `port`, until [`drain`](Self::drain) is called.
     pub(crate) async fn serve(self: Arc<Self>, port: Port, serves: Serves) {
         let this = self.clone();
         let serve = move |socket, remote| this.clone().serve_connection(socket, serves, remote);
-        self.http1.stopping.run_until_cancelled(self.acceptor.clone().accept(port, serve)).await;
+        let (acceptor, http1) = self.entrance(serves);
+        http1.stopping.run_until_cancelled(acceptor.clone().accept(port, serve)).await;
+    }
+
+    /// Returns what a port accepts and serves its connections with.
+    fn entrance(&self, serves: Serves) -> (&Acceptor, &Http1) {
+        if serves != Serves::Metrics {
+            return (&self.acceptor, &self.http1);
+        }
+        let (acceptor, http1) = self.probes.get_or_init(|| {
+            let acceptor = self.acceptor.for_probes();
+            let (stopping, calls) = (self.http1.stopping.clone(), self.http1.calls.clone());
+            let (capitalizes, places) = (self.http1.capitalizes, acceptor.places.clone());
+            (acceptor, Http1 { capitalizes, stopping, calls, ..Http1::new(places) })
+        });
+        (acceptor, http1)
     }
 
     /// Sends the clients to other members, and waits until the open calls have their answers.
@@ -117,10 +141,11 @@ impl Clients {
         serves: Serves,
         remote: Remote,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let received = read_preface(&mut socket, &self.acceptor.places).await?;
+        let (_, http1) = self.entrance(serves);
+        let received = read_preface(&mut socket, &http1.places).await?;
         let http = Arc::new(Http::new(self.site.clone(), serves, remote));
         if !received.starts_with(PREFACE) {
-            let serving = self.http1.serve(socket, received, |request, follow| {
+            let serving = http1.serve(socket, received, |request, follow| {
                 http.clone().answer(request.map(|body| chunks(follow(body))))
             });
             // The future is large, and connections of HTTP/2 have no use for it.
@@ -132,10 +157,15 @@ impl Clients {
         let dispatcher = self.site.dispatcher.clone();
         let connection = Connection::new(&dispatcher.member, user).at(http.remote.address);
         let _open = self.connections.token();
-        let Http1 { stopping, calls, places, .. } = &self.http1;
+        let Http1 { stopping, calls, places, .. } = http1;
         let (calls, owed, places) = (calls.clone(), Some(calls.token()), places.clone());
         let handler = Http2 { dispatcher, connection, calls, owed, places, http };
-        Ok(serve_within(socket, received, handler, stopping.cancelled(), &self.limits).await?)
+        tokio::select! {
+            biased;
+            ended = serve_within(socket, received, handler, stopping.cancelled(), &self.limits) => Ok(ended?),
+            // A port for probes has no streams that must last, so any connection may have to make room.
+            reason = http1.places.evicted(), if serves == Serves::Metrics => Err(reason.into()),
+        }
     }
 }
 

@@ -13,6 +13,12 @@ use tokio::time::{sleep, timeout};
 /// Files that connections must leave for the log, the database and the other members, as in etcd.
 const RESERVED_FILES: u64 = 150;
 
+/// How many of the reserved files the ports for metrics and probes get.
+const PROBE_FILES: usize = 16;
+
+/// These ports also get one in this many places of the clients, because many scrapers may keep a connection.
+const PROBE_SHARE: usize = 16;
+
 /// A connection counts as idle after this time. Before that, its next request is probably on the way.
 const IDLE_TIME_MIN: Duration = Duration::from_secs(1);
 
@@ -39,6 +45,13 @@ impl Places {
     pub(super) fn new(count: usize) -> Self {
         let free = Arc::new(Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS)));
         Self { free, waiting: AtomicUsize::new(0), idle: Notify::new() }
+    }
+
+    /// Gives up some free places for good, and returns the places for metrics and probes.
+    pub(super) fn split_for_probes(&self) -> Self {
+        Self::new(
+            PROBE_FILES + self.free.forget_permits(self.free.available_permits() / PROBE_SHARE),
+        )
     }
 
     /// Waits for a place. Dropping the permit frees it.
@@ -104,6 +117,15 @@ impl Drop for Waiting<'_> {
 mod tests {
     use super::*;
     use tokio::task::JoinHandle;
+
+    #[test]
+    fn probes_get_some_reserved_files_and_a_share_of_the_others() {
+        for (count, expected) in [(10, [10, 16]), (1600, [1500, 116])] {
+            let clients = Places::new(count);
+            let probes = clients.split_for_probes();
+            assert_eq!([clients, probes].map(|it| it.free.available_permits()), expected);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn each_connection_beyond_the_limit_ends_the_oldest_idle_one() {

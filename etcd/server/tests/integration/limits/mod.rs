@@ -9,6 +9,7 @@ mod frames;
 mod gzip;
 mod overload;
 mod pauses;
+mod probes;
 mod snapshot_cost;
 mod stop;
 
