@@ -1,26 +1,35 @@
-//! `raftwire-etcd check`: tells whether a member would start. It creates, changes and locks nothing.
+//! `raftwire-etcd check`: tells whether a member would start. It changes none of the member's files.
+//!
+//! It takes the steps of a start, with the same code. The files are opened on a disk that keeps all changes in memory,
+//! and the sockets are bound but do not listen.
+
+mod dry_disk;
+mod dry_file;
+mod holder;
 
 use super::advice::with_advice;
 use super::data_dir::{Contents, DataDir, SHORT_COPY};
 use super::founders::{self, Founders};
-use super::start::check_version;
+use super::start::{check_version, configure, raise_file_limit};
 use super::{format_0, log, ports};
-use crate::config::{ClusterState, Config, Settings};
-use crate::state::{ClusterVersion, check_database, io_error};
-use nix::fcntl::{FcntlArg, fcntl};
-use nix::libc;
+use crate::config::{ClusterState, Config, ConfigError, Settings};
+use crate::member::Server;
+use crate::state::{
+    ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, cluster_id,
+    member_id,
+};
+use dry_disk::DryDisk;
 use raftwire::{ClusterId, MemberId};
-use raftwire_bolt::Snapshot;
-use raftwire_consensus::NodeError;
-use raftwire_storage::disk::OsDisk;
-use raftwire_storage::wal::{self, SnapshotRecord, WITNESS_NAME};
+use raftwire_consensus::{Founder, NodeError, StartOptions, Status};
+use raftwire_storage::disk::{Disk, OsDisk};
+use raftwire_storage::wal::{WITNESS_NAME, WalError};
 use raftwire_v2::Store;
-use rustix::fs::{Access, access};
 use std::fmt::Display;
-use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
+use tempfile::TempDir;
 
 /// The releases of etcd that start on the data of a version. etcd upgrades by one version at a time.
 const RELEASES: [(&str, &str); 4] =
@@ -40,10 +49,12 @@ impl Settings {
         if let Some(config) = report.passed("settings", Config::new(self)) {
             report.check(&config);
         }
-        match report.has_failed {
-            true => line("result", "the member would not start, or would be refused"),
-            false => line("result", "the member can start"),
-        }
+        let result = match (report.has_failed, report.has_gaps) {
+            (true, _) => "the member would not start, or would be refused",
+            (false, true) => "the member can start, as far as it was checked",
+            (false, false) => "the member can start",
+        };
+        line("result", result);
         ExitCode::from(u8::from(report.has_failed))
     }
 }
@@ -51,6 +62,8 @@ impl Settings {
 #[derive(Default)]
 struct Report {
     has_failed: bool,
+    /// Whether a step of the start on this machine was left out.
+    has_gaps: bool,
 }
 
 impl Report {
@@ -60,52 +73,65 @@ impl Report {
         result.map_err(|error| line(topic, format_args!("FAILED: {error}"))).ok()
     }
 
+    fn skipped(&mut self, what: impl Display) {
+        self.has_gaps = true;
+        line("not checked", what);
+    }
+
     fn check(&mut self, config: &Config) {
         if self.passed("settings", founders::check_flags(config)).is_some() {
             line("settings", "ok");
         }
-        if let Some(warnings) = self.passed("addresses and certificates", ports::check(config)) {
+        raise_file_limit();
+        let mut dir = DataDir::new(config, OsDisk::inspecting());
+        dir.is_held = holder::is_held(&dir);
+        let scratch = self.scratch(config);
+        let scratch = scratch.as_ref().map(TempDir::path);
+        let ports = ports::check(config, scratch, dir.is_held);
+        if let Some(warnings) = self.passed("addresses and certificates", ports) {
             warnings.iter().for_each(|warning| line("warning", warning));
             line("addresses and certificates", "ok");
         }
-        let mut dir = DataDir::new(config, OsDisk::inspecting());
-        let is_held = files(&dir.wal).any(|path| is_locked(&path));
-        dir.is_held = is_held;
-        if is_held {
+        if dir.is_held {
             line("in use", "another process holds the directory. Stop it before the member starts");
+            self.skipped(
+                "the checksums and the keys of the database, the replay of the log, a loss of its last \
+                records, and whether the ports are free. Check again after the other process has stopped",
+            );
         }
-        let checked = format_0::refuse(&config.data_dir()).and_then(|()| {
-            // The files of a running member may change during the read.
-            let contents = dir.check().and_then(|contents| {
-                if let Some(contents) = contents.as_ref().filter(|_| !is_held) {
-                    check_pages(&dir.snap.join("db"))?;
-                    check_entries(&dir.wal, &contents.from)?;
-                }
-                Ok(contents)
-            });
-            contents.map_err(|error| match (with_advice(&error, dir.is_alone), is_held) {
-                (_, true) => format!(
-                    "{error}. The other process may have written meanwhile, so check again after \
-                    it has stopped"
-                ),
-                (text, false) => text,
-            })
-        });
-        match self.passed("data directory", checked.and_then(|it| writable(&dir).map(|()| it))) {
-            Some(Some(contents)) => {
+        let checked =
+            format_0::refuse(&config.data_dir()).and_then(|()| check_files(config, &mut dir));
+        let Some(contents) = self.passed("data directory", checked) else { return };
+        self.passed("settings", check_request_limit(config, ids(config, contents.as_ref()).0));
+        match contents {
+            Some(contents) => {
                 describe(config, &contents);
                 self.passed("version", check_version(config, contents.version));
+                line("cluster", "the member would go on in its cluster. No other member was asked");
             }
-            Some(None) => self.check_new(config),
-            None => {}
+            None => self.check_new(config, scratch),
         }
     }
 
-    fn check_new(&mut self, config: &Config) {
+    /// Returns a temporary folder for the certificates that a start would generate.
+    fn scratch(&mut self, config: &Config) -> Option<TempDir> {
+        let (tls, endpoints) = (&config.tls, &config.founding.registry.endpoints);
+        let folder =
+            (tls.auto_tls || tls.peer_auto_tls || !endpoints.is_empty()).then(TempDir::new)?;
+        if let Err(error) = &folder {
+            self.skipped(format_args!(
+                "TLS with a certificate that is not generated yet: {error}. Set TMPDIR to a folder \
+                that this user can write"
+            ));
+        }
+        folder.ok()
+    }
+
+    fn check_new(&mut self, config: &Config, scratch: Option<&Path>) {
         line("data directory", format_args!("ok: {:?} has no member yet", config.data_dir()));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let Some(runtime) = self.passed("cluster", runtime) else { return };
-        if self.passed("cluster", runtime.block_on(Founders::check(config))).is_some() {
+        if self.passed("cluster", runtime.block_on(Founders::check(config, scratch))).is_some() {
             let plan = match config.initial_cluster_state {
                 ClusterState::New => "found a new cluster",
                 ClusterState::Existing => "join a cluster",
@@ -115,23 +141,78 @@ impl Report {
     }
 }
 
-/// Reads the whole database, and compares its checksums, as a start does.
-fn check_pages(path: &Path) -> Result<(), NodeError> {
-    if !path.exists() {
-        return Ok(());
-    }
-    let records = check_database(&OsDisk::inspecting(), path).map_err(NodeError::OpenState)?;
-    let checked = records.iter().try_for_each(Snapshot::check);
-    checked.map_err(|error| NodeError::OpenState(io_error(path, &error.into())))
+/// Checks the directory, and opens it on a dry disk.
+fn check_files(config: &Config, dir: &mut DataDir) -> Result<Option<Contents>, String> {
+    let contents = dir.check().map_err(|error| match dir.is_held {
+        true => format!(
+            "{error}. The other process may have written meanwhile, so check again after it has stopped"
+        ),
+        false => with_advice(&error, dir.is_alone),
+    })?;
+    let disk: Arc<dyn Disk> = Arc::new(DryDisk::default());
+    let opened = dir.prepare(&*disk, contents.as_ref()).and_then(|()| match dir.is_held {
+        // The files of a running member change during the read, which would look like damage.
+        true => open_each_file(dir, &*disk),
+        false => open_member(config, contents.as_ref(), &disk),
+    });
+    opened.map(|()| contents).map_err(|error| with_advice(&error, dir.is_alone))
 }
 
-/// Replays the log from a snapshot on, as a start does.
-fn check_entries(dir: &Path, from: &SnapshotRecord) -> Result<(), NodeError> {
-    let replay = wal::dry_run(&OsDisk::inspecting(), dir, from)?;
-    let last = replay.entries.last().map_or(from.index, |entry| entry.index);
-    match replay.hard_state.commit {
-        commit if commit > last => Err(NodeError::EntriesLost { first: last + 1, last: commit }),
-        _ => Ok(()),
+/// Opens the database and the log, and applies the committed entries, as a start does.
+fn open_member(
+    config: &Config,
+    contents: Option<&Contents>,
+    disk: &Arc<dyn Disk>,
+) -> Result<(), NodeError> {
+    let (id, cluster) = ids(config, contents);
+    let (mut node, mut options) = (config.node(id, cluster), StartOptions::default());
+    let urls = config.initial_advertise_peer_urls.clone();
+    node.members = vec![Founder { id, urls, is_learner: false }];
+    configure(config, &mut node, &mut options);
+    let mut member = Server::open_only(node, &options, disk)?;
+    // This ends before the first slow request, such as a compaction, whose changes could fill the memory.
+    let (mut applied, mut status) = (None, Status::default());
+    while applied.replace(status.applied) != Some(status.applied) {
+        member.end_turn()?;
+        member.take_updates();
+        member.update_status(&mut status);
+    }
+    if member.is_removed() { Err(NodeError::Removed(id)) } else { Ok(()) }
+}
+
+/// Fails unless this user may write the files of the member.
+fn open_each_file(dir: &DataDir, disk: &dyn Disk) -> Result<(), NodeError> {
+    let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "wal");
+    let log =
+        holder::files(&dir.wal).filter(|path| is_segment(path) || path.ends_with(WITNESS_NAME));
+    for path in log.chain([dir.snap.join("db")]) {
+        // The other process removes old segments.
+        if let Some(error) = disk.open(&path).err().filter(|_| path.exists()) {
+            return Err(WalError::from(error).into());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the ids in the log. A new member gets those of a single founder, because nobody is asked.
+fn ids(config: &Config, contents: Option<&Contents>) -> (MemberId, ClusterId) {
+    if let Some(Contents { owner, .. }) = contents {
+        return (MemberId(owner.member), ClusterId(owner.cluster));
+    }
+    let id = member_id(&config.initial_advertise_peer_urls, founders::token(config));
+    (id, cluster_id([id]))
+}
+
+/// Fails if the request with which the member publishes itself is too large.
+fn check_request_limit(config: &Config, id: MemberId) -> Result<(), ConfigError> {
+    let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
+    let attributes = Some(MemberAttributes { name, client_urls });
+    let request = ClusterMemberAttrSetRequest { member_id: id.0, attributes };
+    match Proposal::from(Operation::MemberAttributes(request)).encoded_len()
+        > config.max_request_bytes
+    {
+        true => Err(ConfigError::RequestLimit),
+        false => Ok(()),
     }
 }
 
@@ -187,33 +268,4 @@ fn describe(config: &Config, contents: &Contents) {
 /// Prints a line. A closed output is no reason to panic.
 fn line(topic: &str, text: impl Display) {
     let _ = writeln!(io::stdout(), "{topic}: {text}");
-}
-
-fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
-/// Returns whether a process has locked a file of the log. etcd and the member use the same kind of lock.
-fn is_locked(path: &Path) -> bool {
-    #[allow(clippy::cast_possible_truncation, reason = "a constant that fits")]
-    let l_type = libc::F_WRLCK as libc::c_short;
-    let mut lock = libc::flock { l_type, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
-    // rustix has this call too, but panics because the owner of such a lock has the id -1.
-    let ask = |file: File| fcntl(file, FcntlArg::F_GETLK(&mut lock)).is_ok();
-    path.is_file() && File::open(path).is_ok_and(ask) && i32::from(lock.l_type) != libc::F_UNLCK
-}
-
-/// Fails unless this user may write the files of the member, or create them.
-fn writable(dir: &DataDir) -> Result<(), String> {
-    let nearest = |path: &Path| {
-        path.ancestors().find(|it| it.exists()).unwrap_or_else(|| ".".as_ref()).into()
-    };
-    let folders: [PathBuf; 2] = [nearest(&dir.snap), nearest(&dir.wal)];
-    let database = Some(dir.snap.join("db")).filter(|path| path.exists());
-    let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "wal");
-    let segments = files(&dir.wal).filter(|path| is_segment(path) || path.ends_with(WITNESS_NAME));
-    folders.into_iter().chain(database).chain(segments).try_for_each(|path| {
-        access(&path, Access::READ_OK | Access::WRITE_OK)
-            .map_err(|error| format!("this user cannot write {path:?}: {error}"))
-    })
 }

@@ -1,9 +1,12 @@
-//! Checks the data directory before the member opens it. Changes no byte.
+//! Checks the data directory before the member opens it, and prepares it.
 //!
-//! Opening repairs the log and removes old files. So a directory that etcd must get back is refused here.
+//! Opening repairs the log and removes old files. So a directory that etcd must get back is refused here, before any
+//! byte has changed.
 
+use super::folders::check_writable;
 use super::stored_log::Log;
 use crate::config::Config;
+use crate::member::Release;
 use crate::peer::Unapplied;
 use crate::state::unsupported::{Unsupported, value};
 use crate::state::{ClusterVersion, check_database, cluster_id, io_error};
@@ -13,9 +16,10 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
 use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_storage::snap;
-use raftwire_storage::wal::{self, Metadata, SnapshotRecord, WalError};
+use raftwire_storage::wal::{self, Metadata, SnapshotRecord, WITNESS_NAME, WalError};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
+use tracing::warn;
 
 /// How many members of a database are read.
 const MEMBERS_MAX: usize = 1024;
@@ -45,8 +49,6 @@ pub(super) struct DataDir {
 #[derive(Debug)]
 pub(super) struct Contents {
     pub(super) owner: Metadata,
-    /// The snapshot at which a start opens the log.
-    pub(super) from: SnapshotRecord,
     /// The loss of durable records that `--force-new-cluster` accepts.
     pub(super) loss: Option<WalError>,
     /// Whether it is a copy of the only member that lacks its last writes. Nobody counts on those.
@@ -91,7 +93,8 @@ impl DataDir {
     ///
     /// Returns `None` if there is no log yet.
     pub(super) fn check(&mut self) -> Result<Option<Contents>, NodeError> {
-        let has_log = wal::exists(&self.disk, &self.wal)?;
+        let has_log = wal::exists(&self.disk, &self.wal)
+            .or_else(|error| self.check_log_folder().and(Err(error.into())))?;
         // After damage to the database, the log still says how many members there are.
         let (database, damage) = match check_file(self.disk, &self.snap.join("db")) {
             Err(error) if error.kind() == ErrorKind::InvalidData && has_log => (None, Some(error)),
@@ -161,11 +164,6 @@ impl DataDir {
             Some((index, why)) => Err(refuse(why, format!("entry {index} of the log"))),
             None => Ok(Some(Contents {
                 owner: log.owner,
-                from: SnapshotRecord {
-                    index: from,
-                    term: snapshot.metadata.term,
-                    conf_state: None,
-                },
                 loss,
                 is_short_copy,
                 last,
@@ -178,6 +176,43 @@ impl DataDir {
         }
     }
 
+    /// Makes the changes that come before the member opens its files. Fails if it could not write them later.
+    pub(super) fn prepare(
+        &self,
+        disk: &dyn Disk,
+        contents: Option<&Contents>,
+    ) -> Result<(), NodeError> {
+        check_writable(&self.snap).map_err(NodeError::OpenState)?;
+        self.check_log_folder()?;
+        let Some(contents) = contents else {
+            if self.is_forced {
+                warn!("ignored --force-new-cluster: the data directory has no log");
+            }
+            return Ok(());
+        };
+        if contents.is_short_copy {
+            warn!("{SHORT_COPY}");
+            disk.remove_if_exists(&self.wal.join(WITNESS_NAME)).map_err(WalError::from)?;
+        }
+        // After the first write to the database, nothing else shows that etcd has run here.
+        if contents.is_from_etcd && contents.version < Some(ClusterVersion::NEWEST) {
+            Release::hold(disk, &self.dir).map_err(NodeError::OpenState)?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless this user may write the folder of the log, or create it.
+    fn check_log_folder(&self) -> Result<(), NodeError> {
+        check_writable(&self.wal).map_err(|error| match self.wal.starts_with(&self.dir) {
+            true => NodeError::OpenState(error),
+            // The usual advice would blame the data directory.
+            false => refusal(format!(
+                "--wal-dir names {}, but {error}. Give this user a folder of that name",
+                self.wal.display()
+            )),
+        })
+    }
+
     /// Checks a directory without a log. `index` is the last entry in its database.
     fn check_new(&self, index: u64) -> Result<(), NodeError> {
         if self.dir.join("wal").is_dir() && self.dir.join("snap").is_dir() {
@@ -186,22 +221,27 @@ impl DataDir {
             ));
         }
         let (usual, wal) = (self.dir.join("member/wal"), self.wal.display());
-        let refuse = |text| Err(NodeError::OpenState(io::Error::new(ErrorKind::Unsupported, text)));
         if wal::exists(&self.disk, &usual)? {
-            return refuse(format!(
+            return Err(refusal(format!(
                 "--wal-dir names {wal}, but the log is in {}. Move that folder there, or remove \
                 the setting",
                 usual.display()
-            ));
+            )));
         }
         if index == 0 {
-            // A new log is created by renaming a temporary folder over the folder for the log.
-            let mut names = self.disk.list(&self.wal).unwrap_or_default();
+            let mut names = wal::obstacles(&self.disk, &self.wal).map_err(WalError::from)?;
             let foreign = names.iter().find(|name| self.wal != usual && !name.ends_with(".tmp"));
             if let Some(name) = foreign {
-                return refuse(format!(
+                return Err(refusal(format!(
                     "--wal-dir names {wal}, which has {name:?} and no log. Name a new folder in it"
-                ));
+                )));
+            }
+            if let (Ok(snap), Ok(folder)) = (absolute(&self.snap), absolute(&self.wal))
+                && snap.starts_with(folder)
+            {
+                return Err(refusal(format!(
+                    "--wal-dir names {wal}, which would have the database too. Name a new folder in it"
+                )));
             }
             let removed = |found| WalError::SegmentsRemoved { dir: self.wal.clone(), found };
             return names.pop().map_or(Ok(()), |found| Err(removed(found).into()));
@@ -220,6 +260,11 @@ impl DataDir {
 /// Returns whether a member has founded its cluster alone.
 fn is_only_founder(Metadata { member, cluster }: Metadata) -> bool {
     cluster_id([MemberId(member)]) == ClusterId(cluster)
+}
+
+/// Returns an error whose text has its own advice.
+fn refusal(text: String) -> NodeError {
+    NodeError::OpenState(io::Error::new(ErrorKind::Unsupported, text))
 }
 
 /// Returns the error for data that is lost.

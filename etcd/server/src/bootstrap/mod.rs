@@ -4,6 +4,7 @@
 //! log        one JSON object a line, as etcd logs
 //! advice     what an operator can do after an error
 //! stored_log what the log says about the members and their entries
+//! folders    whether this user may write a folder
 //! data_dir   refuses a directory that the member cannot honour
 //! format_0   refuses a directory that `raftwire cluster` must migrate
 //! defrag     shrinks the database before the start
@@ -23,6 +24,7 @@ mod check;
 mod cluster;
 mod data_dir;
 mod defrag;
+mod folders;
 mod format_0;
 mod founders;
 mod log;

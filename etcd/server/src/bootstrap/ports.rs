@@ -1,10 +1,12 @@
 //! Opens the ports for members, clients and metrics, and hands them to those who serve them.
 
 mod certificates;
+mod plan;
 mod socket;
 #[cfg(test)]
 mod tests;
 
+use super::folders::check_writable;
 use super::parts::Parts;
 use crate::client::{Acceptor, Port, Serves};
 use crate::config::protection::{Protection, ProtectionError};
@@ -16,11 +18,13 @@ use certificates::Findings;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::{Request, Response, StatusCode};
+use plan::{Plan, plan, resolve};
 use raftwire::tls::{Tls, TlsError};
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use raftwire_storage::disk::Disk;
 use socket::{Binder, Bound};
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use thiserror::Error;
 use tokio::task::JoinSet;
@@ -36,6 +40,10 @@ pub(super) enum PortsError {
     Listen { url: ListenUrl, error: io::Error },
     #[error("--{0} and --{1} both have the address of {2}. Give each its own port")]
     Twice(&'static str, &'static str, ListenUrl),
+    #[error("{1} in --{0} is part of {3} in --{2}. Remove one of them, or give each its own port")]
+    Covered(&'static str, ListenUrl, &'static str, ListenUrl),
+    #[error("cannot save a generated certificate: {0}")]
+    Generated(io::Error),
     #[error("cannot accept connections: {0}")]
     Accept(#[from] io::Error),
     #[error("{0}")]
@@ -46,15 +54,10 @@ pub(super) enum PortsError {
     Certificates(Vec<String>),
 }
 
-/// An address to listen on, and what it is for.
-#[derive(Debug)]
-struct Plan<'a> {
-    flag: &'static str,
-    url: &'a ListenUrl,
-    /// What the port serves to clients. It is `None` for a port that accepts other members.
-    serves: Option<Serves>,
-    /// Whether the flag lists this address twice, once with TLS and once without.
-    has_both: bool,
+impl PortsError {
+    fn at(url: &ListenUrl) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::Listen { url: url.clone(), error }
+    }
 }
 
 /// A socket that listens, and what it is for.
@@ -76,39 +79,33 @@ pub(super) struct Ports {
     _binder: Binder,
 }
 
-/// Returns each address once.
-fn plan(config: &Config) -> Result<Vec<Plan<'_>>, PortsError> {
-    let main = if config.listen_client_http_urls.is_empty() { Serves::All } else { Serves::Grpc };
-    let mut plans: Vec<Plan<'_>> = Vec::new();
-    for (flag, urls, serves) in [
-        ("listen-peer-urls", &config.listen_peer_urls, None),
-        ("listen-client-urls", &config.listen_client_urls, Some(main)),
-        ("listen-client-http-urls", &config.listen_client_http_urls, Some(Serves::Http)),
-        ("listen-metrics-urls", &config.ports.listen_metrics_urls, Some(Serves::Metrics)),
-    ] {
-        for url in urls {
-            // With port 0, each flag gets a port of its own. So does each URL for members.
-            let may_share =
-                |it: &Plan<'_>| it.flag == flag && serves.is_some() || !url.has_any_port();
-            match plans.iter_mut().find(|it| it.url.has_address_of(url) && may_share(it)) {
-                None => plans.push(Plan { flag, url, serves, has_both: false }),
-                Some(same) if same.flag == flag && same.url == url => {}
-                Some(same) if same.flag == flag && serves.is_some() => same.has_both = true,
-                Some(other) => return Err(PortsError::Twice(other.flag, flag, url.clone())),
-            }
+/// Tries what [`Ports::open`] does, without listening. Call it outside of a runtime.
+///
+/// It generates certificates only in `scratch`. With `is_running`, the ports may be in use. Returns a line for each
+/// thing that an operator should know, although the member would work.
+pub(super) fn check(
+    config: &Config,
+    scratch: Option<&Path>,
+    is_running: bool,
+) -> Result<Vec<String>, PortsError> {
+    let plans = plan(config, resolve)?;
+    let protection = match scratch {
+        Some(scratch) => Protection::with_scratch(config, scratch.to_owned())?,
+        None => Protection::new(config, false)?,
+    };
+    for tls in protection.clients.iter().chain(&protection.members) {
+        let file = &tls.config().certificate.certificate;
+        if let Some(name) = scratch.and_then(|scratch| file.parent()?.strip_prefix(scratch).ok()) {
+            check_writable(&config.data_dir().join(name)).map_err(PortsError::Generated)?;
         }
     }
-    Ok(plans)
-}
-
-/// Checks the addresses and the certificates. Writes nothing, and listens nowhere. Call it outside of a runtime.
-///
-/// Returns a line for each thing that an operator should know, although the member would work.
-pub(super) fn check(config: &Config) -> Result<Vec<String>, PortsError> {
-    for Plan { url, .. } in plan(config)? {
-        socket::check(url).map_err(|error| PortsError::Listen { url: url.clone(), error })?;
+    let mut binder = Binder::dry(config.ports.socket_reuse_port);
+    for plan in &plans {
+        match binder.listen(plan) {
+            Err(error) if is_running && error.kind() == io::ErrorKind::AddrInUse => {}
+            tried => drop(tried.map_err(PortsError::at(plan.url))?),
+        }
     }
-    let protection = Protection::new(config, false)?;
     let mut findings = Findings::of_dates(&protection)?;
     if let Some(tls) = protection.clients.as_ref().filter(|tls| tls.config().check_servers) {
         findings.check_client_urls(config, tls)?;
@@ -161,22 +158,22 @@ impl Open {
 impl Ports {
     /// Reads the certificates, and listens. It may write a certificate into the data directory.
     pub(super) fn open(config: &Config) -> Result<Self, PortsError> {
-        let (plans, protection) = (plan(config)?, Protection::new(config, true)?);
+        let (plans, protection) = (plan(config, resolve)?, Protection::new(config, true)?);
         // The member starts all the same, because the files can be replaced while it runs.
         let dates = Findings::of_dates(&protection).unwrap_or_default();
         for warning in protection.warnings.iter().chain(&dates.faults).chain(&dates.warnings) {
             warn!("{warning}");
         }
         let (mut binder, mut waiting) = (Binder::new(config.ports.socket_reuse_port), Vec::new());
-        for Plan { url, serves, has_both, .. } in plans {
+        for plan in &plans {
+            let Plan { url, serves, has_both, .. } = *plan;
             let tls = match serves {
                 None => {
                     protection.members.clone().filter(|_| url.is_tls || protection.forces_peer_tls)
                 }
                 Some(_) => protection.clients.clone().filter(|_| url.is_tls || has_both),
             };
-            let sockets = binder.listen(url);
-            for bound in sockets.map_err(|error| PortsError::Listen { url: url.clone(), error })? {
+            for bound in binder.listen(plan).map_err(PortsError::at(url))? {
                 waiting.push(Open { bound, serves, tls: tls.clone(), is_tls_optional: has_both });
             }
         }
@@ -198,12 +195,12 @@ impl Ports {
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
     ) -> io::Result<JoinSet<()>> {
         let (acceptor, mut tasks) = (Acceptor::default(), JoinSet::new());
+        let probes = acceptor.for_probes();
         for open in &self.waiting {
-            let acceptor = acceptor.clone();
             match open.serves {
-                None => tasks.spawn(acceptor.answer(open.port()?, "peer", answer.clone())),
+                None => tasks.spawn(acceptor.clone().answer(open.port()?, "peer", answer.clone())),
                 Some(Serves::Metrics) => {
-                    tasks.spawn(acceptor.answer(open.port()?, "client", answer_probe))
+                    tasks.spawn(probes.clone().answer(open.port()?, "client", answer_probe))
                 }
                 Some(_) => continue,
             };

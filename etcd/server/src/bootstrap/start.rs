@@ -2,19 +2,18 @@
 
 use super::advice::with_advice;
 use super::cluster::{self, ClusterError};
-use super::data_dir::{DataDir, SHORT_COPY, wal_dir};
+use super::data_dir::{DataDir, wal_dir};
 use super::parts::Parts;
 use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
 use super::{defrag, format_0, founders, log, systemd};
 use crate::config::{Config, ConfigError, Settings};
-use crate::member::{Member, Release};
+use crate::member::Member;
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again, v2};
-use raftwire_consensus::{NodeError, StartOptions};
-use raftwire_storage::disk::{Disk, OsDisk};
-use raftwire_storage::wal::WITNESS_NAME;
+use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
+use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -23,7 +22,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 /// How long a member waits before it tries again to publish itself.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
@@ -46,8 +45,6 @@ enum StartError {
     Log(String),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    #[error("cannot create a file in the folder `member` of the data directory: {0}")]
-    Hold(io::Error),
     /// The text of a [`NodeError`], with advice.
     #[error("{0}")]
     Node(String),
@@ -95,9 +92,7 @@ fn run(config: &Config) -> Result<(), StartError> {
     );
     founders::check_flags(config).map_err(ClusterError::from)?;
     format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
-    // Go raises this limit for etcd. It is often 1024, and each client takes a file.
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    raise_file_limit();
     let threads = ClientThreads::start(config.client_threads).map_err(StartError::Thread)?;
     let (parts, mut ports) = start(config, &threads)?;
     threads.handle.block_on(async {
@@ -131,24 +126,9 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let mut dir = DataDir::new(config, OsDisk::new());
     let checked = dir.check();
     let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
-    let founding = &config.founding;
     let contents = checked.map_err(failed)?;
-    if contents.as_ref().is_some_and(|it| it.is_short_copy) {
-        warn!("{SHORT_COPY}");
-        let removed = OsDisk::new().remove_if_exists(&dir.wal.join(WITNESS_NAME));
-        removed.map_err(|error| failed(NodeError::Wal(error.into())))?;
-    }
-    match contents {
-        None if founding.force_new_cluster => {
-            warn!("ignored --force-new-cluster: the data directory has no log");
-        }
-        // After the first write to the database, nothing else shows that etcd has run here.
-        Some(it) if it.is_from_etcd && it.version < Some(ClusterVersion::NEWEST) => {
-            Release::hold(&config.data_dir()).map_err(StartError::Hold)?;
-        }
-        _ => {}
-    }
-    defrag::at_start(&dir.snap, founding.defrag_threshold_mib);
+    dir.prepare(&OsDisk::new(), contents.as_ref()).map_err(failed)?;
+    defrag::at_start(&dir.snap, config.founding.defrag_threshold_mib);
     let ports = Ports::open(config)?;
     let handler = ListingHandler::new(PeerHandler::default(), dir.unapplied.clone());
     let mut options = StartOptions::default();
@@ -156,13 +136,7 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let mut node = threads.handle.block_on(found)?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
-    let kept = |count| if count == 0 { usize::MAX } else { count };
-    node.wal.kept_segments = kept(founding.max_wals);
-    options.is_only_founder = config.founds_alone();
-    options.learners_max = config.service.learners_max;
-    options.kept_snapshots = kept(founding.max_snapshots);
-    options.wal_dir.clone_from(&founding.wal_dir);
-    options.force_new_cluster = founding.force_new_cluster;
+    configure(config, &mut node, &mut options);
     let disk = Arc::new(OsDisk::default());
     let prepare = |node: &_, state: &_| threads.handle.block_on(learn_patch(node, state));
     let server =
@@ -171,6 +145,24 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&parts.member);
     Ok((parts, ports))
+}
+
+/// Passes on the settings with which the member opens its files. `check` opens them in the same way.
+pub(super) fn configure(config: &Config, node: &mut NodeConfig, options: &mut StartOptions) {
+    let founding = &config.founding;
+    let kept = |count| if count == 0 { usize::MAX } else { count };
+    node.wal.kept_segments = kept(founding.max_wals);
+    options.is_only_founder = config.founds_alone();
+    options.learners_max = config.service.learners_max;
+    options.kept_snapshots = kept(founding.max_snapshots);
+    options.wal_dir.clone_from(&founding.wal_dir);
+    options.force_new_cluster = founding.force_new_cluster;
+}
+
+/// Raises the limit of open files, as Go does for etcd. It is often 1024, and each client takes a file.
+pub(super) fn raise_file_limit() {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
 /// Publishes the member, and then serves clients. Returns only after an error.

@@ -48,6 +48,8 @@ pub(crate) struct Protection {
     pub(crate) warnings: Vec<String>,
     /// Whether a certificate for `--auto-tls` may be written.
     generates: bool,
+    /// Where that certificate goes instead of the data directory.
+    scratch: Option<PathBuf>,
 }
 
 /// The flags of one port.
@@ -69,10 +71,25 @@ impl Protection {
     /// Reads the certificates. With `generates`, it first writes those of `--auto-tls`. Without it, a port
     /// whose certificate is not generated yet has no TLS in the result.
     pub(crate) fn new(flags: &Config, generates: bool) -> Result<Self, ProtectionError> {
-        let mut this = Self { generates, ..Self::default() };
-        this.clients = this.for_clients(flags)?;
-        this.members = this.for_members(flags)?;
-        Ok(this)
+        Self { generates, ..Self::default() }.read(flags)
+    }
+
+    /// Reads the certificates. Those of `--auto-tls` that are missing are generated in `scratch`.
+    pub(crate) fn with_scratch(flags: &Config, scratch: PathBuf) -> Result<Self, ProtectionError> {
+        Self { generates: true, scratch: Some(scratch), ..Self::default() }.read(flags)
+    }
+
+    fn read(mut self, flags: &Config) -> Result<Self, ProtectionError> {
+        self.clients = self.for_clients(flags)?;
+        self.members = self.for_members(flags)?;
+        Ok(self)
+    }
+
+    /// Returns the folder of a generated certificate.
+    fn folder(&self, flags: &Config, name: &str) -> PathBuf {
+        let own = flags.data_dir().join(name);
+        let is_missing = !(own.join("cert.pem").exists() && own.join("key.pem").exists());
+        self.scratch.as_ref().filter(|_| is_missing).map_or(own, |scratch| scratch.join(name))
     }
 
     fn for_clients(&mut self, flags: &Config) -> Result<Option<Tls>, ProtectionError> {
@@ -81,7 +98,7 @@ impl Protection {
             prefix: "",
             urls: flags.listen_client_urls.iter().chain(&flags.listen_client_http_urls).collect(),
             files: key_pair(&tls.cert_file, &tls.key_file),
-            generated: tls.auto_tls.then(|| flags.data_dir().join("fixtures/client")),
+            generated: tls.auto_tls.then(|| self.folder(flags, "fixtures/client")),
             ca: &tls.trusted_ca_file,
             crl: &tls.client_crl_file,
             checks: set_flags([
@@ -123,7 +140,7 @@ impl Protection {
             prefix: "peer-",
             urls: flags.listen_peer_urls.iter().collect(),
             files: key_pair(&tls.peer_cert_file, &tls.peer_key_file),
-            generated: tls.peer_auto_tls.then(|| flags.data_dir().join("fixtures/peer")),
+            generated: tls.peer_auto_tls.then(|| self.folder(flags, "fixtures/peer")),
             ca: &tls.peer_trusted_ca_file,
             crl: &tls.peer_crl_file,
             checks: set_flags([

@@ -12,10 +12,10 @@
 
 use crate::state::{Cluster, ClusterVersion};
 use raftwire_consensus::NodeConfig;
-use std::fs::{self, File};
-use std::io;
+use raftwire_storage::disk::Disk;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, io};
 use tracing::warn;
 
 /// This empty file in the data directory says that the member may have replaced the last etcd of the
@@ -34,9 +34,11 @@ pub(crate) struct Release {
 
 impl Release {
     /// Notes that the member replaces etcd on the data directory `dir`.
-    pub(crate) fn hold(dir: &Path) -> io::Result<()> {
-        File::create(dir.join(HOLD_FILE))?;
-        File::open(dir.join("member"))?.sync_all()
+    pub(crate) fn hold(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        match disk.create(&dir.join(HOLD_FILE)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error.into()),
+            _ => Ok(disk.sync_dir(&dir.join("member"))?),
+        }
     }
 
     pub(super) fn new(chosen: Option<ClusterVersion>, serves_v2: bool, node: &NodeConfig) -> Self {

@@ -7,7 +7,9 @@ use crate::state::{Operation, Proposal, State, User, cluster_id, database_option
 use bytes::{Bytes, BytesMut};
 use raftwire::transport::TransportConfig;
 use raftwire_bolt::Database;
-use raftwire_consensus::{Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions};
+use raftwire_consensus::{
+    Member, Node, NodeConfig, NodeError, ProposeError, ReadError, StartOptions,
+};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest};
 use raftwire_storage::disk::Disk;
 use std::io::{self, ErrorKind};
@@ -59,13 +61,23 @@ impl Server {
             prepare(&config, state);
             Ok(applier)
         };
-        let mut options = options.clone();
-        options.state_may_be_ahead = true;
-        options.is_only_founder &= cluster_id([config.id]) == config.cluster;
+        let options = for_files_of_etcd(&config, options);
         let node = Node::start_with(config.clone(), &options, open, disk, adjust)?;
         // Only the member's own tasks run on this thread. An embedder may add others, so `start` sets no mark.
         node.handle().spawn(async { raftwire_mvcc::mark_raft_thread() });
         Ok(Self { node })
+    }
+
+    /// Opens the files like [`start_with`](Self::start_with), but does not run the member.
+    pub(crate) fn open_only(
+        config: NodeConfig,
+        options: &StartOptions,
+        disk: &Arc<dyn Disk>,
+    ) -> Result<Member<Applier>, NodeError> {
+        let (open, options) =
+            (Self::opener(&config, disk.clone()), for_files_of_etcd(&config, options));
+        let open = |dir: &Path| create_database(&**disk, dir).and_then(|()| open(dir));
+        Member::open_with(config, &options, open, disk, 0)
     }
 
     /// Returns the function that opens the store in a directory.
@@ -154,6 +166,14 @@ impl Server {
         self.node.read().await?;
         Ok(self.node.machine())
     }
+}
+
+/// Adapts the options to the files that etcd may have left.
+fn for_files_of_etcd(config: &NodeConfig, options: &StartOptions) -> StartOptions {
+    let mut options = options.clone();
+    options.state_may_be_ahead = true;
+    options.is_only_founder &= cluster_id([config.id]) == config.cluster;
+    options
 }
 
 /// Creates the file `db` under another name, unless it exists. etcd panics at one that is half created.

@@ -122,7 +122,8 @@ fn assert_contained(cluster: &Cluster) {
 
     cluster.kill(1);
     let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let checked = check.arg("check").arg("--data-dir").arg(cluster.dir(1)).output().unwrap();
+    let checked =
+        check.args(crate::support::CHECK).arg("--data-dir").arg(cluster.dir(1)).output().unwrap();
     assert!(String::from_utf8(checked.stdout).unwrap().contains("damaged"));
     cluster.start_member(1);
     await_line(cluster, 1, "remove this member from the cluster");

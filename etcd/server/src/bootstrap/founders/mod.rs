@@ -19,6 +19,7 @@ use crate::config::{ClusterState, Config, shown};
 use raftwire::tls::TlsError;
 use raftwire::transport::{PeerUrl, UrlError};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -39,6 +40,11 @@ pub(super) enum FoundersError {
         its own host or port"
     )]
     Duplicate { url: PeerUrl, names: String },
+    #[error(
+        "no member of --initial-cluster answers: it has only this one. With --initial-cluster-state \
+        existing, the list needs a member that runs. To found a cluster, write --initial-cluster-state new"
+    )]
+    NobodyToJoin,
     #[error("cannot compare the addresses of this member: {0}")]
     Resolve(#[from] hosts::Unresolved),
     #[error("cannot use --discovery-srv: {0}")]
@@ -117,13 +123,20 @@ impl Founders {
     }
 
     /// Tests what [`find`](Self::find) would do, without registering this member anywhere.
-    pub(super) async fn check(config: &Config) -> Result<(), FoundersError> {
+    ///
+    /// A certificate for the discovery service is generated in `scratch`.
+    pub(super) async fn check(
+        config: &Config,
+        scratch: Option<&Path>,
+    ) -> Result<(), FoundersError> {
         let founders = if let Some(domain) = &config.founding.discovery_srv {
             srv::find(config, domain).await?
         } else if config.founding.registry.endpoints.is_empty() {
             Self::listed(config)
         } else {
-            return registry::check(config);
+            registry::check(config)?;
+            let client = scratch.map(|folder| grpc::Client::new(&config.founding.registry, folder));
+            return client.transpose().map(drop);
         };
         founders.checked(config, Duration::ZERO).await.map(drop)
     }
@@ -144,10 +157,12 @@ impl Founders {
 
     /// Fails unless these members can found a cluster. A member that joins one asks it for its members.
     async fn checked(self, config: &Config, patience: Duration) -> Result<Self, FoundersError> {
-        if config.initial_cluster_state == ClusterState::Existing {
-            return Ok(self);
-        }
         let (advertised, own) = (&config.initial_advertise_peer_urls, [self.own.clone()]);
+        if config.initial_cluster_state == ClusterState::Existing {
+            let has_other =
+                self.others.iter().chain(&own).flatten().any(|url| !advertised.contains(url));
+            return if has_other { Ok(self) } else { Err(FoundersError::NobodyToJoin) };
+        }
         if hosts::position(&own, &[advertised], patience).await?.is_none() {
             return Err(self.not_listed(config));
         }

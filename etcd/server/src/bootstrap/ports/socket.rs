@@ -1,11 +1,12 @@
 //! Opens the sockets of a URL.
 
-use crate::config::ListenUrl;
+use super::plan::{Address, Plan};
+use crate::bootstrap::folders::check_names;
 use raftwire::transport::Listener;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
@@ -37,6 +38,8 @@ impl Bound {
 #[derive(Debug)]
 pub(super) struct Binder {
     reuses_port: bool,
+    /// Whether it only tries: no socket listens, and no file changes.
+    is_dry: bool,
     files: Vec<(PathBuf, Option<(u64, SystemTime)>)>,
 }
 
@@ -56,18 +59,19 @@ fn identity(path: &Path) -> Option<(u64, SystemTime)> {
 
 impl Binder {
     pub(super) const fn new(reuses_port: bool) -> Self {
-        Self { reuses_port, files: Vec::new() }
+        Self { reuses_port, is_dry: false, files: Vec::new() }
     }
 
-    /// Listens as Go does: a name means its first IPv4 address, and `0.0.0.0` includes IPv6.
-    ///
-    /// `localhost` also gets its IPv6 address, because clients may try only that one.
-    pub(super) fn listen(&mut self, url: &ListenUrl) -> io::Result<Vec<Bound>> {
-        if url.is_unix {
-            return Ok(vec![self.listen_at(Path::new(&url.authority))?]);
-        }
-        let addresses = url.authority.to_socket_addrs()?.collect();
-        let listeners = self.listen_on(addresses, url.host() == "localhost")?.into_iter();
+    pub(super) const fn dry(reuses_port: bool) -> Self {
+        Self { reuses_port, is_dry: true, files: Vec::new() }
+    }
+
+    pub(super) fn listen(&mut self, plan: &Plan<'_>) -> io::Result<Vec<Bound>> {
+        let Address::Tcp(main) = plan.address else {
+            // The whole path may be too long for a socket.
+            return Ok(vec![self.listen_at(Path::new(&plan.url.authority))?]);
+        };
+        let listeners = self.listen_on(main, plan.second)?.into_iter();
         listeners
             .map(|it| Ok(Bound { address: it.local_addr()?.to_string(), socket: it.into() }))
             .collect()
@@ -76,48 +80,47 @@ impl Binder {
     /// Listens at a Unix socket. As in etcd, the umask decides who may connect.
     fn listen_at(&mut self, path: &Path) -> io::Result<Bound> {
         let address = SockAddr::unix(path)?;
-        if has_socket(path)? {
+        let is_left = has_socket(path)?;
+        if is_left {
             // A process that was killed has left the file, unless somebody still listens there.
             let probe = Socket::new(Domain::UNIX, Type::STREAM, None)?;
             probe.set_nonblocking(true)?;
-            if probe
+            if !probe
                 .connect(&address)
                 .is_err_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
             {
-                fs::remove_file(path)?;
+                return Err(rustix::io::Errno::ADDRINUSE.into());
             }
         }
-        let socket = listen(Socket::new(Domain::UNIX, Type::STREAM, None)?, &address)?;
-        self.files.push((path.to_owned(), identity(path)));
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        if self.is_dry {
+            // Binding would create the file.
+            check_names(&path.with_file_name("."))?;
+        } else {
+            if is_left {
+                fs::remove_file(path)?;
+            }
+            self.open(&socket, &address)?;
+            self.files.push((path.to_owned(), identity(path)));
+        }
         Ok(Bound { socket, address: path.display().to_string() })
     }
 
-    /// Listens on the first IPv4 address, or else on the first one. With `takes_both`, also on the first
-    /// IPv6 address.
+    /// Listens on `main`, and if possible on `second` with the same port.
     fn listen_on(
         &self,
-        addresses: Vec<SocketAddr>,
-        takes_both: bool,
+        main: SocketAddr,
+        second: Option<SocketAddr>,
     ) -> io::Result<Vec<TcpListener>> {
-        let (v4, v6): (Vec<_>, Vec<_>) = addresses.into_iter().partition(SocketAddr::is_ipv4);
-        let main = *v4.first().or_else(|| v6.first()).ok_or(io::ErrorKind::AddrNotAvailable)?;
-        if main.ip().is_unspecified() {
+        let first = self.bind(main).or_else(|error| {
             // The system may have no IPv6.
-            let both = self.bind((Ipv6Addr::UNSPECIFIED, main.port()).into());
-            let listener = both.or_else(|error| match error.kind() {
-                io::ErrorKind::AddrInUse => Err(error),
-                _ => self.bind((Ipv4Addr::UNSPECIFIED, main.port()).into()),
-            });
-            return Ok(vec![listener?]);
-        }
-        let first = self.bind(main)?;
-        let port = first.local_addr()?.port();
-        let second = match v6.first() {
-            Some(address) if takes_both && main.is_ipv4() => {
-                self.bind((address.ip(), port).into()).ok()
+            match main.ip().is_unspecified() && error.kind() != io::ErrorKind::AddrInUse {
+                true => self.bind((Ipv4Addr::UNSPECIFIED, main.port()).into()),
+                false => Err(error),
             }
-            _ => None,
-        };
+        })?;
+        let port = first.local_addr()?.port();
+        let second = second.and_then(|second| self.bind((second.ip(), port).into()).ok());
         Ok([first].into_iter().chain(second).collect())
     }
 
@@ -130,16 +133,19 @@ impl Binder {
         if address.is_ipv6() {
             socket.set_only_v6(false)?;
         }
-        Ok(listen(socket, &address.into())?.into())
+        self.open(&socket, &address.into())?;
+        Ok(socket.into())
     }
-}
 
-fn listen(socket: Socket, address: &SockAddr) -> io::Result<Socket> {
-    socket.bind(address)?;
-    // The system lowers this to its own limit, `net.core.somaxconn`.
-    socket.listen(i32::MAX)?;
-    socket.set_nonblocking(true)?;
-    Ok(socket)
+    fn open(&self, socket: &Socket, address: &SockAddr) -> io::Result<()> {
+        socket.bind(address)?;
+        // With `SO_REUSEADDR`, a socket that is only bound is in the way of no other one.
+        if !self.is_dry {
+            // The system lowers this to its own limit, `net.core.somaxconn`.
+            socket.listen(i32::MAX)?;
+        }
+        socket.set_nonblocking(true)
+    }
 }
 
 /// Returns whether there is a socket at `path`. Fails for another kind of file, which etcd would delete.
@@ -154,27 +160,10 @@ fn has_socket(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Checks that this machine has the address or the folder of `url`. The port may be in use.
-pub(super) fn check(url: &ListenUrl) -> io::Result<()> {
-    if url.is_unix {
-        let path = Path::new(&url.authority);
-        SockAddr::unix(path)?;
-        has_socket(path)?;
-        return fs::metadata(path.with_file_name(".")).map(drop);
-    }
-    let address = url.authority.to_socket_addrs()?.min_by_key(SocketAddr::is_ipv6);
-    let ip = address.ok_or(io::ErrorKind::AddrNotAvailable)?.ip();
-    if ip.is_unspecified() {
-        return Ok(());
-    }
-    let address = SocketAddr::new(ip, 0);
-    Socket::new(Domain::for_address(address), Type::STREAM, None)?.bind(&address.into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::{IpAddr, TcpStream};
+    use std::net::{IpAddr, Ipv6Addr, TcpStream};
 
     const V4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
     const V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
@@ -185,25 +174,32 @@ mod tests {
     }
 
     #[test]
-    fn a_name_means_its_ipv4_address_and_localhost_both() {
-        let bound = |takes_both| {
-            let listeners = Binder::new(false)
-                .listen_on(vec![(V6, 0).into(), (V4, 0).into()], takes_both)
-                .unwrap();
-            listeners.iter().map(|it| it.local_addr().unwrap().ip()).collect::<Vec<_>>()
-        };
-        assert_eq!((bound(false), bound(true)), (vec![V4], loopback()));
+    fn the_second_address_gets_the_port_of_the_first_if_the_system_has_it() {
+        let listeners = Binder::new(false).listen_on((V4, 0).into(), Some((V6, 0).into())).unwrap();
+        let port = listeners[0].local_addr().unwrap().port();
+        let bound: Vec<_> = listeners.iter().map(|it| it.local_addr().unwrap()).collect();
+        assert_eq!(
+            bound,
+            loopback().into_iter().map(|ip| SocketAddr::new(ip, port)).collect::<Vec<_>>()
+        );
     }
 
     #[test]
     fn all_addresses_include_those_of_both_families() {
-        for url in ["http://0.0.0.0:0", "http://[::]:0"] {
-            let listeners = Binder::new(false).listen(&url.parse().unwrap()).unwrap();
-            let port = listeners[0].address.parse::<SocketAddr>().unwrap().port();
-            for ip in loopback() {
-                TcpStream::connect((ip, port)).unwrap();
-            }
+        let listeners =
+            Binder::new(false).listen_on((Ipv6Addr::UNSPECIFIED, 0).into(), None).unwrap();
+        for ip in loopback() {
+            TcpStream::connect((ip, listeners[0].local_addr().unwrap().port())).unwrap();
         }
+    }
+
+    #[test]
+    fn a_dry_socket_takes_no_connection_and_no_port() {
+        let tried = Binder::dry(false).bind((V4, 0).into()).unwrap();
+        let address = tried.local_addr().unwrap();
+        TcpStream::connect(address).unwrap_err();
+        let _real = Binder::new(false).bind(address).unwrap();
+        assert_eq!(Binder::dry(false).bind(address).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 
     #[test]

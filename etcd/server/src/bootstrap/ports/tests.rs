@@ -8,8 +8,11 @@ use std::time::{Duration, SystemTime};
 
 /// Returns the fault, or the warnings after `works`.
 fn checked(flags: &str) -> String {
-    let settings = Settings::parse(format!("etcd {flags}").split_whitespace().map(Into::into));
-    match check(&Config::new(&settings.unwrap()).unwrap()) {
+    let free = "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://127.0.0.1:0";
+    let settings =
+        Settings::parse(format!("etcd {free} {flags}").split_whitespace().map(Into::into));
+    let scratch = tempfile::tempdir().unwrap();
+    match check(&Config::new(&settings.unwrap()).unwrap(), Some(scratch.path()), false) {
         Ok(warnings) => format!("works: {}.", warnings.join("; ")),
         Err(error) => error.to_string(),
     }
@@ -20,8 +23,8 @@ fn finds_the_faults_of_certificates() {
     let authority = Authority::new();
     let dir = authority.folder.path().display();
     let flags = format!(
-        "--listen-peer-urls=https://127.0.0.1:1 --initial-advertise-peer-urls=https://a:1 \
-        --listen-client-urls=https://127.0.0.1:2 --advertise-client-urls=https://b:2 \
+        "--listen-peer-urls=https://127.0.0.1:0 --initial-advertise-peer-urls=https://a:1 \
+        --listen-client-urls=https://127.0.0.1:0 --advertise-client-urls=https://b:2 \
         --cert-file={dir}/m.crt --key-file={dir}/m.key --peer-cert-file={dir}/m.crt \
         --peer-key-file={dir}/m.key --peer-trusted-ca-file={dir}/ca.crt"
     );
@@ -56,14 +59,18 @@ fn finds_the_faults_of_addresses_and_writes_nothing() {
     let dir = folder.path().display();
     let generated = format!(
         "--data-dir={dir} --auto-tls --peer-auto-tls --listen-client-urls=unixs://{dir}/socket \
-        --listen-peer-urls=https://0.0.0.0:1"
+        --listen-peer-urls=https://0.0.0.0:0"
     );
+    let taken = "--listen-client-urls=http://localhost:2379";
     for (flags, expected) in [
         (generated, "works: ."),
         (format!("--listen-client-urls=unix://{dir}/missing/socket"), "No such file"),
         (format!("--listen-client-urls=unix://{dir}"), "no socket"),
-        ("--listen-metrics-urls=http://localhost:2379".into(), "both have the address"),
-        ("--listen-client-http-urls=http://localhost:2379".into(), "both have the address"),
+        (format!("{taken} --listen-metrics-urls=http://localhost:2379"), "both have the address"),
+        (
+            format!("{taken} --listen-client-http-urls=http://localhost:2379"),
+            "both have the address",
+        ),
         (
             "--listen-metrics-urls=https://localhost:1".into(),
             "must be provided for metrics secure url",

@@ -51,12 +51,23 @@ fn checks_a_directory_beside_its_member_and_after_it() {
     let (_, lines) = run(&host, &[]);
     assert!(lines.contains("in use: another process"), "{lines}");
     member.stop();
+    assert!(!run(&host, &[]).1.contains("checked"));
 
-    // The check neither takes the lock of the database, nor waits for it.
     let path = host.path("data/member/snap/db");
     let lock = raftwire_bolt::open_file(&path).unwrap();
+    // The check does not wait for the lock of the database, and expects that its owner has the ports too.
+    let port = std::net::TcpListener::bind(host.client.address()).unwrap();
+    let (has_passed, lines) = run(&host, &[]);
+    for text in [
+        "in use: another",
+        "not checked: the checksums",
+        "the replay of the log",
+        "as far as it was checked",
+    ] {
+        assert!(has_passed && lines.contains(text), "{lines}");
+    }
+    drop((lock, port));
     assert_says(&host, &[], true, "etcd 3.7 can take the directory back");
-    drop(lock);
     assert_says(&host, &["--wal-dir=wal"], false, "but the log is in");
     File::options().write(true).open(&path).unwrap().set_len(9000).unwrap();
     assert_says(&host, &[], false, "restore a backup");

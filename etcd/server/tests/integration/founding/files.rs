@@ -25,7 +25,7 @@ fn the_log_is_where_the_flag_says_or_the_start_is_refused() {
 #[test]
 fn a_new_log_does_not_replace_other_files() {
     let host = Host::new();
-    fs::create_dir_all(host.path("mount/lost+found")).unwrap();
+    fs::create_dir_all(host.path("mount/photos")).unwrap();
     host.refuses(&["--wal-dir=mount"], "Name a new folder in it");
 }
 

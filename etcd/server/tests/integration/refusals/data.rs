@@ -158,7 +158,13 @@ fn a_check_finds_a_record_of_an_unknown_kind() {
     log[usize::try_from(entry.unwrap().offset).unwrap() + 9] = 77;
     fs::write(file, log).unwrap();
     let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let output = check.env_clear().args(["check", "--data-dir"]).arg(dir.path()).output().unwrap();
+    let output = check
+        .env_clear()
+        .args(crate::support::CHECK)
+        .arg("--data-dir")
+        .arg(dir.path())
+        .output()
+        .unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).contains("unknown record"), "{output:?}");
     assert_eq!(output.status.code(), Some(1));
 }

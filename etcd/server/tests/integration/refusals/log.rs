@@ -52,7 +52,12 @@ impl Segment {
 /// Returns whether `check` passes, and what it prints.
 fn check(site: &Site, flags: &[&str]) -> (bool, String) {
     let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let check = check.env_clear().args(["check", "--data-dir"]).arg(site.data_dir()).args(flags);
+    let check = check
+        .env_clear()
+        .args(crate::support::CHECK)
+        .arg("--data-dir")
+        .arg(site.data_dir())
+        .args(flags);
     let output = check.output().unwrap();
     (output.status.success(), String::from_utf8(output.stdout).unwrap())
 }

@@ -30,6 +30,9 @@ use std::time::{Duration, Instant};
 
 /// The interval between two polls.
 pub(crate) const POLL: Duration = Duration::from_millis(5);
+/// The arguments of `check` on ports that no other program has.
+pub(crate) const CHECK: [&str; 3] =
+    ["check", "--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"];
 /// How long a condition may take on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 

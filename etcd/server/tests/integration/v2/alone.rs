@@ -90,7 +90,8 @@ fn the_version_rises_only_without_keys_and_without_the_flag() {
     restart(&mut site, Signal::TERM, Raftwire);
     wait_for_log(&site, "stays below the version 3.6, because it has keys or users of the v2 API");
     let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let checked = check.args(["check", "--data-dir"]).arg(site.data_dir()).output().unwrap();
+    let checked =
+        check.args(crate::support::CHECK).arg("--data-dir").arg(site.data_dir()).output().unwrap();
     assert!(String::from_utf8_lossy(&checked.stdout).contains("etcd 3.5 can take"), "{checked:?}");
 
     site.flags.push("--enable-v2".to_owned());

@@ -1,0 +1,204 @@
+//! `check` and a start give the same answer.
+
+use super::{Host, Running, wait};
+use crate::support::until;
+use raftwire_bolt::{Batch, Database, Options};
+use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest};
+use raftwire_testkit::process;
+use std::fs::{self, Permissions};
+use std::net::{Ipv6Addr, TcpListener, TcpStream};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::net::UnixListener;
+use std::process::Command;
+
+/// A host whose programs have mounts of their own, and no privileges even if the test runs as root.
+struct Case {
+    host: Host,
+    /// Commands that change the mounts before each program runs.
+    mounts: &'static str,
+    /// More options of `unshare` for the user of each program.
+    user: &'static str,
+}
+
+impl Case {
+    fn new(mounts: &'static str, folders: &[&str]) -> Self {
+        let host = Host::new();
+        folders.iter().for_each(|folder| fs::create_dir_all(host.path(folder)).unwrap());
+        Self { host, mounts, user: "" }
+    }
+
+    fn set_mode(&self, path: &str, mode: u32) {
+        fs::set_permissions(self.host.path(path), Permissions::from_mode(mode)).unwrap();
+    }
+
+    fn command(&self, first: &[&str], flags: &str) -> Command {
+        let (inner, mut command) = (self.host.command(first), process::command("unshare"));
+        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        // A process has no privileges in a namespace that does not map its user.
+        let script = format!("{}\nexec unshare --user {} \"$@\"", self.mounts, self.user);
+        command.args(["--map-root-user", "--mount", "sh", "-ec", &script, "sh"]);
+        command.arg(inner.get_program()).args(inner.get_args()).args(flags.split_whitespace());
+        command.current_dir(&self.host.root);
+        command
+    }
+
+    #[track_caller]
+    fn check(&self, flags: &str, code: i32, text: &str) {
+        let output = self.command(&["check"], flags).output().expect("the test needs unshare");
+        let lines = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.code() == Some(code) && lines.contains(text), "{flags}: {output:?}");
+    }
+
+    #[track_caller]
+    fn starts(&self, flags: &str) -> Running {
+        self.check(flags, 0, "result: the member can start\n");
+        Running::new(&mut self.command(&[], flags)).ready()
+    }
+
+    /// Asserts that a member starts, and keeps a key over a restart.
+    #[track_caller]
+    fn works(&self, flags: &str) {
+        let member = self.starts(flags);
+        self.host.put("key", "value");
+        member.stop();
+        let _member = self.starts(flags);
+        assert!(self.host.has("key"));
+    }
+
+    #[track_caller]
+    fn refuses(&self, flags: &str, reason: &str) -> String {
+        self.check(flags, 1, reason);
+        Running::new(&mut self.command(&[], flags)).fails(reason)
+    }
+}
+
+#[test]
+fn listens_on_localhost_beside_each_of_its_addresses() {
+    let case = Case::new("mount --bind hosts /etc/hosts", &[]);
+    fs::write(case.host.path("hosts"), "127.0.0.1 localhost\n::1 localhost\n").unwrap();
+    let port = case.host.client.address().port();
+    let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).is_ok();
+    for ip in ["[::1]", "127.0.0.1"].into_iter().skip(usize::from(!has_ipv6)) {
+        let _member = case
+            .starts(&format!("--listen-client-urls=http://localhost:{port},http://{ip}:{port}"));
+        assert!(!case.host.has("key"));
+        TcpStream::connect(format!("{ip}:{port}")).unwrap();
+    }
+}
+
+#[test]
+fn the_folders_may_be_in_one_that_this_user_can_neither_write_nor_list() {
+    let case = Case::new("", &["closed/wal", "closed/data"]);
+    case.set_mode("closed", 0o111);
+    let log = case.refuses(
+        "--wal-dir=closed/new",
+        "--wal-dir names closed/new, but this user cannot write closed",
+    );
+    assert!(!log.contains("write the data directory"), "{log}");
+    case.refuses("--data-dir=closed/new", "this user cannot write closed");
+    case.works("--wal-dir=closed/wal --data-dir=closed/data");
+    case.set_mode("closed", 0o700);
+}
+
+#[test]
+fn a_capability_counts_like_a_permission() {
+    let case = Case { user: "--map-user=1 --map-group=1 --keep-caps", ..Case::new("", &["data"]) };
+    case.set_mode("data", 0o500);
+    case.works("");
+    case.set_mode("data", 0o700);
+}
+
+#[test]
+fn the_folders_may_be_mount_points_or_links() {
+    let mounts = "mount --bind wal wal; mount --bind data data";
+    Case::new(mounts, &["wal/lost+found", "data/lost+found"]).works("--wal-dir=wal");
+
+    let case = Case::new(
+        "mount --bind snap data/member/snap",
+        &["snap/lost+found", "data/member/snap", "wal"],
+    );
+    symlink(case.host.path("wal"), case.host.path("data/member/wal")).unwrap();
+    case.works("");
+}
+
+#[test]
+fn both_refuse_the_same_addresses() {
+    let case = Case::new("", &["closed"]);
+    let port = case.host.client.address().port();
+    case.refuses(&format!("--listen-metrics-urls=http://0.0.0.0:{port}"), "is part of");
+    case.refuses(
+        &format!("--listen-metrics-urls=http://localhost:{port}"),
+        "both have the address",
+    );
+    case.set_mode("closed", 0o500);
+    case.refuses("--listen-metrics-urls=unix://closed/socket", "Permission denied");
+    let _socket = UnixListener::bind(case.host.path("socket")).unwrap();
+    case.refuses("--listen-metrics-urls=unix://socket", "Address already in use");
+    let _port = TcpListener::bind(case.host.client.address()).unwrap();
+    case.refuses("", "Address already in use");
+}
+
+#[test]
+fn both_refuse_the_same_settings_of_a_new_member() {
+    for (flags, reason) in [
+        ("--auto-tls --trusted-ca-file=lost.crt", "lost.crt"),
+        (
+            "--discovery-token=t --discovery-endpoints=unixs://registry --discovery-cacert=lost.crt",
+            "lost.crt",
+        ),
+        ("--initial-cluster-state=existing", "it has only this one"),
+        ("--wal-dir=data", "would have the database too"),
+        ("--name=a --advertise-client-urls=http://a:1 --max-request-bytes=15", "is too small"),
+    ] {
+        Case::new("", &[]).refuses(flags, reason);
+    }
+    Case::new("mount -t tmpfs -o size=1m small wal", &["wal"])
+        .refuses("--wal-dir=wal", "The disk is full");
+    let case = Case::new("", &["data/fixtures"]);
+    case.set_mode("data/fixtures", 0o500);
+    case.refuses("--auto-tls", "Permission denied");
+}
+
+#[test]
+fn both_refuse_the_same_files() {
+    let case = Case::new("", &[]);
+    case.starts("").stop();
+    for (path, mode) in [
+        ("data/member/snap", 0o500),
+        ("data/member/wal", 0o500),
+        ("data/member/snap/db", 0o400),
+        ("data/member/wal/0000000000000000-0000000000000000.wal", 0o400),
+    ] {
+        case.set_mode(path, mode);
+        case.refuses("", "Permission denied");
+        case.set_mode(path, 0o700);
+    }
+    // A start removes each name that begins like an unfinished snapshot.
+    fs::create_dir(case.host.path("data/member/snap/tmp")).unwrap();
+    case.refuses("", "Is a directory");
+    fs::remove_dir(case.host.path("data/member/snap/tmp")).unwrap();
+
+    // The pages and their checksums are intact. Only building the index finds this.
+    let (path, mut batch) = (case.host.path("data/member/snap/db"), Batch::new());
+    batch.put("key", "no revision", "no pair");
+    Database::open(&path, &Options::default()).unwrap().commit(batch).unwrap();
+    case.refuses("", "restore a backup");
+}
+
+#[test]
+fn a_member_that_knows_of_its_removal_does_not_pass() {
+    let (a, b) = (Case::new("", &[]), Case::new("", &[]));
+    // The first member stays the leader, so it applies its own removal.
+    let flags = "--strict-reconfig-check=false --election-timeout=30000";
+    let mut first = a.starts(&format!("{flags} --name=a"));
+    let (id, client) = (a.host.members()[0].id, a.host.client());
+    let add = MemberAddRequest { peer_urls: vec![b.host.url()], ..Default::default() };
+    wait(client.call::<_, ()>("/etcdserverpb.Cluster/MemberAdd", add)).unwrap();
+    let cluster = format!("--initial-cluster=a={},b={}", a.host.url(), b.host.url());
+    let _second = b.starts(&format!("{flags} --name=b --initial-cluster-state=existing {cluster}"));
+    // The member may end before it answers.
+    let _ =
+        wait(client.call::<_, ()>("/etcdserverpb.Cluster/MemberRemove", MemberIdRequest { id }));
+    until("the removed member ends", || first.child.try_wait().unwrap());
+    a.check("--name=a", 1, "removed");
+}
