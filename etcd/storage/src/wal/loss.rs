@@ -6,9 +6,8 @@
 use super::error::WalError;
 use super::frame::{LENGTH_BYTES, Lengths};
 use super::reader::WalReader;
-use super::record::{RecordFields, RecordKind};
-use super::segment::Segment;
-use super::witness::{self, Place};
+use super::record::{RecordFields, RecordKind, SnapshotRecord};
+use super::witness::{self, Place, WITNESS_NAME};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskOperation, File};
 use bytes::Bytes;
 use prost::Message;
@@ -53,6 +52,21 @@ impl WalReader {
         Ok(self.rest(disk, dir)?.loss.map(|(error, _)| error))
     }
 
+    /// Returns the same as [`loss`](Self::loss), for a caller who knows that no restore has just written the log.
+    ///
+    /// # Errors
+    ///
+    /// [`WalError::Disk`].
+    #[doc(hidden)]
+    pub fn loss_without_restore(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+    ) -> Result<Option<WalError>, WalError> {
+        let rest = self.rest_up_to(dir, witness::read(disk, dir, &self.seen().metadata)?)?;
+        Ok(rest.loss.map(|(error, _)| error))
+    }
+
     /// Returns whether the log is a copy, and only its witness shows a loss.
     ///
     /// That happens if the witness of a running member was copied after its segments.
@@ -66,7 +80,24 @@ impl WalReader {
     }
 
     pub(super) fn rest(&self, disk: &dyn Disk, dir: &Path) -> Result<Rest, DiskError> {
+        // A restore with the same name and token has the same ids. If its files are copied over the
+        // old ones, the witness of the old log stays.
+        if self.ends_like_a_restore() {
+            let rest = self.rest_up_to(dir, None)?;
+            if rest.is_zero {
+                return Ok(rest);
+            }
+        }
         self.rest_up_to(dir, witness::read(disk, dir, &self.seen().metadata)?)
+    }
+
+    /// Returns whether the log ends with a snapshot of its founding entries, as after `etcdutl snapshot restore`.
+    fn ends_like_a_restore(&self) -> bool {
+        let state = HardState::decode(&self.seen().hard_state).unwrap_or_default();
+        let snapshot = self.seen().final_snapshot.as_ref().map(SnapshotRecord::decode);
+        self.position().0.name.sequence == 0
+            && state.term == 1
+            && matches!(snapshot, Some(Ok(it)) if (it.term, it.index) == (1, state.commit))
     }
 
     /// `durable` is what the witness says.
@@ -75,24 +106,36 @@ impl WalReader {
         let written = end_of_data(&*last.file, offset)?;
         let end = Place { sequence: last.name.sequence, offset };
         let mut durable = durable.filter(|durable| *durable > end);
-        if durable.is_none() {
+        let is_witnessed = durable.is_some();
+        if !is_witnessed {
             let count = usize::try_from((written - offset).min(SEARCHED_BYTES_MAX)).unwrap_or(0);
             let bytes = last.file.read_at(offset, count)?.into();
             let before = HardState::decode(&self.seen().hard_state).unwrap_or_default();
             let found = end_of_finished_write(&bytes, before);
             durable = found.map(|bytes| Place { offset: offset + bytes as u64, ..end });
         }
-        let error = |Place { sequence, offset: durable }| match sequence > end.sequence {
-            true => lost(dir, &format!("the segment {sequence:016x}-*.wal is missing")),
-            false => cut_short(last, offset, durable),
+        let error = |Place { sequence, offset: durable }| {
+            let (path, mut what) = match sequence > end.sequence {
+                true => (dir, format!("the segment {sequence:016x}-*.wal is missing")),
+                false => (
+                    &*last.path,
+                    format!(
+                        "its records end at byte {offset}, but it had records up to byte {durable}"
+                    ),
+                ),
+            };
+            if is_witnessed {
+                let witness = dir.join(WITNESS_NAME);
+                what += &format!(
+                    " (so says {}: delete that file only if you have replaced the logs of all \
+                    members on purpose)",
+                    witness.display()
+                );
+            }
+            lost(path, &what)
         };
         Ok(Rest { is_zero: written == offset, loss: durable.map(|it| (error(it), it)) })
     }
-}
-
-fn cut_short(segment: &Segment, end: u64, durable: u64) -> WalError {
-    let what = format!("its records end at byte {end}, but it had records up to byte {durable}");
-    lost(&segment.path, &what)
 }
 
 pub(super) fn lost(path: &Path, what: &str) -> WalError {

@@ -50,6 +50,9 @@
 //! With a proof, the log does not open, and stays as it is. Without one, a torn record is cut off
 //! ([`Repair`]), and everything after the end becomes zero.
 //!
+//! The witness is no proof for a log that is exactly as `etcdutl snapshot restore` leaves it. It may be
+//! that of an earlier log with the same ids.
+//!
 //! A loss has no proof if both of these hold:
 //!
 //! - The witness is older than the lost records. It is missing or damaged, another program wrote

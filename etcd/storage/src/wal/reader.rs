@@ -52,6 +52,8 @@ pub(super) struct Seen {
     /// The data of the last record of each of these kinds.
     pub(super) metadata: Bytes,
     pub(super) hard_state: Bytes,
+    /// The data of the last record, if that is a snapshot.
+    pub(super) final_snapshot: Option<Bytes>,
     /// The position of the last segment with metadata. Each segment begins with them.
     with_metadata: Option<usize>,
     /// The first segment that ends before its metadata.
@@ -222,6 +224,7 @@ impl WalReader {
             }
             self.crc = computed;
         }
+        self.seen.final_snapshot = (kind == RecordKind::SNAPSHOT).then(|| data.clone());
         match kind {
             RecordKind::METADATA => {
                 (self.seen.metadata, self.seen.with_metadata) = (data.clone(), Some(self.current));

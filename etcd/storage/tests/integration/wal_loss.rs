@@ -244,6 +244,30 @@ fn another_program_may_continue_the_log() {
 }
 
 #[test]
+fn a_restored_log_opens_beside_the_witness_of_the_old_one() {
+    let (old, _open) = written(10);
+    let disk = fault_disk(0);
+    let mut wal = create(&disk, options(SEGMENT_BYTES)).unwrap();
+    append(&mut wal, &entry(1, 1, vec![7; 40]));
+    wal.set_hard_state(state(1, 1));
+    wal.sync().unwrap();
+    wal.append_snapshot(&snapshot(1, 1));
+    wal.sync().unwrap();
+    let beside_witness = || {
+        let mut log = files(&disk);
+        log.insert(witness(), old.contents(&witness()).unwrap());
+        log
+    };
+    assert_eq!(open(&beside_witness(), "restored").unwrap().1, state(1, 1));
+
+    // A log that has gone on could be a short one. The operator must decide.
+    append(&mut wal, &entry(2, 2, vec![7; 40]));
+    wal.sync().unwrap();
+    let error = open(&beside_witness(), "continued").unwrap_err().to_string();
+    assert!(error.contains(witness().to_str().unwrap()), "{error}");
+}
+
+#[test]
 fn a_crash_keeps_the_witness_of_a_new_segment_and_of_a_closed_log() {
     for seed in 0..20 {
         let disk = fault_disk(seed);
