@@ -27,6 +27,8 @@ pub mod trace;
 pub use change_rules::ChangeRules;
 pub use conf_change::ChangeError;
 pub use config::{Founder, NodeConfig, StartOptions};
+#[doc(hidden)]
+pub use member::OtherVoter;
 pub use member::{
     FinishedJob, Job, Member, NodeError, PeerChange, ProposeError, ReadError, SendTo, Status,
     Updates,

@@ -3,6 +3,7 @@
 mod acks;
 mod apply;
 mod commit_notices;
+mod divergence;
 mod error;
 mod force;
 mod found;
@@ -21,6 +22,7 @@ mod tests;
 mod transfers;
 mod turn;
 
+pub use divergence::OtherVoter;
 pub use error::{NodeError, ProposeError, ReadError};
 pub use job::{FinishedJob, Job};
 pub(crate) use snapshot_dir::SnapshotDir;
@@ -37,7 +39,7 @@ use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
 use raftwire::MemberId;
-use raftwire::raftpb::{ConfState, Message, MessageType};
+use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::PeerUrl;
 use raftwire_raft::{Position, Raft, Role};
 use raftwire_storage::snap::ReceivedState;
@@ -94,6 +96,8 @@ pub struct Member<S: StateMachine> {
     /// The term of the entry at `durable_index`, until the log has committed that entry.
     unconfirmed_term: Option<u64>,
     learners_max: usize,
+    /// Whether the member has founded its cluster at this start.
+    has_founded: bool,
     /// The log had the entries up to this index when the member started.
     replayed: u64,
     /// The last applied entry that a follower could not apply. See [`StateMachine::can_replay`].
@@ -220,8 +224,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Starts an election if this member is the only voter. It need not wait for a leader then.
     pub(crate) fn campaign_if_alone(&mut self) {
-        let ConfState { voters, voters_outgoing, .. } = self.raft.conf_state();
-        if voters[..] == [self.config.id] && voters_outgoing.is_empty() {
+        if self.is_only_voter() && self.raft.leader().is_none() {
             self.campaign();
         }
     }

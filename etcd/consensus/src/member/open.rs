@@ -140,6 +140,7 @@ impl<S: StateMachine> Member<S> {
             durable_index,
             unconfirmed_term,
             learners_max,
+            has_founded: !has_log && !config.join,
             machine: Arc::new(machine),
             members,
             ids: Arc::new(RequestIds::new(config.id.0, unix_ms)),

@@ -23,7 +23,8 @@ impl<S: StateMachine> Member<S> {
     ///
     /// # Errors
     ///
-    /// [`NodeError::EntriesLost`] and [`NodeError::Conflict`].
+    /// [`NodeError::EntriesLost`] and [`NodeError::Conflict`]. [`NodeError::State`] if this member
+    /// is the only voter in its log, and the message proves that there is another one.
     pub fn receive(&mut self, message: Message) -> Result<(), NodeError> {
         self.receive_with(message, &mut None)
     }
@@ -32,7 +33,7 @@ impl<S: StateMachine> Member<S> {
     ///
     /// # Errors
     ///
-    /// [`NodeError::EntriesLost`] and [`NodeError::Conflict`].
+    /// As [`receive`](Self::receive).
     pub fn receive_snapshot(
         &mut self,
         message: Message,
@@ -54,6 +55,7 @@ impl<S: StateMachine> Member<S> {
             self.log_refusal(&message, &StepError::Number);
             return Ok(());
         }
+        self.check_sender(&message)?;
         match message.message_type {
             MessageType::PROP if self.is_full() => return Ok(()),
             // All members would end at such a change once it is committed.
@@ -120,8 +122,12 @@ impl<S: StateMachine> Member<S> {
         let (message_type, from) = (message.message_type, message.from);
         self.acks.receive(&message, self.raft.log().committed());
         let (term, index) = (message.term, message.index);
+        let conflict = self.find_conflict(&message);
         let stepped = self.raft.step(message);
         let is_from_leader = (self.raft.leader(), self.raft.term()) == (Some(from), term);
+        if let Some(index) = conflict.filter(|_| stepped.is_ok() && is_from_leader) {
+            return Err(NodeError::Conflict { index });
+        }
         if message_type == MessageType::HEARTBEAT && stepped.is_ok() && is_from_leader {
             self.everywhere = index.min(self.raft.log().committed());
         }

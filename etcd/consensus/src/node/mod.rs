@@ -46,6 +46,11 @@ use std::time::{Duration, SystemTime};
 use tokio::runtime::Handle;
 use tracing::{Instrument, debug_span};
 
+/// The longest wait before the member dials a peer again.
+///
+/// A peer that has lost its data hears of its cluster only by these calls, and listens only for a moment.
+const REDIAL_WAIT_MAX: Duration = Duration::from_millis(200);
+
 /// A running member. All clones refer to the same member.
 ///
 /// The member ends with [`stop`](Self::stop), or when the last clone is dropped.
@@ -386,6 +391,7 @@ fn start_transport<S: StateMachine>(
     settings.http_handler.clone_from(&config.http_handler);
     settings.tls.clone_from(&config.tls);
     settings.urls = config.urls().to_vec();
+    settings.redial.wait_max = REDIAL_WAIT_MAX;
     adjust(&mut settings);
     let transport = Transport::new(settings)?;
     removed.for_each(|member| transport.remove_peer(member));

@@ -4,6 +4,7 @@
 
 mod ahead;
 mod changes;
+mod divergence;
 mod force;
 mod invalid_messages;
 mod kept_entries;
