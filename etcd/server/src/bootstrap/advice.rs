@@ -2,15 +2,33 @@
 //!
 //! Replacing a member destroys its data. So only damage gets that advice.
 
-use raftwire_consensus::NodeError;
+use raftwire_consensus::{NodeError, OtherVoter};
 use raftwire_storage::snap::SnapError;
 use raftwire_storage::wal::WalError;
 use std::io::ErrorKind;
 
+/// The advice for the only voter of a log, if its cluster has other voters.
+pub(super) const OTHER_VOTER: &str = "The data directory is an older copy, a restored backup, or was \
+    created while the others were away. Keep it, because it may have writes that they lack. If the \
+    others have a quorum, remove this member from the cluster, and add a new one with an empty data \
+    directory. To go on with this directory instead, stop the other members for good. See docs/damage.md";
+
+/// The advice for a member whose committed entries the leader lacks.
+const CONFLICT: &str = "This member has committed entries that the others lack, because some of them \
+    have lost data. Keep the data directory: it may have the only copy of acknowledged writes. To \
+    save them, start a copy of it with --force-new-cluster at other ports, and read the keys there. \
+    Only then replace this member. See docs/damage.md";
+
 /// Returns the error as one text with its advice. `is_alone` says whether the cluster has no other
 /// voter, if that is known.
 pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
+    if let NodeError::State(error) = error
+        && error.get_ref().is_some_and(|cause| cause.is::<OtherVoter>())
+    {
+        return format!("{error}. {OTHER_VOTER}");
+    }
     let advice = match cause(error) {
+        None if matches!(error, NodeError::Conflict { .. }) => CONFLICT,
         // All members have this entry, so a new member would end too.
         None if matches!(error, NodeError::Change { .. }) => {
             "Keep the data directory, and run the program that wrote the entry"
@@ -70,10 +88,10 @@ fn cause(error: &NodeError) -> Option<ErrorKind> {
         | NodeError::Snap(_)
         | NodeError::NoSnapshot
         | NodeError::EntriesLost { .. }
-        | NodeError::Conflict { .. }
         | NodeError::Raft(_) => ErrorKind::InvalidData,
         NodeError::Config(_)
         | NodeError::OtherMember { .. }
+        | NodeError::Conflict { .. }
         | NodeError::Gap { .. }
         | NodeError::Change { .. }
         | NodeError::Panicked(_)

@@ -7,20 +7,21 @@
 //! | none | `existing` | another member knows the ids |
 //!
 //! A member without a log must be new. One that has lost its log has forgotten its votes and the entries
-//! that it acknowledged. So it refuses to start if another member lists it as started.
+//! that it acknowledged. So it refuses to start if another member lists it as started. It asks
+//! the members in its flags, and those that call it.
 
+use super::advice::OTHER_VOTER;
+use super::callers::{self, Callers};
 use super::data_dir::wal_dir;
 use super::founders::{self, Founders, FoundersError, hosts};
 use super::ports::Ports;
-use super::roll_call::{self, Answer, CLUSTER_ID, ListedMember, shown};
+use super::roll_call::{self, Answer, ListedMember, shown};
+use super::{only_voter, stop_mark};
 use crate::config::{ClusterState, Config};
 use crate::peer::PeerClient;
-use crate::state::{self, ETCD_VERSION, cluster_id, member_id};
+use crate::state::{self, cluster_id, member_id};
 use crate::tasks::Reminder;
 use futures_util::future::join_all;
-use hyper::body::Incoming;
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
-use hyper::{Request, Response, StatusCode};
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig};
@@ -31,7 +32,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use thiserror::Error;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -41,9 +41,6 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const FOUNDER_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long to wait before founders are asked again.
 const FOUNDER_PAUSE: Duration = Duration::from_millis(50);
-
-/// The header without which the answer to a request for a stream counts as one of etcd 2.0.
-const SERVER_VERSION: HeaderName = HeaderName::from_static("x-server-version");
 
 /// Why the cluster is unknown.
 #[derive(Debug, Error)]
@@ -67,11 +64,24 @@ pub(super) enum ClusterError {
     )]
     HasStarted(MemberId),
     #[error(
+        "member {id} has already been bootstrapped, but its data directory is empty. Its cluster still \
+        runs: {caller} has called. Check --data-dir. If the data is lost, remove the member from the \
+        cluster, add a new one, and start with --initial-cluster-state existing. If the others have no \
+        quorum, see docs/damage.md. To found a new cluster instead, stop the old members, or choose \
+        another --initial-cluster-token"
+    )]
+    StillRuns { id: MemberId, caller: String },
+    #[error(
+        "this member is the only voter in its log, but its cluster has gone on without that log: {0} \
+        has called. {OTHER_VOTER}"
+    )]
+    WentOn(String),
+    #[error(
         "the cluster exists, and has removed the founder {0}. To join it as a new member, run `etcdctl \
         member add`, and start with --initial-cluster-state existing"
     )]
     WasRemoved(MemberId),
-    #[error("cannot answer the other founders: {0}")]
+    #[error("cannot answer the other members: {0}")]
     Listen(#[from] io::Error),
     #[error("cannot read the log: {0}")]
     Log(#[from] WalError),
@@ -81,14 +91,22 @@ pub(super) enum ClusterError {
 type Names = BTreeMap<u64, String>;
 
 /// Returns the settings of the member, and adds the names of the founders that it knows.
+///
+/// `is_alone` says that the log, if there is one, has no other voter.
 pub(super) async fn find(
     config: &Config,
     ports: &Ports,
+    is_alone: bool,
     names: &mut Names,
 ) -> Result<NodeConfig, ClusterError> {
     let owner = wal::owner(&OsDisk::default(), &wal_dir(config))?;
     let (id, cluster, members) = match (owner, config.initial_cluster_state) {
         (Some(Metadata { member, cluster }), _) => {
+            let is_current =
+                stop_mark::take(&config.data_dir()) || config.founding.force_new_cluster;
+            if is_alone && !is_current && callers::are_possible(config) {
+                only_voter::check_log(config, ports, ClusterId(cluster)).await?;
+            }
             let urls = config.initial_advertise_peer_urls.clone();
             let this = Founder { id: MemberId(member), urls, is_learner: false };
             (this.id, ClusterId(cluster), vec![this])
@@ -120,9 +138,19 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
     for Founder { id, urls, .. } in &members {
         state::Cluster::announce(*id, names.get(&id.0).unwrap_or(&config.name), urls);
     }
-    let _introduction = introduce(ports, cluster, &members)?;
+    let callers = introduce(ports, cluster, &members)?;
+    let is_alone = members.len() == 1;
+    if callers::are_possible(config) {
+        let wait =
+            if is_alone { callers::wait_of_only_founder(config) } else { callers::SHORT_WAIT };
+        callers::wait(wait).await;
+    }
     // One client for all rounds logs a fault of TLS only once.
     let client = PeerClient::new(ports.peer_tls().cloned());
+    if is_alone {
+        only_voter::check_new(id, cluster, &callers.all(), &client).await?;
+        return Ok((id, cluster, members));
+    }
     let others: Vec<_> = members.iter().filter(|founder| founder.id != id).collect();
     let mut reminder = Reminder::new(Duration::from_millis(config.election_timeout));
     let (mut strangers, mut is_logged) = (BTreeSet::new(), false);
@@ -130,6 +158,12 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
         let ask =
             others.iter().map(|it| roll_call::ask(&it.urls, &client, FOUNDER_ANSWER_TIME_MAX));
         let answers = join_all(ask).await;
+        // Members that have joined later may be the only ones with data.
+        let mut later = callers.all();
+        later.retain(|caller| others.iter().all(|founder| founder.id != caller.id));
+        let ask = later.iter().map(|it| roll_call::ask(&it.urls, &client, FOUNDER_ANSWER_TIME_MAX));
+        let lists = join_all(ask).await;
+        check_not_started(id, lists.iter().flatten().flat_map(|answer| &answer.members))?;
         let missing = count_missing(id, cluster, members.len(), &answers)?;
         let is_due = missing > 0 && reminder.is_due();
         for (Founder { id: member, .. }, answer) in others.iter().zip(&answers) {
@@ -194,30 +228,10 @@ fn check_not_started<'a>(
 }
 
 /// Answers other founders that wait, with a list of all founders. Stops when the result is dropped.
-fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Result<JoinSet<()>> {
+fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Result<Callers> {
     let urls = |founder: &Founder| founder.urls.iter().map(ToString::to_string).collect::<Vec<_>>();
     let members = founders.iter().map(|it| json!({ "id": it.id.0, "peerURLs": urls(it) }));
-    let members = members.collect::<serde_json::Value>().to_string();
-    ports.answer_members(move |request: Request<Incoming>| {
-        let asker = request.headers().get(CLUSTER_ID).and_then(|id| id.to_str().ok()?.parse().ok());
-        let is_stranger = asker.is_some_and(|asker: ClusterId| asker != cluster);
-        let (status, text) = match request.uri().path() {
-            "/members" => (StatusCode::OK, members.clone()),
-            _ if is_stranger => {
-                (StatusCode::PRECONDITION_FAILED, "cluster ID mismatch\n".to_owned())
-            }
-            _ => (StatusCode::SERVICE_UNAVAILABLE, "the member is starting\n".to_owned()),
-        };
-        let mut response = Response::new(text);
-        *response.status_mut() = status;
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        response.headers_mut().insert(SERVER_VERSION, HeaderValue::from_static(ETCD_VERSION));
-        let cluster = HeaderValue::from_str(&cluster.to_string());
-        response.headers_mut().extend(cluster.ok().map(|id| (CLUSTER_ID, id)));
-        // Later requests must reach the member itself.
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        response
-    })
+    Callers::answer(ports, cluster, Some(members.collect::<serde_json::Value>().to_string()))
 }
 
 async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterError> {

@@ -14,12 +14,16 @@
 //! ports      opens the ports, and hands them over
 //! founders   the first members, by flags or by discovery
 //! roll_call  asks another member for its cluster
+//! callers    notes which members call before this one starts
+//! only_voter refuses to serve alone beside a cluster that still runs
+//! stop_mark  spares a quick restart that check
 //! cluster    finds out which cluster this member belongs to
 //! start      the program, from its settings to its end
 //! check      tells whether the member would start
 //! ```
 
 mod advice;
+mod callers;
 mod check;
 mod cluster;
 mod data_dir;
@@ -28,10 +32,12 @@ mod folders;
 mod format_0;
 mod founders;
 mod log;
+mod only_voter;
 mod parts;
 mod ports;
 mod roll_call;
 mod start;
+mod stop_mark;
 mod stored_log;
 mod systemd;
 mod threads;

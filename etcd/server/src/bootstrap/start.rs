@@ -6,7 +6,7 @@ use super::data_dir::{DataDir, wal_dir};
 use super::parts::Parts;
 use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
-use super::{defrag, format_0, founders, log, systemd};
+use super::{defrag, format_0, founders, log, stop_mark, systemd};
 use crate::config::{Config, ConfigError, Settings};
 use crate::member::Member;
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
@@ -108,8 +108,8 @@ fn run(config: &Config) -> Result<(), StartError> {
         tokio::spawn(parts.clone().run_tasks());
         tokio::select! {
             failed = serve(config, &parts, &mut ports) => failed,
-            _ = terminate.recv() => stop(&parts).await,
-            _ = interrupt.recv() => stop(&parts).await,
+            _ = terminate.recv() => stop(config, &parts).await,
+            _ = interrupt.recv() => stop(config, &parts).await,
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
                 let error = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
@@ -132,7 +132,8 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let ports = Ports::open(config)?;
     let handler = ListingHandler::new(PeerHandler::default(), dir.unapplied.clone());
     let mut options = StartOptions::default();
-    let found = cluster::find(config, &ports, &mut options.founder_names);
+    let found =
+        cluster::find(config, &ports, dir.is_alone == Some(true), &mut options.founder_names);
     let mut node = threads.handle.block_on(found)?;
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
@@ -202,13 +203,16 @@ pub(super) fn check_version(
     }
 }
 
-async fn stop(parts: &Parts) -> Result<(), StartError> {
+async fn stop(config: &Config, parts: &Parts) -> Result<(), StartError> {
     info!("received a signal, and stops when the open requests have ended");
     systemd::notify(systemd::STOPPING);
     if parts.stop().await.is_err() {
         // Dropping the member would wait for its thread.
         std::mem::forget(parts.clone());
         return Err(StartError::Stalled);
+    }
+    if parts.member.server.node.status().voters == [parts.member.id.0] {
+        stop_mark::leave(&config.data_dir());
     }
     Ok(())
 }

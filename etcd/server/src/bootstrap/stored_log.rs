@@ -72,7 +72,11 @@ impl Log {
                 }
             }
         }
-        log.loss = reader.loss(&disk, dir)?;
+        log.loss = match applied > log.last {
+            // A restore would have replaced the database too.
+            true => reader.loss_without_restore(&disk, dir)?,
+            false => reader.loss(&disk, dir)?,
+        };
         log.is_short_copy = log.loss.is_some() && reader.is_short_copy(&disk, dir)?;
         let changes = log.changes.iter().map(|(index, _)| *index);
         let mut changes = changes.filter(|index| *index > applied && *index <= commit);
@@ -132,6 +136,18 @@ impl Log {
             }
         }
         Some(voters.iter().eq([&MemberId(self.owner.member)]))
+    }
+
+    /// Returns whether the log has the removal of a member.
+    pub(super) fn has_removed(&self, id: MemberId) -> bool {
+        let mut changes = self.changes.iter().map(|(_, change)| change);
+        changes.any(|it| it.change_type == ConfChangeType::REMOVE_NODE && it.node_id == id)
+    }
+
+    /// Returns false if the log shows that no restore has made its cluster.
+    pub(super) fn may_be_restored(&self) -> bool {
+        // No leader has term 1, so only a restore writes a snapshot in it.
+        self.first != 1 || self.snapshots.iter().any(|it| it.term == 1 && it.index > 0)
     }
 
     /// Returns whether the log or its newest snapshot names a member.
