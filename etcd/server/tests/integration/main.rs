@@ -29,6 +29,7 @@ mod refusals;
 mod released;
 mod runbooks;
 mod scale;
+mod starts;
 mod stolen_ids;
 mod support;
 mod upkeep;

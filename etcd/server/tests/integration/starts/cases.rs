@@ -1,0 +1,187 @@
+//! Starts that the table does not have: several losses, and members that are left over.
+
+use super::scene::Scene;
+use super::steps::{copy, ending, found, has, join, put, replace_dir, restore, site};
+use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
+use crate::support::site::Program::Raftwire;
+use crate::support::site::{Site, initial_cluster, lead};
+use crate::support::until;
+use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse, MemberIdRequest};
+use rustix::process::Signal;
+use std::fs;
+
+fn lose_directory(site: &mut Site) {
+    site.end(Signal::KILL);
+    fs::remove_dir_all(site.data_dir()).unwrap();
+}
+
+fn start_alone(name: &str) -> Site {
+    let mut site = site(name);
+    found(&mut [&mut site]);
+    site.start(Raftwire);
+    put(&site, "early");
+    site
+}
+
+#[test]
+fn the_only_voter_restarts_without_listening_after_a_clean_stop() {
+    let mut a = start_alone("a");
+    let listens_after = |a: &mut Site, signal| {
+        let count = |a: &Site| a.log().matches("first listens for members").count();
+        let before = count(a);
+        a.end(signal);
+        a.start(Raftwire);
+        assert!(has(a, "early"));
+        count(a) > before
+    };
+    assert!(listens_after(&mut a, Signal::KILL));
+    if fs::metadata(a.data_dir()).unwrap().created().is_ok() {
+        // On a loaded machine, a restart may take too long.
+        until("a restart does not listen", || (!listens_after(&mut a, Signal::TERM)).then_some(()));
+    }
+    assert!(listens_after(&mut a, Signal::KILL));
+}
+
+#[test]
+fn a_member_that_has_founded_again_ends_when_its_cluster_returns() {
+    let cell = Cell {
+        origin: Origin::Alone,
+        left: Left::Nothing,
+        flags: Flags::First,
+        others: Others::Down,
+    };
+    assert_eq!(Scene::new(cell, Raftwire, Raftwire).play(false), Outcome::ServesOld);
+}
+
+#[test]
+fn founders_without_data_hear_of_a_member_that_has_joined() {
+    let [mut a, mut b, mut c] = ["a", "b", "c"].map(site);
+    found(&mut [&mut a, &mut b]);
+    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
+    [&a, &b].into_iter().for_each(|site| put(site, "early"));
+    join(&mut c, Raftwire, &[&a, &b]);
+    [&mut a, &mut b].into_iter().for_each(lose_directory);
+    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
+    for site in [&mut a, &mut b] {
+        assert!(ending(site).contains("has already been bootstrapped"));
+        assert!(!site.data_dir().join("member/wal").exists());
+    }
+}
+
+#[test]
+fn a_founder_without_data_needs_another_token_to_begin_alone() {
+    let [mut a, mut b] = ["a", "b"].map(site);
+    found(&mut [&mut a, &mut b]);
+    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
+    put(&a, "early");
+    lose_directory(&mut a);
+    found(&mut [&mut a]);
+    a.start(Raftwire);
+    assert!(ending(&mut a).contains("another --initial-cluster-token"));
+    a.flags.push("--initial-cluster-token=another".into());
+    a.start(Raftwire);
+    assert!(!has(&a, "early"));
+}
+
+#[test]
+fn the_only_voter_starts_beside_its_learner_but_not_with_a_copy_from_before_the_promotion() {
+    let (mut a, mut b) = (start_alone("a"), site("b"));
+    let add = MemberAddRequest { peer_urls: vec![b.peer_url()], is_learner: true };
+    let id = a.ask::<MemberAddResponse>("Cluster/MemberAdd", &add).member.unwrap().id;
+    b.flags.extend([initial_cluster([&a, &b]), "--initial-cluster-state=existing".into()]);
+    b.start(Raftwire);
+    b.status();
+    a.end(Signal::TERM);
+    let old = a.data_dir().with_extension("old");
+    copy(&a.data_dir(), &old);
+    a.start(Raftwire);
+    a.ask::<()>("Cluster/MemberPromote", &MemberIdRequest { id });
+    put(&b, "late");
+    a.end(Signal::KILL);
+    replace_dir(&a, &old);
+    a.start(Raftwire);
+    assert!(ending(&mut a).contains("has gone on without that log"));
+}
+
+#[test]
+fn a_restored_member_starts_beside_old_members_without_a_quorum() {
+    let (mut a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
+    let restored = a.data_dir().with_extension("restored");
+    a.end(Signal::TERM);
+    restore(&a, &restored);
+    a.start(Raftwire);
+    put(&a, "late");
+    join(&mut b, Raftwire, &[&a]);
+    join(&mut c, Raftwire, &[&a, &b]);
+    assert!(has(&b, "late"));
+    a.end(Signal::KILL);
+    replace_dir(&a, &restored);
+    a.start(Raftwire);
+    assert!(ending(&mut a).contains("stop the other members"));
+    c.end(Signal::KILL);
+    // A leader steps down when it misses its quorum.
+    until("b has no leader", || (b.status().leader == 0).then_some(()));
+    for _ in 0..2 {
+        a.start(Raftwire);
+        assert!(has(&a, "early") && !has(&a, "late"));
+        a.end(Signal::TERM);
+    }
+}
+
+#[test]
+fn a_restore_may_be_copied_over_the_old_directory() {
+    let mut a = start_alone("a");
+    a.end(Signal::TERM);
+    let (restored, wal) = (a.data_dir().with_extension("restored"), "member/wal");
+    restore(&a, &restored);
+    a.start(Raftwire);
+    put(&a, "late");
+    a.end(Signal::TERM);
+    // The old database shows that the log alone is no restore.
+    copy(&restored.join(wal), &a.data_dir().join(wal));
+    a.start(Raftwire);
+    assert!(ending(&mut a).contains("0-raftwire-durable.tmp"));
+    copy(&restored, &a.data_dir());
+    for _ in 0..2 {
+        a.start(Raftwire);
+        assert!(has(&a, "early") && !has(&a, "late"));
+        a.end(Signal::KILL);
+    }
+}
+
+#[test]
+fn the_member_with_the_only_copy_of_a_write_says_how_to_save_it() {
+    // If b has led, a and b later lead in the same term.
+    std::thread::scope(|scope| {
+        for leader in 0..2 {
+            scope.spawn(move || lose_a_write_and_save_it(leader));
+        }
+    });
+}
+
+fn lose_a_write_and_save_it(first_leader: usize) {
+    let [mut a, mut b, mut c, mut saved] = ["a", "b", "c", "a"].map(site);
+    found(&mut [&mut a, &mut b, &mut c]);
+    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
+    lead(&[&a, &b], first_leader);
+    put(&b, "early");
+    b.end(Signal::KILL);
+    c.start(Raftwire);
+    put(&c, "only");
+    put(&a, "last");
+    a.end(Signal::KILL);
+    lose_directory(&mut c);
+    [&mut b, &mut c].into_iter().for_each(|site| site.start(Raftwire));
+    assert!(!has(&b, "only"));
+    put(&b, "other");
+    for _ in 0..2 {
+        a.start(Raftwire);
+        let words = ending(&mut a);
+        assert!(words.contains("entries that the others lack"), "{words}");
+        assert!(words.contains("--force-new-cluster"), "{words}");
+    }
+    copy(&a.data_dir(), &saved.data_dir());
+    saved.flags.push("--force-new-cluster".into());
+    saved.start(Raftwire);
+    assert!(has(&saved, "only") && has(&b, "other"));
+}
