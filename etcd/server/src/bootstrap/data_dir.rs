@@ -93,8 +93,9 @@ impl DataDir {
     ///
     /// Returns `None` if there is no log yet.
     pub(super) fn check(&mut self) -> Result<Option<Contents>, NodeError> {
+        // If the folder is closed to this user, its own check has the better advice.
         let has_log = wal::exists(&self.disk, &self.wal)
-            .or_else(|error| self.check_log_folder().and(Err(error.into())))?;
+            .map_err(|error| self.check_log_folder().err().unwrap_or_else(|| error.into()))?;
         // After damage to the database, the log still says how many members there are.
         let (database, damage) = match check_file(self.disk, &self.snap.join("db")) {
             Err(error) if error.kind() == ErrorKind::InvalidData && has_log => (None, Some(error)),
