@@ -70,6 +70,10 @@ pub(super) async fn check_log(
         return Ok(());
     }
     let log = Log::read(OsDisk::new(), &wal_dir(config), u64::MAX)?;
+    // Such a log does not tell its voters: it has just joined, or a joint change may have added some.
+    if log.last == 0 || log.joint_change > 0 {
+        return Ok(());
+    }
     // The start reports a database that cannot be read.
     let database = check_database(&OsDisk::new(), &config.data_dir().join("member/snap/db"));
     let database = database.ok().flatten();

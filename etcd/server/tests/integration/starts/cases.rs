@@ -84,6 +84,18 @@ fn a_founder_without_data_needs_another_token_to_begin_alone() {
 }
 
 #[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn the_only_founder_starts_beside_a_founder_with_wrong_flags() {
+    let [mut a, mut b] = ["a", "b"].map(site);
+    b.flags.push(initial_cluster([&a, &b]));
+    b.start(super::ETCD);
+    until("b calls a", || b.log().contains("started stream reader").then_some(()));
+    found(&mut [&mut a]);
+    a.start(Raftwire);
+    put(&a, "early");
+}
+
+#[test]
 fn the_only_voter_starts_beside_its_learner_but_not_with_a_copy_from_before_the_promotion() {
     let (mut a, mut b) = (start_alone("a"), site("b"));
     let add = MemberAddRequest { peer_urls: vec![b.peer_url()], is_learner: true };
