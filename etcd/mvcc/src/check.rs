@@ -8,6 +8,7 @@ use crate::messages::{
     DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget,
     TxnRequest,
 };
+use crate::range_set::RangeSet;
 use std::collections::BTreeSet;
 
 /// The number of operations that etcd allows in a transaction by default.
@@ -92,7 +93,7 @@ fn check_key(key: &[u8]) -> Result<(), Error> {
 #[derive(Default)]
 struct Changes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletions: Vec<KeyRange<&'a [u8]>>,
+    deletions: RangeSet<'a>,
 }
 
 impl<'a> Changes<'a> {
@@ -105,7 +106,7 @@ impl<'a> Changes<'a> {
         let mut changes = Self::default();
         for op in ops {
             if let Some(Request::DeleteRange(range)) = &op.request {
-                changes.deletions.push(KeyRange::new(&range.key, &range.range_end));
+                changes.deletions.insert(KeyRange::new(&range.key, &range.range_end));
             }
         }
         for op in ops {
@@ -114,8 +115,8 @@ impl<'a> Changes<'a> {
                 // Only one of the branches is executed.
                 let puts: BTreeSet<_> = success.puts.union(&failure.puts).copied().collect();
                 puts.into_iter().try_for_each(|key| changes.put(key))?;
-                changes.deletions.extend(success.deletions);
-                changes.deletions.extend(failure.deletions);
+                changes.deletions.merge(success.deletions);
+                changes.deletions.merge(failure.deletions);
             }
         }
         for op in ops {
@@ -127,7 +128,7 @@ impl<'a> Changes<'a> {
     }
 
     fn put(&mut self, key: &'a [u8]) -> Result<(), Error> {
-        let is_deleted = self.deletions.iter().any(|range| range.contains(key));
+        let is_deleted = self.deletions.contains(key);
         if is_deleted || !self.puts.insert(key) { Err(Error::DuplicateKey) } else { Ok(()) }
     }
 }
@@ -135,6 +136,7 @@ impl<'a> Changes<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::{Duration, Instant};
 
     fn put(key: &'static str) -> RequestOp {
         let put = PutRequest { key: key.into(), ..Default::default() };
@@ -171,6 +173,23 @@ mod tests {
             let txn = TxnRequest { success, ..Default::default() };
             assert_eq!(txn.check(TXN_OPS_MAX).is_ok(), is_valid, "{txn:?}");
         }
+    }
+
+    /// Vitastor allows 100 000 operations. To compare each put with each deletion would take minutes here.
+    #[test]
+    fn checks_many_puts_and_deletions_quickly() {
+        let op = |number: usize| {
+            let key = number.to_string().into();
+            let request = match number % 2 {
+                0 => Request::Put(PutRequest { key, ..Default::default() }),
+                _ => Request::DeleteRange(DeleteRangeRequest { key, ..Default::default() }),
+            };
+            RequestOp { request: Some(request) }
+        };
+        let txn = TxnRequest { success: (0..200_000).map(op).collect(), ..Default::default() };
+        let began = Instant::now();
+        assert!(txn.check(200_000).is_ok());
+        assert!(began.elapsed() < Duration::from_secs(60));
     }
 
     #[test]

@@ -100,6 +100,7 @@ pub mod messages;
 mod quota;
 mod raft_thread;
 mod range_reader;
+mod range_set;
 mod read;
 mod read_txn;
 mod record;
