@@ -72,6 +72,52 @@ mod tests {
     }
 
     #[test]
+    fn the_label_of_a_key_does_not_decide_its_encoding() {
+        const LABELS: [&str; 6] = [
+            "PRIVATE KEY",
+            "RSA PRIVATE KEY",
+            "EC PRIVATE KEY",
+            "PUBLIC KEY",
+            "RSA PUBLIC KEY",
+            "KEY",
+        ];
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name, label: &str, der: &[u8]| {
+            std::fs::write(dir.path().join(name), pem::encode(&pem::Pem::new(label, der))).unwrap();
+        };
+        for (method, kind) in [
+            ("RS256", &rcgen::PKCS_RSA_SHA256),
+            ("ES256", &rcgen::PKCS_ECDSA_P256_SHA256),
+            ("EdDSA", &rcgen::PKCS_ED25519),
+        ] {
+            let key = KeyPair::generate_for(kind).unwrap();
+            let public = pem::parse(key.public_key_pem()).unwrap().into_contents();
+            let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+            let mut encodings = vec![
+                (key.serialized_der(), &public[..]),
+                (key.serialized_der(), &certificate.der()[..]),
+            ];
+            if method == "RS256" {
+                // PKCS #8 and a public key with its algorithm are headers before PKCS #1.
+                encodings.push((&key.serialized_der()[26..], &public[24..]));
+            }
+            for (private, public) in encodings {
+                for label in LABELS {
+                    write("key", label, private);
+                    write("public", label, public);
+                    let options =
+                        format!("sign-method={method},priv-key=DIR/key,pub-key=DIR/public");
+                    let keys = load(dir.path(), &options).unwrap();
+                    assert!(user(&keys, &sign(&keys, "ann", 7).unwrap()).is_some(), "{label}");
+                    // A private key verifies nothing, whatever its label says.
+                    let wrong = load(dir.path(), &format!("sign-method={method},pub-key=DIR/key"));
+                    assert!(wrong.unwrap_err().contains("has no key for"), "{method} {label}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn a_private_key_signs_and_a_public_key_or_a_certificate_verifies() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name, text: String| std::fs::write(dir.path().join(name), text).unwrap();

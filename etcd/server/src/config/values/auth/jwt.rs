@@ -2,7 +2,9 @@
 
 use crate::config::parsers::duration;
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED,
+    ECDSA_P384_SHA384_FIXED_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair, ParsedPublicKey,
+    RSA_PKCS1_2048_8192_SHA256, VerificationAlgorithm,
 };
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, crypto};
@@ -109,7 +111,12 @@ fn read_key<K>(
 fn signing_key(file: &[u8], algorithm: Algorithm) -> KeyResult<EncodingKey> {
     Ok(match algorithm.family() {
         AlgorithmFamily::Hmac => EncodingKey::from_secret(file)?,
-        AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(file)?,
+        AlgorithmFamily::Rsa => {
+            let key = private_key(file)?;
+            EncodingKey::from_rsa_pem(labelled("PRIVATE KEY", &key).as_bytes()).or_else(|_| {
+                EncodingKey::from_rsa_pem(labelled("RSA PRIVATE KEY", &key).as_bytes())
+            })?
+        }
         AlgorithmFamily::Ed => {
             // jsonwebtoken cannot use a key that comes with its public half.
             let key = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&private_key(file)?)?;
@@ -128,19 +135,42 @@ fn signing_key(file: &[u8], algorithm: Algorithm) -> KeyResult<EncodingKey> {
     })
 }
 
-/// Returns the private key in a PEM file. Parameters may come before it.
 fn private_key(file: &[u8]) -> KeyResult<Vec<u8>> {
-    let key = pem::parse_many(file)?.into_iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
-    Ok(key.ok_or("it has no PRIVATE KEY in PEM")?.into_contents())
+    block(file, &["PRIVATE KEY"])
 }
 
 /// Reads a public key, or the key of a certificate.
 fn verifying_key(file: &[u8], algorithm: Algorithm) -> KeyResult<DecodingKey> {
-    Ok(match algorithm.family() {
-        AlgorithmFamily::Ec => DecodingKey::from_ec_pem(file)?,
-        AlgorithmFamily::Ed => DecodingKey::from_ed_pem(file)?,
-        _ => DecodingKey::from_rsa_pem(file)?,
-    })
+    let der = block(file, &["PUBLIC KEY", "CERTIFICATE"])?;
+    // Under this label, jsonwebtoken finds the key of a certificate too.
+    let pem = labelled("PUBLIC KEY", &der);
+    let (key, kind): (_, &dyn VerificationAlgorithm) = match algorithm {
+        Algorithm::ES256 => (DecodingKey::from_ec_pem(pem.as_bytes())?, &ECDSA_P256_SHA256_FIXED),
+        Algorithm::ES384 => (DecodingKey::from_ec_pem(pem.as_bytes())?, &ECDSA_P384_SHA384_FIXED),
+        Algorithm::EdDSA => (DecodingKey::from_ed_pem(pem.as_bytes())?, &ED25519),
+        _ => {
+            // PKCS #1 does not name its algorithm.
+            let key = DecodingKey::from_rsa_pem(pem.as_bytes());
+            (key.unwrap_or_else(|_| DecodingKey::from_rsa_der(&der)), &RSA_PKCS1_2048_8192_SHA256)
+        }
+    };
+    // jsonwebtoken takes any bytes, and the member would then refuse each token.
+    ParsedPublicKey::new(kind, key.try_get_as_bytes()?)?;
+    Ok(key)
+}
+
+/// Returns the first block of a PEM file whose label has one of these endings. Parameters may come before a key.
+///
+/// Without such a block, returns the first one. etcd always reads that one, and ignores its label.
+fn block(file: &[u8], endings: &[&str]) -> KeyResult<Vec<u8>> {
+    let blocks = pem::parse_many(file)?;
+    let named = blocks.iter().find(|block| endings.iter().any(|it| block.tag().ends_with(it)));
+    Ok(named.or_else(|| blocks.first()).ok_or("it is not in PEM")?.contents().to_vec())
+}
+
+/// Returns a key in PEM. Go tries each encoding under any label, but jsonwebtoken believes the label.
+fn labelled(label: &str, key: &[u8]) -> String {
+    pem::encode(&pem::Pem::new(label, key))
 }
 
 impl PartialEq for Jwt {
