@@ -72,9 +72,18 @@ impl Client {
         path: &'static str,
         request: Q,
     ) -> Streaming<A> {
+        self.try_open_with_one(path, request).await.unwrap()
+    }
+
+    /// Does what [`open_with_one`](Self::open_with_one) does, for a call that may be refused.
+    pub async fn try_open_with_one<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        request: Q,
+    ) -> Result<Streaming<A>, Status> {
         let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
-        let mut client = self.grpc().await.unwrap();
-        client.server_streaming(self.request(request), path, codec).await.unwrap().into_inner()
+        let mut client = self.grpc().await?;
+        Ok(client.server_streaming(self.request(request), path, codec).await?.into_inner())
     }
 }
 

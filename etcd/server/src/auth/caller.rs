@@ -4,8 +4,9 @@ use super::jwt::Verified;
 use crate::config::values::auth::TokenKind;
 use crate::error::Error;
 use crate::member::{Member, Share};
-use crate::state::User;
 use crate::state::auth::Access;
+use crate::state::{Cluster, User};
+use bytes::Bytes;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -35,6 +36,15 @@ pub(crate) struct Connection {
 struct Token {
     text: Box<[u8]>,
     verified: OnceLock<Verified>,
+    /// Replaces the check of the text, for a call that may [outlive its token](Caller::outliving_token).
+    holder: Option<Holder>,
+}
+
+/// The user of a token that was valid when a call began.
+struct Holder {
+    name: Arc<str>,
+    /// The hash of the password at that time. A user that is deleted and added again has another one.
+    password: Option<Bytes>,
 }
 
 /// Who calls a method. Each check looks at the users anew, because a stream can outlive its token.
@@ -77,7 +87,8 @@ impl Connection {
             let text = text.strip_prefix(b"Bearer ").unwrap_or(text);
             let mut last = self.last_token.lock().unwrap_or_else(PoisonError::into_inner);
             last.take_if(|last| *last.text != *text);
-            let new = || Arc::new(Token { text: text.into(), verified: OnceLock::new() });
+            let new =
+                || Arc::new(Token { text: text.into(), verified: OnceLock::new(), holder: None });
             last.get_or_insert_with(new).clone()
         });
         Caller { token, name: self.common_name.clone(), share: self.share.clone() }
@@ -86,6 +97,10 @@ impl Connection {
 
 impl Token {
     fn user(&self, member: &Member, auth_revision: u64) -> Option<User> {
+        if let Some(Holder { name, password }) = &self.holder {
+            let is_same = *password == password_of(&member.cluster(), name);
+            return is_same.then(|| User { name: name.clone(), auth_revision });
+        }
         match &member.config.auth.tokens {
             TokenKind::Simple => {
                 let now = member.server.node.machine().now();
@@ -117,6 +132,29 @@ impl Caller {
     /// Returns the same caller, known only by its token.
     pub(crate) fn without_certificate(self) -> Self {
         Self { name: None, ..self }
+    }
+
+    /// Returns the same caller for a call that waits for any time. The token must be valid now, and may expire later.
+    ///
+    /// Each check still looks at the newest rights of the user. A new password ends the call, as it ends a token.
+    pub(crate) async fn outliving_token(&self, member: &Member) -> Result<Self, Error> {
+        let Some(token) = &self.token else { return Ok(self.clone()) };
+        let signed_at = self.user(member)?.map(|user| user.auth_revision);
+        if signed_at > member.state().auth_revision() {
+            // The member that has signed the token knows newer users.
+            member.read().await?;
+        }
+        // The password is from before the check of the token. So it is never newer than the token.
+        let cluster = member.cluster();
+        let (true, Some(user)) = (cluster.auth.is_enabled, self.user(member)?) else {
+            return Ok(self.clone());
+        };
+        if user.auth_revision < cluster.auth.revision {
+            return Err(Error::OldAuthRevision);
+        }
+        let holder = Some(Holder { password: password_of(&cluster, &user.name), name: user.name });
+        let token = Token { text: token.text.clone(), verified: OnceLock::new(), holder };
+        Ok(Self { token: Some(Arc::new(token)), ..self.clone() })
     }
 
     /// Returns the token, to pass it on to the leader.
@@ -185,4 +223,8 @@ impl Allowed {
             Err(Error::OldAuthRevision)
         }
     }
+}
+
+fn password_of(cluster: &Cluster, name: &str) -> Option<Bytes> {
+    cluster.auth.user(name.as_bytes()).map(|user| user.password.clone())
 }

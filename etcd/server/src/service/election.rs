@@ -10,6 +10,7 @@ use crate::messages::{
     CampaignRequest, CampaignResponse, HeaderResponse, LeaderKey, LeaderRequest, LeaderResponse,
     LeaseGrantRequest, ProclaimRequest, ResignRequest,
 };
+use crate::state::auth::Right;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use prost::Message;
@@ -25,6 +26,9 @@ use tokio::runtime::Handle;
 
 /// The time to live of the lease for a client without one, in seconds, as in etcd.
 const LEASE_TTL: i64 = 60;
+
+/// How often the member tries a step that changes of the users interrupt.
+const ATTEMPTS_MAX: usize = 10;
 
 #[derive(Clone, Debug)]
 pub(super) struct Election {
@@ -86,7 +90,7 @@ impl Election {
         caller: &Caller,
         LeaderRequest { name }: LeaderRequest,
     ) -> Result<impl Stream<Item = Result<LeaderResponse, Error>> + use<>, Error> {
-        let (election, caller) = (self.clone(), caller.clone());
+        let (election, caller) = (self.clone(), caller.outliving_token(&self.kv.member).await?);
         let observer = Observer { election, caller, name, watch: None, leaders: VecDeque::new() };
         Ok(stream::try_unfold(observer, |mut observer| async {
             Ok(Some((observer.next().await?, observer)))
@@ -95,13 +99,14 @@ impl Election {
 
     /// Puts a key into a queue, and waits for its turn. Returns the answer to the put.
     ///
-    /// Returns the error `expired` if the key is deleted during the wait.
+    /// Returns the error `expired` if the key is deleted during the wait. After any other error, deletes the key.
     pub(super) async fn win(
         &self,
         caller: &Caller,
         CampaignRequest { name, lease, value }: CampaignRequest,
         expired: Error,
     ) -> Result<(TxnResponse, LeaderKey), Error> {
+        let waiter = caller.outliving_token(&self.kv.member).await?;
         let lease = self.lease_or_new(caller, lease).await?;
         let key = Bytes::from([&name, format!("/{lease:x}").as_bytes()].concat());
         let put =
@@ -116,16 +121,21 @@ impl Election {
         let put_at = entered.header.map_or(0, |header| header.revision);
         let rev = old.as_ref().map_or(put_at, |old| old.create_revision);
         let leader = LeaderKey { name, key, rev, lease };
-        let mut candidate = Candidate(Some((self.clone(), caller.clone(), leader.clone())));
-        if old.is_some_and(|old| old.value != value) {
-            let request = ProclaimRequest { leader: Some(leader.clone()), value };
-            self.proclaim(caller, request).await?;
-        }
-        if !self.wait(caller, &leader).await? {
-            return Err(expired);
+        let mut candidate = Candidate(Some((self.clone(), leader.clone())));
+        let has_won = async {
+            if old.is_some_and(|old| old.value != value) {
+                let request = ProclaimRequest { leader: Some(leader.clone()), value };
+                self.proclaim(&waiter, request).await?;
+            }
+            despite_auth_changes(|| self.wait(&waiter, &leader)).await
+        };
+        let has_won = has_won.await;
+        if has_won.is_err() {
+            // The client may try again as soon as it has the error, and must not find this key.
+            self.withdraw(leader.clone()).await;
         }
         candidate.0 = None;
-        Ok((entered, leader))
+        if has_won? { Ok((entered, leader)) } else { Err(expired) }
     }
 
     /// Waits until no key in the queue is older. Returns whether the key itself still exists.
@@ -149,7 +159,18 @@ impl Election {
         let key = leader.key.clone();
         let own = RangeRequest { key, serializable: true, ..Default::default() };
         let own = self.kv.range_of_few(caller, own).await?.kvs.first().map(decode);
+        // Without this right, the caller could not release the key.
+        let _ =
+            caller.check(&self.kv.member, |access| access.check(Right::Write, &leader.key, &[]))?;
         Ok(own.is_some_and(|own| own.create_revision == leader.rev))
+    }
+
+    /// Deletes the key of a call that has not won. Its caller may have lost the right to do that.
+    async fn withdraw(&self, leader: LeaderKey) {
+        let (member, request) =
+            (Caller::member(&self.kv.member), ResignRequest { leader: Some(leader) });
+        // A timeout gets no second attempt. By then the client may have won with the same key.
+        let _ = despite_auth_changes(|| self.resign(&member, request.clone())).await;
     }
 
     /// Executes `success` if a key was created at a revision. A missing key has revision 0.
@@ -181,15 +202,12 @@ impl Election {
 }
 
 /// A key in a queue. If the client goes away before its turn, the key is deleted.
-struct Candidate(Option<(Election, Caller, LeaderKey)>);
+struct Candidate(Option<(Election, LeaderKey)>);
 
 impl Drop for Candidate {
     fn drop(&mut self) {
-        if let (Some((election, caller, leader)), Ok(runtime)) =
-            (self.0.take(), Handle::try_current())
-        {
-            let request = ResignRequest { leader: Some(leader) };
-            runtime.spawn(async move { election.resign(&caller, request).await });
+        if let (Some((election, leader)), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn(async move { election.withdraw(leader).await });
         }
     }
 }
@@ -212,7 +230,12 @@ impl Observer {
                 return Ok(next);
             }
             let Some(watch) = &mut self.watch else {
-                self.find_leader().await?;
+                let (election, caller, name) = (&self.election, &self.caller, &self.name);
+                let found = despite_auth_changes(|| Self::find_leader(election, caller, name));
+                if let Some((watch, leader)) = found.await? {
+                    self.watch = Some(watch);
+                    self.leaders.push_back(leader);
+                }
                 continue;
             };
             let WatchResponse { header, events, canceled, .. } = next_events(watch).await?;
@@ -225,9 +248,13 @@ impl Observer {
         }
     }
 
-    async fn find_leader(&mut self) -> Result<(), Error> {
-        let (Election { kv: keys, watch: watches, .. }, caller) = (&self.election, &self.caller);
-        let queue = oldest(&self.name);
+    /// Waits for a leader. Returns a watch of its key too.
+    async fn find_leader(
+        election: &Election,
+        caller: &Caller,
+        name: &[u8],
+    ) -> Result<Option<(Events, LeaderResponse)>, Error> {
+        let (Election { kv: keys, watch: watches, .. }, queue) = (election, oldest(name));
         let (key, range_end) = (queue.key.clone(), queue.range_end.clone());
         let RangeResponse { header, mut kvs, .. } = keys.range_of_few(caller, queue).await?;
         let mut revision = header.map_or(0, |header| header.revision);
@@ -244,15 +271,27 @@ impl Observer {
             kvs.extend(found.events.into_iter().next().map(|event| event.kv));
         }
         // If there is no key, a compaction has ended the watch.
-        let Some(kv) = kvs.pop() else { return Ok(()) };
+        let Some(kv) = kvs.pop() else { return Ok(None) };
         let leader = decode(&kv);
         revision = revision.max(leader.mod_revision);
         let (key, start_revision) = (leader.key, revision + 1);
         let watch = WatchCreateRequest { key, start_revision, ..Default::default() };
-        self.watch = Some(watches.watch_alone(caller, &watch)?);
-        self.leaders.push_back(LeaderResponse { header: keys.member.header(revision), kv });
-        Ok(())
+        let watch = watches.watch_alone(caller, &watch)?;
+        Ok(Some((watch, LeaderResponse { header: keys.member.header(revision), kv })))
     }
+}
+
+/// Repeats a step if the users changed while it ran. The next attempt checks the new rights.
+async fn despite_auth_changes<T, F: Future<Output = Result<T, Error>>>(
+    step: impl Fn() -> F,
+) -> Result<T, Error> {
+    for _ in 1..ATTEMPTS_MAX {
+        match step().await {
+            Err(Error::OldAuthRevision) => {}
+            result => return result,
+        }
+    }
+    step().await
 }
 
 /// Returns a request for the oldest key in a queue.
@@ -282,4 +321,29 @@ async fn next_events(watch: &mut Events) -> Result<WatchResponse, Error> {
 /// Decodes a pair of the store.
 fn decode(pair: &Bytes) -> KeyValue {
     KeyValue::decode(pair.clone()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::cell::Cell;
+    use std::future::ready;
+
+    #[test]
+    fn only_a_change_of_the_users_repeats_a_step() {
+        for (error, failures, result, attempts) in [
+            (Error::OldAuthRevision, 3, Ok(()), 4),
+            (Error::OldAuthRevision, usize::MAX, Err(Error::OldAuthRevision), ATTEMPTS_MAX),
+            (Error::Timeout, 1, Err(Error::Timeout), 1),
+        ] {
+            let count = Cell::new(0);
+            let step = || {
+                count.set(count.get() + 1);
+                ready(if count.get() > failures { Ok(()) } else { Err(error.clone()) })
+            };
+            assert_eq!(despite_auth_changes(step).now_or_never(), Some(result));
+            assert_eq!(count.get(), attempts);
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! Users, roles and tokens in a cluster, alone and beside etcd.
 
+mod waiting;
+
 use crate::interop::MixedPair;
 use crate::support::cluster::{Cluster, Options};
 use crate::support::process::wait;

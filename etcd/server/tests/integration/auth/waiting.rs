@@ -1,0 +1,140 @@
+//! Calls that wait for longer than their token lives.
+
+use super::{add_user, call, change, token, with};
+use crate::support::cluster::{Cluster, Options};
+use crate::support::process::wait;
+use crate::support::until;
+use bytes::Bytes;
+use prost::Message;
+use raftwire_etcd::messages::*;
+use raftwire_memberkit::client::Client;
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse};
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tonic::Streaming;
+
+const TTL_SECONDS: u64 = 2;
+
+/// A member at which a key of root is the first one in the queue `a`.
+struct Queue {
+    client: Client,
+    _cluster: Cluster,
+}
+
+impl Queue {
+    fn start(options: Options) -> Self {
+        let _cluster = Cluster::start(options.members(1).flag("bcrypt-cost", 4));
+        let client = until("a client", || _cluster.process(1)?.client());
+        for name in ["root", "ann", "bob", "cat", "dan"] {
+            add_user(&client, name);
+        }
+        wait(client.put(PutRequest { key: "a/root".into(), ..Default::default() })).unwrap();
+        change(&client, "AuthEnable", AuthEnableRequest {});
+        Self { client, _cluster }
+    }
+
+    fn log_in(&self, name: &str) -> Client {
+        with(&self.client, &token(&self.client, name))
+    }
+
+    /// On a busy machine, a token can expire before its first use.
+    fn as_root<A: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + Clone + 'static,
+    ) -> A {
+        until(method, || call(&self.log_in("root"), method, request.clone()).ok())
+    }
+
+    fn has(&self, lease: i64) -> bool {
+        let range = RangeRequest { key: format!("a/{lease}").into(), ..Default::default() };
+        self.as_root::<RangeResponse>("KV/Range", range).count == 1
+    }
+
+    fn delete(&self, key: &'static str) {
+        let delete = DeleteRangeRequest { key: key.into(), ..Default::default() };
+        self.as_root::<()>("KV/DeleteRange", delete);
+    }
+
+    /// Calls `Lock` or `Campaign`, whose requests are alike. Returns once the key `a/LEASE` waits.
+    fn enter(&self, path: &'static str, name: &str, lease: i64) -> JoinHandle<Result<(), String>> {
+        self.as_root::<()>("Lease/LeaseGrant", LeaseGrantRequest { ttl: 600, id: lease });
+        until("the key is in the queue", || {
+            let (client, request) = (self.log_in(name), LockRequest { name: "a".into(), lease });
+            let calling = async move {
+                client.call(path, request).await.map_err(|status| status.message().to_owned())
+            };
+            let mut task = None;
+            wait(async { task = Some(tokio::spawn(calling)) });
+            let task = task?;
+            until("a key or an error", || (task.is_finished() || self.has(lease)).then_some(()));
+            (!task.is_finished()).then_some(task)
+        })
+    }
+}
+
+fn soon<T>(future: impl Future<Output = T>) -> T {
+    wait(async { timeout(Duration::from_secs(60), future).await.unwrap() })
+}
+
+fn next_leader(leaders: &mut Streaming<LeaderResponse>) -> Option<Bytes> {
+    Some(KeyValue::decode(soon(leaders.message()).ok()??.kv).unwrap().key)
+}
+
+fn outlive_tokens(options: Options) {
+    const LOCK: &str = "/v3lockpb.Lock/Lock";
+    let queue = Queue::start(options);
+    let lock = queue.enter(LOCK, "ann", 1);
+    let campaign = queue.enter("/v3electionpb.Election/Campaign", "ann", 2);
+    let [canceled, read_only, changed, deleted] = [("ann", 3), ("bob", 4), ("cat", 5), ("dan", 6)]
+        .map(|(name, lease)| queue.enter(LOCK, name, lease));
+    let mut leaders = until("an observer", || {
+        let (path, request) =
+            ("/v3electionpb.Election/Observe", LeaderRequest { name: "a".into() });
+        let mut leaders = soon(queue.log_in("ann").try_open_with_one(path, request)).ok()?;
+        (next_leader(&mut leaders)? == "a/root").then_some(leaders)
+    });
+
+    let perm_type = PermissionType::Read.into();
+    let perm = Some(KeyPermission { perm_type, key: "a".into(), range_end: "b".into() });
+    let grant = AuthRoleGrantPermissionRequest { name: "bob".into(), perm };
+    queue.as_root::<()>("Auth/RoleGrantPermission", grant);
+    let (name, password) = ("cat".into(), "another".into());
+    let new = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+    queue.as_root::<()>("Auth/UserChangePassword", new);
+    queue.as_root::<()>("Auth/UserDelete", AuthUserDeleteRequest { name: "dan".into() });
+    wait(async { sleep(Duration::from_millis(TTL_SECONDS * 1000 + 100)).await });
+
+    canceled.abort();
+    until("the key of the canceled call goes", || (!queue.has(3)).then_some(()));
+    for (before, task, key) in [("a/root", lock, "a/1"), ("a/1", campaign, "a/2")] {
+        queue.delete(before);
+        assert_eq!(soon(task).unwrap(), Ok(()));
+        assert_eq!(next_leader(&mut leaders).unwrap(), key);
+    }
+    queue.delete("a/2");
+    for (task, lease, error) in [
+        (read_only, 4, "permission denied"),
+        (changed, 5, "invalid auth token"),
+        (deleted, 6, "invalid auth token"),
+    ] {
+        assert_eq!(soon(task).unwrap(), Err(format!("etcdserver: {error}")));
+        assert!(!queue.has(lease));
+    }
+}
+
+#[test]
+fn a_call_outlives_its_simple_token_but_not_the_rights_of_its_user() {
+    outlive_tokens(Options::new().flag("auth-token-ttl", TTL_SECONDS));
+}
+
+#[test]
+fn a_call_outlives_its_signed_token_but_not_the_rights_of_its_user() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, [b'x'; 32]).unwrap();
+    let jwt =
+        format!("jwt,sign-method=HS256,ttl={TTL_SECONDS}s,priv-key={}", secret.path().display());
+    outlive_tokens(Options::new().flag("auth-token", jwt));
+}
