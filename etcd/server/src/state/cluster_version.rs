@@ -159,6 +159,11 @@ impl ClusterVersion {
         self.is_before_3_5()
     }
 
+    /// Returns whether errors in JSON have the form of grpc-gateway 1. etcd 3.6 went on to grpc-gateway 2.
+    pub(crate) fn has_old_gateway(self) -> bool {
+        self.is_decided() && self < Self::of_minor(6)
+    }
+
     /// Returns whether the database names its own version. That began with etcd 3.6.
     pub(super) fn has_storage_version(self) -> bool {
         self >= Self::of_minor(6)

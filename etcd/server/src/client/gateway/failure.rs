@@ -2,6 +2,7 @@
 
 use crate::client::http1::respond;
 use crate::error::Error;
+use crate::state::ClusterVersion;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::StreamBody;
@@ -39,34 +40,31 @@ impl Failure {
         Self { is_in_stream, ..self }
     }
 
-    pub(super) fn json(&self) -> String {
-        let status = json!({ "code": self.code as i32, "message": self.message });
+    /// Returns the body in the form that clients expect from a cluster of this version.
+    pub(super) fn json(&self, version: ClusterVersion) -> String {
+        let (code, status) = (self.code as i32, self.status(version));
+        let mut error = json!({ "code": code, "message": self.message });
+        match (version.has_old_gateway(), self.is_in_stream) {
+            (false, _) => {}
+            (true, false) => error["error"] = json!(self.message),
+            // `code` stays, for clients that go by the release of the member.
+            (true, true) => {
+                error["grpc_code"] = json!(code);
+                error["http_code"] = json!(status.as_u16());
+                error["http_status"] = json!(status.canonical_reason());
+            }
+        }
         match self.is_in_stream {
-            true => format!("{}\n", json!({ "error": status })),
-            false => status.to_string(),
+            true => format!("{}\n", json!({ "error": error })),
+            false => error.to_string(),
         }
     }
 
-    pub(super) fn into_response(self) -> Response<Body> {
-        let status = match self.code {
-            Code::Ok => 200,
-            Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
-            Code::Unauthenticated => 401,
-            Code::PermissionDenied => 403,
-            Code::NotFound => 404,
-            Code::AlreadyExists | Code::Aborted => 409,
-            Code::ResourceExhausted => 429,
-            Code::Cancelled => 499,
-            Code::Unknown | Code::Internal | Code::DataLoss => 500,
-            Code::Unimplemented => 501,
-            Code::Unavailable => 503,
-            Code::DeadlineExceeded => 504,
-        };
-        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut response = respond(status, "application/json", self.json());
+    pub(super) fn into_response(self, version: ClusterVersion) -> Response<Body> {
+        let mut response = respond(self.status(version), "application/json", self.json(version));
         if self.is_in_stream {
             // As in etcd, the error is a chunk like any response of the stream.
-            let chunk = Ok::<_, Error>(Frame::data(Bytes::from(self.json())));
+            let chunk = Ok::<_, Error>(Frame::data(Bytes::from(self.json(version))));
             *response.body_mut() = Body::new(StreamBody::new(stream::iter([chunk])));
         }
         if self.code == Code::Unauthenticated
@@ -75,5 +73,24 @@ impl Failure {
             response.headers_mut().insert(WWW_AUTHENTICATE, reason);
         }
         response
+    }
+
+    fn status(&self, version: ClusterVersion) -> StatusCode {
+        let status = match self.code {
+            Code::Ok => 200,
+            Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
+            Code::Unauthenticated => 401,
+            Code::PermissionDenied => 403,
+            Code::NotFound => 404,
+            Code::AlreadyExists | Code::Aborted => 409,
+            Code::ResourceExhausted => 429,
+            Code::Cancelled if version.has_old_gateway() => 408,
+            Code::Cancelled => 499,
+            Code::Unknown | Code::Internal | Code::DataLoss => 500,
+            Code::Unimplemented => 501,
+            Code::Unavailable => 503,
+            Code::DeadlineExceeded => 504,
+        };
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 }

@@ -25,9 +25,10 @@ pub(super) use session::{Gateway, Session};
 pub(crate) use {from_json::from_json, requests::Scanner, to_json::JsonWriter};
 
 use super::body::{Chunks, discard};
+use super::http1::respond;
 use crate::service::MethodId;
 use failure::Failure;
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, StatusCode};
 use std::sync::Arc;
 use tonic::Code;
 use tonic::body::Body;
@@ -40,17 +41,22 @@ pub(super) fn route(path: &str) -> Option<&str> {
 /// Answers a request whose path has a [`route`].
 pub(super) async fn answer(session: Arc<Session>, request: Request<Chunks>) -> Response<Body> {
     let path = format!("/v3/{}", route(request.uri().path()).unwrap_or_default());
-    let failure = match MethodId::of_route(&path) {
+    let (code, status) = match MethodId::of_route(&path) {
         Some(method) if websocket::is_asked_for(&request) => {
             return websocket::accept(&session, method, request);
         }
         Some(method) if request.method() == Method::POST => {
             return post::answer(session, method, request).await;
         }
-        Some(_) => Failure::new(Code::Unimplemented, "Method Not Allowed"),
-        None => Failure::new(Code::NotFound, "Not Found"),
+        Some(_) => (Code::Unimplemented, StatusCode::METHOD_NOT_ALLOWED),
+        None => (Code::NotFound, StatusCode::NOT_FOUND),
     };
     let (head, body) = request.into_parts();
     discard(&head.headers, body).await;
-    failure.into_response()
+    let (version, text) =
+        (session.gateway.version(), status.canonical_reason().unwrap_or_default());
+    match version.has_old_gateway() {
+        true => respond(status, "text/plain; charset=utf-8", format!("{text}\n")),
+        false => Failure::new(code, text).into_response(version),
+    }
 }

@@ -22,12 +22,12 @@ pub(super) async fn answer(
     method: MethodId,
     request: Request<Chunks>,
 ) -> Response<Body> {
-    let kind = method.row().kind;
+    let (kind, gateway) = (method.row().kind, session.gateway.clone());
     let first = async { Responses::call(session, method, request).await?.next().await };
     let (first, responses) = match first.await {
         Ok(Some(first)) => first,
         Ok(None) => return Response::new(Body::empty()),
-        Err(failure) => return failure.into_response(),
+        Err(failure) => return failure.into_response(gateway.version()),
     };
     let length = (kind == Kind::Unary && first.is_complete).then(|| first.text.len());
     let rest = stream::try_unfold(responses, Responses::next);
@@ -38,7 +38,7 @@ pub(super) async fn answer(
             Ok(json) => stream::iter(lines(json.text).map(Frame::data).map(Ok)).right_stream(),
             // No error may follow half a response. This resets the stream, or closes the connection.
             Err(_) if kind == Kind::Unary => one(Err(Error::Canceled)),
-            Err(failure) => one(Ok(Frame::data(Bytes::from(failure.json())))),
+            Err(failure) => one(Ok(Frame::data(Bytes::from(failure.json(gateway.version()))))),
         }
     });
     let mut response = Response::new(Body::new(StreamBody::new(frames)));

@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::member::Permit;
 use crate::messages::DESCRIPTORS;
 use crate::service::{Dispatcher, MethodId};
+use crate::state::ClusterVersion;
 use futures_util::future::{BoxFuture, poll_immediate};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use raftwire_http2::Reserved;
@@ -57,6 +58,11 @@ impl Gateway {
         let service = pool.as_ref().and_then(|pool| pool.get_service_by_name(row.service));
         let found = service.and_then(|it| it.methods().find(|method| method.name() == row.name));
         found.ok_or_else(|| Error::UnknownMethod { path: format!("/{}/{}", row.service, row.name) })
+    }
+
+    /// Returns the version of the cluster, which decides the form of errors.
+    pub(super) fn version(&self) -> ClusterVersion {
+        self.dispatcher.member.state().rules()
     }
 
     /// Runs a conversion of `bytes`, without delaying other clients.

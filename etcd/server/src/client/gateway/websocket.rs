@@ -2,16 +2,16 @@
 
 use super::failure::Failure;
 use super::responses::Responses;
-use super::session::Session;
+use super::session::{Gateway, Session};
 use crate::client::body::Chunks;
 use crate::client::http1::respond;
 use crate::error::Error;
 use crate::service::{Kind, MethodId};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use futures_util::stream::{self, SplitSink, SplitStream};
-use futures_util::{FutureExt, SinkExt, StreamExt};
+use bytes::{Buf, Bytes};
+use futures_util::future::poll_immediate;
+use futures_util::{FutureExt, SinkExt, StreamExt, stream};
 use hyper::header::{
     AUTHORIZATION, CONNECTION, COOKIE, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT,
     SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
@@ -21,13 +21,16 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use raftwire_http2::Download;
 use sha1::{Digest, Sha1};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error as SocketError, Message};
@@ -38,9 +41,6 @@ const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// The longest message of a client. No budget counts it while it arrives.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
-
-/// The longest frame to send. The buffer of the socket keeps the size of its longest frame.
-const FRAME_BYTES_MAX: usize = 32 << 10;
 
 /// How long the client may take to answer the last frame.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -118,49 +118,59 @@ async fn serve(session: Arc<Session>, method: MethodId, mut request: Request<Chu
         .max_message_size(Some(MESSAGE_BYTES_MAX))
         .max_frame_size(Some(MESSAGE_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(TokioIo::new(socket), Role::Server, Some(config));
-    let (mut sender, mut messages) = socket.await.split();
+    let (socket, gateway) = (Mutex::new(socket.await), session.gateway.clone());
 
     let (body, mut chunks) = mpsc::channel(1);
     let request = request.map(|_| stream::poll_fn(move |cx| chunks.poll_recv(cx)).boxed().fuse());
     let code = tokio::select! {
-        code = receive_requests(&mut messages, body) => code,
-        _ = send_responses(&mut sender, Responses::call(session, method, request)) => CloseCode::Normal,
+        code = receive_requests(&socket, body) => code,
+        _ = send_responses(&socket, &gateway, Responses::call(session, method, request)) => CloseCode::Normal,
     };
     let reason = if code == CloseCode::Size { "a message has more than 256 KiB" } else { "" };
+    let mut socket = socket.into_inner();
     let closing = async {
-        if sender
-            .send(Message::Close(Some(CloseFrame { code, reason: reason.into() })))
-            .await
-            .is_ok()
-        {
-            while let Some(Ok(_)) = messages.next().await {}
-        }
+        // This fails if the client has closed first. The next read then sends the answer to that.
+        let _ = socket.send(Message::Close(Some(CloseFrame { code, reason: reason.into() }))).await;
+        while let Some(Ok(_)) = socket.next().await {}
     };
     let _ = timeout(CLOSE_TIME_MAX, closing).await;
 }
 
 /// Passes the messages of the client on to `body`. Returns how they have ended.
 async fn receive_requests(
-    messages: &mut SplitStream<Socket>,
+    socket: &Mutex<Socket>,
     body: mpsc::Sender<Result<Bytes, Error>>,
 ) -> CloseCode {
-    while let Some(message) = messages.next().await {
-        match message {
+    loop {
+        match next_message(socket).await {
             // Sending fails if the method takes no further request.
-            Ok(message @ (Message::Text(_) | Message::Binary(_))) => {
+            Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => {
                 drop(body.send(Ok(message.into_data())).await);
             }
-            Ok(_) => {}
-            Err(SocketError::Capacity(_)) => return CloseCode::Size,
-            Err(_) => return CloseCode::Protocol,
+            None | Some(Ok(Message::Close(_))) => return CloseCode::Normal,
+            Some(Ok(_)) => {}
+            Some(Err(SocketError::Capacity(_))) => return CloseCode::Size,
+            Some(Err(_)) => return CloseCode::Protocol,
         }
     }
-    CloseCode::Normal
+}
+
+/// Waits for a message without holding the lock. A read may write a pong, so it must not run in the middle of a frame.
+async fn next_message(socket: &Mutex<Socket>) -> Option<Result<Message, SocketError>> {
+    loop {
+        if let Some(message) = poll_immediate(socket.lock().await.next()).await {
+            return message;
+        }
+        // The socket wakes the task.
+        let mut polls = [Poll::Pending].into_iter();
+        poll_fn(|_| polls.next().unwrap_or(Poll::Ready(()))).await;
+    }
 }
 
 /// Sends each line of the responses as a message.
 async fn send_responses(
-    sender: &mut SplitSink<Socket, Message>,
+    socket: &Mutex<Socket>,
+    gateway: &Gateway,
     call: impl Future<Output = Result<Responses, Failure>>,
 ) -> Result<(), SocketError> {
     let mut parts = pin!(match call.await {
@@ -171,32 +181,36 @@ async fn send_responses(
     while let Some(part) = parts.next().await {
         let (text, is_complete) = match part {
             Ok(json) => (json.text, json.is_complete),
-            Err(failure) if kind == Data::Text => (Bytes::from(failure.json()), true),
+            Err(failure) if kind == Data::Text => (failure.json(gateway.version()).into(), true),
             // No error may follow half a response.
             Err(_) => break,
         };
-        for frame in frames(&text, is_complete, &mut kind) {
-            sender.feed(Message::Frame(frame)).await?;
-        }
-        sender.flush().await?;
+        write_frames(&mut *socket.lock().await, &text, is_complete, &mut kind).await?;
     }
     Ok(())
 }
 
-/// Cuts a text into frames. `kind` tells whether the next frame begins a message.
-fn frames(text: &Bytes, is_complete: bool, kind: &mut Data) -> Vec<Frame> {
-    let lines =
-        text.chunks(FRAME_BYTES_MAX).flat_map(|it| it.split_inclusive(|byte| *byte == b'\n'));
-    let (mut pieces, mut frames) = (lines.peekable(), Vec::new());
-    while let Some(piece) = pieces.next() {
+/// Writes each line of a text as one frame. `kind` tells whether the next frame begins a message.
+///
+/// etcd never splits a message, and clients such as Vitastor parse each frame by itself. The frames go past the
+/// buffer of tungstenite, which would keep the size of the longest one.
+async fn write_frames(
+    socket: &mut Socket,
+    text: &[u8],
+    is_complete: bool,
+    kind: &mut Data,
+) -> Result<(), SocketError> {
+    // A part of a pong may wait in that buffer.
+    socket.flush().await?;
+    let (out, mut head) = (socket.get_mut(), Vec::new());
+    for piece in text.split_inclusive(|byte| *byte == b'\n') {
         let line = piece.strip_suffix(b"\n");
-        let is_last = line.is_some() || (is_complete && pieces.peek().is_none());
-        frames.push(Frame::message(
-            text.slice_ref(line.unwrap_or(piece)),
-            OpCode::Data(*kind),
-            is_last,
-        ));
-        *kind = if is_last { Data::Text } else { Data::Continue };
+        let (payload, is_final) = (line.unwrap_or(piece), line.is_some() || is_complete);
+        let header = FrameHeader { is_final, opcode: OpCode::Data(*kind), ..Default::default() };
+        head.clear();
+        header.format(payload.len() as u64, &mut head)?;
+        out.write_all_buf(&mut Buf::chain(&head[..], payload)).await?;
+        *kind = if is_final { Data::Text } else { Data::Continue };
     }
-    frames
+    Ok(out.flush().await?)
 }

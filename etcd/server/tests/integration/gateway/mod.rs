@@ -4,6 +4,7 @@
 
 mod access;
 mod chunks;
+mod errors;
 mod forms;
 pub(crate) mod raw;
 mod streams;

@@ -1,5 +1,6 @@
 //! Streams, as a POST and as a WebSocket.
 
+use super::raw::Raw;
 use super::web::{Fields, Web, soon, start};
 use crate::support::cluster::Options;
 use crate::support::until;
@@ -7,6 +8,7 @@ use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
@@ -74,11 +76,69 @@ fn a_websocket_carries_a_call() {
     // The head of a frame announces 1 MiB.
     let mut socket = connect(&web, "watch", &[]);
     let head = [0x81, 0xff, 0, 0, 0, 0, 0, 0x10, 0, 0, 1, 2, 3, 4];
-    soon(tokio::io::AsyncWriteExt::write_all(socket.get_mut(), &head)).unwrap();
+    soon(socket.get_mut().write_all(&head)).unwrap();
     assert_eq!(closing(socket), CloseCode::Size);
 
     let incomplete = [("connection", "upgrade"), ("upgrade", "websocket")];
     assert_eq!(web.ask("GET /v3/watch", &incomplete, "").status(), 400);
+}
+
+/// Vitastor ignores an event that has several frames.
+#[test]
+fn each_response_of_a_watch_is_one_frame() {
+    let (_cluster, [web, _]) = start(Options::new());
+    let mut raw = soon(Raw::connect(&web.address, None));
+    soon(async {
+        let fields = "Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket-Version: 13";
+        let key = "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==";
+        raw.write(&format!("GET /v3/watch HTTP/1.1\r\nHost: a\r\n{fields}\r\n{key}\r\n\r\n")).await;
+        assert_eq!(raw.head().await.status(), 101);
+        let head = [0x81, 0x80 | u8::try_from(WATCH.len()).unwrap(), 0, 0, 0, 0];
+        raw.0.write_all(&head).await.unwrap();
+        raw.write(WATCH).await;
+    });
+    let mut frame = || -> Value {
+        soon(async {
+            assert_eq!(raw.0.read_u8().await.unwrap(), 0x81, "a text that ends with its frame");
+            let len = match raw.0.read_u8().await.unwrap() {
+                126 => raw.0.read_u16().await.unwrap().into(),
+                127 => raw.0.read_u64().await.unwrap(),
+                len => len.into(),
+            };
+            let mut text = vec![0; usize::try_from(len).unwrap()];
+            raw.0.read_exact(&mut text).await.unwrap();
+            serde_json::from_slice(&text).unwrap()
+        })
+    };
+    assert_eq!(frame()["result"]["created"], true);
+    for value in [1, 10_000, 400_000].map(|count| "QUJD".repeat(count)) {
+        web.post("kv/put", &json!({ "key": "dw==", "value": value }).to_string());
+        assert!(frame()["result"]["events"][0]["kv"]["value"] == value);
+    }
+}
+
+#[test]
+fn a_websocket_gets_answers_to_its_pings_and_its_close_between_long_responses() {
+    let (_cluster, [web, _]) = start(Options::new());
+    let (mut socket, value) = (connect(&web, "watch", &[]), "QUJD".repeat(400_000));
+    exchange(&mut socket, WATCH);
+    // The events fill the buffers of the connection, so that the pings arrive in the middle of a frame.
+    for _ in 0..6 {
+        web.post("kv/put", &json!({ "key": "dw==", "value": value }).to_string());
+        soon(socket.send(Message::Ping("alive".into()))).unwrap();
+    }
+    let (mut events, mut pongs) = (0, 0);
+    while events < 6 || pongs == 0 {
+        match soon(socket.next()).unwrap().unwrap() {
+            Message::Pong(_) => pongs += 1,
+            message => {
+                let response: Value = message.to_text().unwrap().parse().unwrap();
+                events += response["result"]["events"].as_array().unwrap().len();
+            }
+        }
+    }
+    soon(socket.close(None)).unwrap();
+    while !soon(socket.next()).unwrap().unwrap().is_close() {}
 }
 
 #[test]

@@ -1,0 +1,97 @@
+//! Errors have the form of the cluster's version.
+
+use super::streams::{connect, exchange};
+use super::web::{Web, start};
+use crate::interop::MixedPair;
+use crate::support::cluster::Options;
+use crate::support::until;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+const NO_LEASE: (&str, &str) = ("lease/revoke", r#"{"ID":7}"#);
+
+/// Returns the status and the body of each request that has no method.
+fn without_method(web: &Web) -> [(u16, String); 2] {
+    ["POST /v3/kv/nothing", "GET /v3/kv/range"].map(|line| {
+        let response = web.ask(line, &[], "");
+        (response.status().as_u16(), response.into_body())
+    })
+}
+
+/// Returns the error of a stream whose token is invalid.
+fn of_stream(web: &Web) -> (u16, Value) {
+    let fields = [("grpc-metadata-token", "nothing")];
+    let response = web.ask("POST /v3/maintenance/snapshot", &fields, "{}");
+    (response.status().as_u16(), response.body().parse().unwrap())
+}
+
+/// Turns the authentication on, so that [`of_stream`] fails.
+fn add_root(web: &Web) {
+    for (route, body) in [
+        ("user/add", r#"{"name":"root","password":"a"}"#),
+        ("role/add", r#"{"name":"root"}"#),
+        ("user/grant", r#"{"user":"root","role":"root"}"#),
+        ("enable", ""),
+    ] {
+        assert_eq!(web.post(&format!("auth/{route}"), body).0, 200, "{route}");
+    }
+}
+
+/// Patroni reads `error`, and in a stream `grpc_code`.
+#[test]
+fn a_cluster_of_3_5_has_the_errors_of_that_release() {
+    let (_cluster, webs) = start(Options::new().flag("enable-v2", true).flag("bcrypt-cost", 4));
+    until("the cluster has its version", || {
+        webs[0].ask("GET /version", &[], "").body().contains(r#"cluster":"3.5"#).then_some(())
+    });
+    let text = "etcdserver: requested lease not found";
+    let error = json!({ "error": text, "code": 5, "message": text });
+    assert_eq!(exchange(&mut connect(&webs[0], NO_LEASE.0, &[]), NO_LEASE.1), error);
+    for web in &webs {
+        assert_eq!(web.post(NO_LEASE.0, NO_LEASE.1), (404, error.clone()));
+        let texts = [(404, "Not Found\n".to_owned()), (405, "Method Not Allowed\n".to_owned())];
+        assert_eq!(without_method(web), texts);
+        let last = web.open("lease/keepalive", r#"{"ID":1}{"ID":[]}"#).1.last().unwrap();
+        assert_eq!([&last["error"]["grpc_code"], &last["error"]["http_code"]], [3, 400]);
+    }
+    add_root(&webs[0]);
+    let error = json!({
+        "code": 16,
+        "grpc_code": 16,
+        "http_code": 401,
+        "http_status": "Unauthorized",
+        "message": "etcdserver: invalid auth token",
+    });
+    assert_eq!(of_stream(&webs[0]), (401, json!({ "error": error })));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn etcd_has_the_same_errors() {
+    for release in ["3.5", "3.6"] {
+        let pair = MixedPair::start(release, &["--bcrypt-cost=4"]);
+        pair.wait_for_version(release);
+        let [ours, theirs] = pair.clients.each_ref().map(|client| Web {
+            address: client.url.trim_start_matches("http://").to_owned(),
+            is_http2: false,
+        });
+        assert_eq!(ours.post(NO_LEASE.0, NO_LEASE.1), theirs.post(NO_LEASE.0, NO_LEASE.1));
+        // Go's JSON has spaces at random places.
+        let plain = |web| {
+            without_method(web)
+                .map(|(status, text)| (status, text.parse().unwrap_or_else(|_| json!(text))))
+        };
+        assert_eq!(plain(&ours), plain(&theirs), "{release}");
+        add_root(&theirs);
+        until("the authentication is on", || {
+            (ours.post("kv/range", r#"{"key":"YQ=="}"#).0 != 200).then_some(())
+        });
+        // etcd 3.5 has another code for this error, so only the names of the fields are compared.
+        let [mut ours, theirs] = [ours, theirs].map(|web| {
+            let (_, body) = of_stream(&web);
+            body["error"].as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>()
+        });
+        ours.retain(|name| release != "3.5" || name != "code");
+        assert_eq!(ours, theirs, "{release}");
+    }
+}
