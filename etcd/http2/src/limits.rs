@@ -9,6 +9,9 @@ use std::time::Duration;
 pub struct Limits {
     /// How many requests may be open on a connection. The default is 10 000.
     pub streams_max: u32,
+    /// By how much `streams_max` may grow on a connection with many [`Subscription`]s. The default is 0.
+    #[doc(hidden)]
+    pub subscriptions_max: u32,
     /// How long a client may be silent before it gets a PING. The default is 2 hours.
     ///
     /// Zero turns pings off.
@@ -31,6 +34,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             streams_max: 10_000,
+            subscriptions_max: 0,
             ping_interval: Duration::from_secs(2 * 3600),
             ping_timeout: Duration::from_secs(20),
             stall_timeout: Duration::from_secs(30),

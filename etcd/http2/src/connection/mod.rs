@@ -5,6 +5,7 @@
 //! messages  passes the bodies of requests to the handler
 //! flow      decides how much the client may send
 //! collect   takes answers from the handler, in turns
+//! streams   limits how many streams are open
 //! quota     limits the calls of a turn
 //! send      writes them
 //! output    holds them until the socket takes them
@@ -21,9 +22,11 @@ mod pings;
 mod quota;
 mod receive;
 mod send;
+mod streams;
 
 pub(crate) use clock::Pace;
 
+use self::streams::StreamLimit;
 use crate::budget::Account;
 use crate::frame::{self, Head};
 use crate::stream::{Call, NextPart, Stream};
@@ -168,7 +171,7 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin, H: Handler>(
 struct Connection<S, H: Handler> {
     socket: S,
     handler: H,
-    streams_max: usize,
+    stream_limit: StreamLimit,
     account: Account,
     /// `None` if no time is limited.
     clock: Option<Clock>,
@@ -244,11 +247,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         clock: Option<Clock>,
     ) -> Self {
         input.advance(PREFACE.len().min(input.len()));
-        let streams_max = limits.streams_max as usize;
+        let stream_limit = StreamLimit::new(limits);
         let (taken_sender, taken) = unbounded_channel();
         let mut output = Output::default();
         // 3: SETTINGS_MAX_CONCURRENT_STREAMS, 4: SETTINGS_INITIAL_WINDOW_SIZE, 6: SETTINGS_MAX_HEADER_LIST_SIZE.
-        let settings = [(3, streams_max), (4, STREAM_WINDOW), (6, hpack::LIST_BYTES_MAX)];
+        let settings =
+            [(3, stream_limit.streams_max()), (4, STREAM_WINDOW), (6, hpack::LIST_BYTES_MAX)];
         Head { len: 6 * settings.len(), kind: frame::SETTINGS, flags: 0, stream: 0 }
             .write(&mut output.frames);
         for (setting, value) in settings {
@@ -258,7 +262,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let mut connection = Self {
             socket,
             handler,
-            streams_max,
+            stream_limit,
             account: Account::new(&limits.budget),
             clock,
             input,

@@ -201,7 +201,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         }
         self.last_stream = id;
         self.quota.count_request();
-        let is_full = self.streams.len() >= self.streams_max || self.account.is_overdrawn();
+        let is_full =
+            self.streams.len() >= self.stream_limit.streams_max() || self.account.is_overdrawn();
         if is_full || self.last_accepted.is_some() {
             return Err(Violation::Stream(id, Reason::RefusedStream));
         }

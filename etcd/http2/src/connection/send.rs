@@ -66,6 +66,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 // The handler has no more use for the head of the request.
                 stream.inflow.head_bytes = 0;
                 stream.inflow.count(&mut self.account.unreserved);
+                if stream.is_endless
+                    && let Some(streams_max) = self.stream_limit.add_subscription()
+                {
+                    let frames = &mut self.output.frames;
+                    Head { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(frames);
+                    // SETTINGS_MAX_CONCURRENT_STREAMS
+                    frames.put_u16(3);
+                    frames.put_u32(streams_max);
+                }
                 let flags = if is_last { frame::END_STREAM } else { 0 };
                 let fields = fields(head.status, &head.headers);
                 self.write_fields(id, &fields, flags);
@@ -206,6 +215,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         self.account.unsent.set(&mut stream.unsent_bytes, 0);
         self.account.release(stream.inflow.reservation.take());
         self.unread_responses -= usize::from(stream.is_unread);
+        if stream.is_endless {
+            self.stream_limit.remove_subscription();
+        }
         // Streams that have ended stay in the lists until their turn.
         for list in [&mut self.waiting_calls, &mut self.waiting_for_memory, &mut self.queue] {
             if list.len() > 2 * self.streams.len() + ENDED_IN_LIST_MAX {

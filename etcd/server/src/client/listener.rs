@@ -65,6 +65,9 @@ impl Clients {
         limits.ping_timeout = config.keepalive_timeout;
         if config.streams_max > 0 {
             limits.streams_max = config.streams_max;
+        } else {
+            // A public report has 200 000 watches on one connection of jetcd.
+            limits.subscriptions_max = 250_000;
         }
         let (dispatcher, acceptor) = (Arc::new(dispatcher), Acceptor::default());
         let (member, places) = (dispatcher.member.clone(), acceptor.places.clone());

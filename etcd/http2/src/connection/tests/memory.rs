@@ -148,6 +148,21 @@ async fn requests_beyond_their_number_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn subscriptions_leave_room_for_calls() {
+    let mut server = Server::default();
+    (server.limits.streams_max, server.limits.subscriptions_max) = (4, 6);
+    let mut client = Client::new(&server);
+    for _ in 0..10 {
+        client.call("/observe", message(0));
+        client.settle().await;
+    }
+    assert!(client.resets.is_empty());
+    let stream = client.open("/wait", &[]);
+    client.settle().await;
+    assert!(client.was_reset(stream, Reason::RefusedStream));
+}
+
+#[tokio::test(start_paused = true)]
 async fn unread_responses_of_streams_have_a_limit() {
     let (server, mut clients) = (Server::default(), Vec::new());
     for _ in 0..10 {

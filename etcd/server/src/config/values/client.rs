@@ -7,7 +7,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct ClientConfig {
     /// How many requests may be open on a client's connection, and in the JSON gateway. 0 is 10000 for a
-    /// connection, and no limit for the gateway
+    /// connection beside its watches, and no limit for the gateway
     #[arg(long = "max-concurrent-streams", value_name = "COUNT", default_value_t = 0)]
     pub(crate) streams_max: u32,
     /// How long a client may be silent before it gets a ping. 0 turns pings off

@@ -4,6 +4,7 @@ use super::frames::{Answer, Connection, PUT, RANGE, WATCH, prefixed};
 use super::start;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait;
+use futures_util::{StreamExt, stream};
 use prost::Message;
 use raftwire_etcd::messages::HealthCheckRequest;
 use raftwire_memberkit::client::Client;
@@ -15,6 +16,7 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
+use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
 fn txn(cluster: &Cluster, requests: impl Iterator<Item = Request>) -> Result<TxnResponse, Status> {
@@ -46,6 +48,19 @@ fn a_message_that_is_too_long_is_refused_before_it_arrives() {
         assert!(connection.answer(stream).is_status(8, "larger than max (2097153 vs. 2097152)"));
     }
     assert!(connection.call(WATCH, &[], &[0, 0, 0, 0, 9, 1]).is_status(13, "length"));
+}
+
+/// jetcd opens a stream for each watch. The client here waits at the limit that the member announces.
+#[test]
+fn many_watches_leave_room_for_the_calls_of_their_connection() {
+    let (cluster, _) = start();
+    let client = cluster.process(1).unwrap().client().unwrap();
+    let calls = async {
+        let opening = stream::iter(0..10_001).map(|_| client.watch("w"));
+        let _watches: Vec<_> = opening.buffer_unordered(100).collect().await;
+        client.range("w", false).await
+    };
+    wait(async { timeout(Duration::from_secs(120), calls).await }).unwrap().unwrap();
 }
 
 /// The client sends 360 MB, which ignores that the windows shrink.
