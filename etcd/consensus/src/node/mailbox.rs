@@ -112,6 +112,11 @@ const FIRST_PROPOSALS_MAX: usize = 64;
 /// How many bytes of received messages may wait for the loop. Above this limit no stream is read.
 const RECEIVED_BYTES_MAX: usize = 16 << 20;
 
+/// Returns what a proposal counts against [`PROPOSED_BYTES_MAX`]. A single large one leaves room for others.
+fn counted_bytes(data: &[u8]) -> usize {
+    data.len().min(PROPOSED_BYTES_MAX / 2)
+}
+
 impl<S: StateMachine> Default for Queues<S> {
     fn default() -> Self {
         Self {
@@ -209,7 +214,7 @@ impl<S: StateMachine> Mailbox<S> {
             if is_first {
                 proposals.push(proposal);
             } else {
-                *proposed_bytes += proposal.data.len();
+                *proposed_bytes += counted_bytes(&proposal.data);
                 held.push_back(proposal);
             }
             drop(queues);
@@ -295,7 +300,7 @@ impl<S: StateMachine> Mailbox<S> {
         while room > 0
             && let Some(proposal) = queues.held.pop_front()
         {
-            queues.proposed_bytes -= proposal.data.len();
+            queues.proposed_bytes -= counted_bytes(&proposal.data);
             // An overloaded log has no time for a client that has given up.
             if !(is_overloaded && proposal.answer.is_closed()) {
                 taken.proposals.push(proposal);
@@ -384,6 +389,14 @@ mod tests {
         mailbox.swap(&mut Queues::default(), 0);
         assert!(woken.0.load(Ordering::Relaxed));
         assert!(mailbox.poll_ready(&cx).is_ready());
+    }
+
+    #[test]
+    fn one_large_proposal_leaves_room_for_others() {
+        let (mailbox, empty) = (mailbox(), Err(oneshot::error::TryRecvError::Empty));
+        let value = vec![0; PROPOSED_BYTES_MAX + 1];
+        let _large = mailbox.propose(Line::Normal, |_, out| out.extend_from_slice(&value));
+        assert_eq!(mailbox.propose(Line::Normal, |_, _| ()).try_recv(), empty);
     }
 
     #[test]

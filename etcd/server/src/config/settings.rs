@@ -6,7 +6,7 @@ use super::lacking::Lacking;
 use super::secrets::without_passwords;
 use super::source::{Given, Origin, invalid, origin};
 use super::spelling::plain;
-use super::values::Values;
+use super::values::{REQUEST_BYTES_MAX, Values};
 use super::{command_line, file, variables};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, FromArgMatches};
@@ -102,6 +102,12 @@ impl Settings {
         if let Some(why) = super::urls::refused_for_clients(&self.values.advertise_client_urls) {
             let origin = origin(&self.given, "advertise-client-urls");
             warnings.push(format!("etcd would refuse {origin}, which has {why}"));
+        }
+        if self.values.max_request_bytes > REQUEST_BYTES_MAX {
+            let origin = origin(&self.given, "max-request-bytes");
+            warnings.push(format!(
+                "lowered {origin} to {REQUEST_BYTES_MAX}: members cannot pass a larger request to each other"
+            ));
         }
         if self.values.discovery.is_some() {
             let origin = origin(&self.given, "discovery");

@@ -6,7 +6,8 @@ use super::settings::Settings;
 use super::source::{Given, origin};
 use super::urls;
 use super::values::versions::CLUSTER_VERSION;
-use super::values::{ClusterState, Values};
+use super::values::{ClusterState, REQUEST_BYTES_MAX, Values};
+use raftwire::buf::{Pool, PoolConfig};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeConfig;
 use std::ffi::OsString;
@@ -158,7 +159,8 @@ impl Config {
         // etcd takes a snapshot once it has applied more entries than this.
         node.snapshot_entries = self.snapshot_count.saturating_add(1);
         node.catch_up_entries = self.snapshot_catchup_entries;
-        node.request_bytes_max = self.max_request_bytes;
+        node.request_bytes_max = self.max_request_bytes.min(REQUEST_BYTES_MAX);
+        make_room_for_requests(&mut node);
         // As in etcd: 5 s for the disk, and two elections.
         node.request_timeout = Duration::from_millis(5000 + 2 * self.election_timeout);
         node
@@ -171,6 +173,18 @@ impl Deref for Config {
     fn deref(&self) -> &Values {
         &self.values
     }
+}
+
+/// Raises the limits in bytes that a few of the largest requests would reach.
+fn make_room_for_requests(node: &mut NodeConfig) {
+    // The entries around a large one need room too.
+    let bytes = node.request_bytes_max + (1 << 20);
+    // Otherwise the slower follower would need a snapshot after each such request.
+    node.catch_up_bytes = node.catch_up_bytes.max(2 * bytes as u64);
+    // Two followers may forward a request at once, and a block is copied when it grows.
+    let mut pool = PoolConfig::default();
+    pool.budget_bytes = pool.budget_bytes.max(4 * bytes);
+    node.pool = Pool::new(pool);
 }
 
 /// Returns the number of threads for clients. By default they leave a processor to the member's own thread.
@@ -186,6 +200,20 @@ fn client_threads(host: &Host, variable: Option<OsString>) -> Result<usize, Conf
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_limit_for_requests_is_accepted_and_the_other_limits_follow_it() {
+        for (flag, request_mib, kept_mib, warnings) in
+            [(10_u64 << 20, 10, 64, 0), (100 << 20, 100, 202, 0), (1 << 30, 500, 1002, 1)]
+        {
+            let args = ["etcd".into(), format!("--max-request-bytes={flag}").into()];
+            let settings = Settings::read(args.into_iter(), std::iter::empty()).unwrap();
+            let node = Config::new(&settings).unwrap().node(MemberId(1), ClusterId(1));
+            assert_eq!(node.request_bytes_max, request_mib << 20);
+            assert_eq!(node.catch_up_bytes, kept_mib << 20);
+            assert_eq!(settings.all_warnings().len(), warnings);
+        }
+    }
 
     #[test]
     fn the_threads_follow_the_processors_unless_a_variable_sets_them() {

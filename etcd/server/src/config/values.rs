@@ -13,7 +13,6 @@ pub(super) mod versions;
 
 use super::listen_url::ListenUrl;
 use super::tls::TlsFlags;
-use clap::builder::RangedU64ValueParser;
 use clap::{Args, Command, FromArgMatches};
 use parsers::{duration, founder, level, progress_period, quota};
 use raftwire::transport::PeerUrl;
@@ -21,6 +20,9 @@ use raftwire_mvcc::TXN_OPS_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
 use tracing::Level;
+
+/// The largest request. A member of etcd refuses a message above 512 MiB, which may have other requests too.
+pub(super) const REQUEST_BYTES_MAX: usize = 500 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Member")]
@@ -102,8 +104,8 @@ pub(crate) struct Values {
         default_value_t = 5000
     )]
     pub(crate) snapshot_catchup_entries: u64,
-    /// Maximum size of a request, up to 32 MiB
-    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19, value_parser = RangedU64ValueParser::<usize>::new().range(..=32 << 20))]
+    /// Maximum size of a request. More than 500 MiB counts as 500 MiB
+    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19)]
     #[arg(help_heading = "Limits")]
     pub(crate) max_request_bytes: usize,
     /// Ask the others before starting an election

@@ -62,6 +62,12 @@ impl Server {
             Ok(applier)
         };
         let options = for_files_of_etcd(&config, options);
+        let adjust = |transport: &mut TransportConfig| {
+            // A full queue drops the message after a large entry. Raft would then send that entry again.
+            let kept_bytes = usize::try_from(config.catch_up_bytes).unwrap_or(usize::MAX);
+            transport.queue.bytes_max = transport.queue.bytes_max.max(kept_bytes);
+            adjust(transport);
+        };
         let node = Node::start_with(config.clone(), &options, open, disk, adjust)?;
         // Only the member's own tasks run on this thread. An embedder may add others, so `start` sets no mark.
         node.handle().spawn(async { raftwire_mvcc::mark_raft_thread() });

@@ -2,7 +2,6 @@
 
 use crate::config::parsers::{duration, founder, level, progress_period, quota};
 use crate::config::{ClusterState, ListenUrl, ServiceConfig, Settings, TlsFlags, Values, like_go};
-use clap::builder::RangedU64ValueParser;
 use clap::error::ErrorKind;
 use clap::{Args, Command, FromArgMatches};
 use raftwire::transport::PeerUrl;
@@ -81,8 +80,8 @@ pub struct Flags {
         default_value_t = 5000
     )]
     pub snapshot_catchup_entries: u64,
-    /// Maximum size of a request, up to 32 MiB
-    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19, value_parser = RangedU64ValueParser::<usize>::new().range(..=32 << 20))]
+    /// Maximum size of a request. More than 500 MiB counts as 500 MiB
+    #[arg(long, value_name = "BYTES", default_value_t = 3 << 19)]
     pub max_request_bytes: usize,
     /// Quota for the database. 0 is the default of 2 GiB, and a negative one means no quota
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]

@@ -135,19 +135,22 @@ pub(super) async fn txn(
     }
     let (place, this) = (Arc::new(share.responses.take(1).await), member.clone());
     read_long(member, move || {
-        let (budget, mib_max) = (&this.budgets.range_mib, this.budgets.range_mib.size / 2);
+        let budget = &this.budgets.range_mib;
+        // A transaction can read the largest value that a client can write, even if that takes the whole budget.
+        let message_mib = u32::try_from((this.message_bytes_max >> 20) + 1).unwrap_or(u32::MAX);
+        let mib_max = (budget.size / 2).max(message_mib);
         // With less room, a smaller response is still possible.
         let mut sizes = (0..=mib_max.ilog2()).map(|halvings| (mib_max >> halvings) as usize);
-        let mut memory = sizes.find_map(|mib| budget.try_take(mib)).ok_or(StoreError::TooLong)?;
-        let mib = memory.num_permits();
-        let mut response = match this.store().read_txn(&request, mib << 20) {
+        let (mib, mut memory) =
+            sizes.find_map(|mib| Some((mib, budget.try_take(mib)?))).ok_or(StoreError::TooLong)?;
+        let mut response = match this.store().read_txn(&request, mib.saturating_mul(1 << 20)) {
             Err(StoreError::TooLong) if mib == mib_max as usize => {
                 return Ok(Err(Error::TxnTooLong { mib: mib_max }));
             }
             response => response?,
         };
         this.complete(&mut response.header);
-        let permit = memory.split(((response.encoded_len() >> 20) + 1).min(mib));
+        let permit = memory.split(((response.encoded_len() >> 20) + 1).min(memory.num_permits()));
         Ok(Prepared::holding(&response, (permit, place.clone())))
     })
     .await?

@@ -187,7 +187,7 @@ fn an_invalid_value_is_named_with_what_to_write() {
     for (flag, value, advice) in [
         ("quota-backend-bytes", "8GB", "a number of bytes without a unit: 8589934592"),
         ("max-request-bytes", "1.5 Mi", "a number of bytes without a unit: 1572864"),
-        ("max-request-bytes", "99999999", "a number of bytes from 0 to 33554432"),
+        ("election-timeout", "99999", "from 1 to 50000"),
         ("quota-backend-bytes", "8e+99", "too large"),
         ("bootstrap-defrag-threshold-megabytes", "1GB", "MiB without a unit: 1024"),
         ("heartbeat-interval", "100ms", "milliseconds without a unit: 100"),

@@ -7,6 +7,7 @@ mod connections;
 mod followers;
 mod frames;
 mod gzip;
+mod large_requests;
 mod overload;
 mod pauses;
 mod probes;

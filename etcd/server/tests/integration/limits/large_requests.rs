@@ -1,0 +1,95 @@
+//! Requests that are larger than the queues and budgets on their way.
+
+use crate::interop::MixedPair;
+use crate::support::cluster::{Cluster, Options};
+use crate::support::process::wait;
+use crate::support::until;
+use bytes::Bytes;
+use prost::Message;
+use raftwire_memberkit::client::Client;
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{
+    PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest, TxnResponse,
+};
+use std::fs;
+
+/// Vitastor sets this limit.
+const REQUEST_BYTES: usize = 100 << 20;
+
+/// Returns the largest put. Its value has a pattern, so that misplaced bytes show.
+fn largest(key: &'static str) -> PutRequest {
+    let value = (0..251).collect::<Vec<u8>>().repeat((REQUEST_BYTES - 100) / 251).into();
+    PutRequest { key: key.into(), value, ..Default::default() }
+}
+
+/// Puts a value. On a busy machine, the answer may take longer than the timeout of a request.
+fn put(client: &Client, put: &PutRequest) {
+    until("a large put", || match wait(client.put(put.clone())) {
+        Err(status) if status.message().contains("timed out") => None,
+        answer => Some(answer.unwrap()),
+    });
+}
+
+fn value(pair: &Bytes) -> Bytes {
+    KeyValue::decode(pair.clone()).unwrap().value
+}
+
+fn read(client: &Client, key: &'static str) -> Bytes {
+    value(&until("a read", || wait(client.range(key, false)).ok()).kvs[0])
+}
+
+#[test]
+fn a_cluster_commits_the_largest_request_and_restarts_with_it() {
+    let options = Options::new().flag("max-request-bytes", REQUEST_BYTES);
+    let cluster = Cluster::start(options.flag("election-timeout", 3000));
+    let client = |number| until("a client", || cluster.process(number)?.client());
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let (late, large) = (6 - leader - follower, largest("a"));
+    cluster.put(late, "small", "1");
+    cluster.kill(late);
+
+    let mut watch = wait(client(leader).watch("a"));
+    put(&client(follower), &large);
+    let event = wait(watch.message()).unwrap().unwrap().events.remove(0);
+    assert!(value(&event.kv) == large.value);
+    drop((watch, event));
+    let too_large = PutRequest { key: "a".repeat(400).into(), ..large.clone() };
+    let refusal = wait(client(leader).put(too_large)).unwrap_err();
+    assert_eq!(refusal.message(), "etcdserver: request is too large");
+
+    // The leader keeps the entry for a follower that lacks it.
+    cluster.start_member(late);
+    assert!(read(&client(late), "a") == large.value);
+    for number in 1..=3 {
+        let bytes = cluster.process(number).unwrap().anonymous_bytes();
+        assert!(bytes < 12 * REQUEST_BYTES, "member {number} has {} MiB", bytes >> 20);
+    }
+    let log = fs::read_to_string(cluster.log(leader)).unwrap();
+    assert!(!log.contains("it will need a snapshot"), "{log}");
+
+    (1..=3).for_each(|number| cluster.kill(number));
+    (1..=3).for_each(|number| cluster.start_member(number));
+    cluster.put(follower, "small", "2");
+    let range = Request::Range(RangeRequest { key: "a".into(), ..Default::default() });
+    let txn =
+        TxnRequest { success: vec![RequestOp { request: Some(range) }], ..Default::default() };
+    let read: TxnResponse = until("a transaction", || {
+        wait(client(leader).call("/etcdserverpb.KV/Txn", txn.clone())).ok()
+    });
+    let Some(Response::Range(found)) = &read.responses[0].response else { panic!("no range") };
+    assert!(value(&found.kvs[0]) == large.value);
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn etcd_and_the_member_pass_the_largest_request_to_each_other() {
+    let limit = format!("--max-request-bytes={REQUEST_BYTES}");
+    let pair = MixedPair::start("3.7", &[&limit, "--election-timeout=3000"]);
+    pair.wait_for_version("3.7");
+    let [ours, theirs] = &pair.clients;
+    for (key, writer, reader) in [("a", ours, theirs), ("b", theirs, ours)] {
+        let large = largest(key);
+        put(writer, &large);
+        assert!(read(reader, key) == large.value);
+    }
+}
