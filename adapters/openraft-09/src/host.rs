@@ -5,7 +5,7 @@ use crate::types::{NodeAddress, RaftTypes, nodes};
 use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportConfig, TransportError};
 use raftwire::{ClusterId, GroupId};
-use raftwire_openraft_core::internal::{Codec, Coder, Nodes};
+use raftwire_openraft_core::internal::{Codec, Coder, Link};
 use raftwire_openraft_core::{Format, HostConfig, Raw};
 use std::io;
 use std::net::{TcpListener, ToSocketAddrs};
@@ -34,7 +34,7 @@ impl Host {
         Raw: Format<C::NodeId>,
     {
         let codec = Codec { commands: Coder::of::<F>(), ids: Coder::of::<Raw>(), nodes: nodes() };
-        Network::new(self.inner.link(group, codec))
+        Network::new(Link::new(&self.inner, group, codec))
     }
 
     /// Returns the network of a group whose commands, ids and nodes have a [`Format`].
@@ -51,8 +51,6 @@ impl Host {
         C: RaftTypes,
         F: Format<C::D> + Format<C::NodeId> + Format<C::Node>,
     {
-        let nodes = Nodes::whole::<F>(address);
-        let codec = Codec { commands: Coder::of::<F>(), ids: Coder::of::<F>(), nodes };
-        Network::new(self.inner.link(group, codec))
+        Network::new(Link::new(&self.inner, group, Codec::whole::<F>(address)))
     }
 }

@@ -1,38 +1,24 @@
 //! Handles what belongs to no group of a host, so that a caller learns why its call has failed.
 
-use crate::calls::Calls;
+use crate::groups::Groups;
 use crate::wire;
 use raftwire::raftpb::Message;
 use raftwire::transport::{Direction, Event, MessageHandler, StreamKind, Transport};
 use raftwire::{GroupId, MemberId};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug)]
 pub(crate) struct Fallback {
     transport: Transport<Message>,
     /// The last error of the requests to each peer. It is removed when a stream opens.
     errors: Mutex<HashMap<MemberId, String>>,
-    /// The open calls of each group. This handler interrupts them, because the router passes `Event::Ended` to no group.
-    calls: Mutex<Vec<Weak<Calls>>>,
+    groups: Arc<Groups>,
 }
 
 impl Fallback {
-    pub(crate) fn new(transport: Transport<Message>) -> Self {
-        Self { transport, errors: Mutex::default(), calls: Mutex::default() }
-    }
-
-    fn calls(&self) -> MutexGuard<'_, Vec<Weak<Calls>>> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Interrupts these calls whenever a stream ends that carries appends or their answers.
-    pub(crate) fn watch(&self, calls: &Arc<Calls>) {
-        let mut all = self.calls();
-        if all.len() == all.capacity() {
-            all.retain(|calls| calls.strong_count() > 0);
-        }
-        all.push(Arc::downgrade(calls));
+    pub(crate) fn new(transport: Transport<Message>, groups: Arc<Groups>) -> Self {
+        Self { transport, errors: Mutex::default(), groups }
     }
 
     fn errors(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
@@ -66,6 +52,7 @@ impl MessageHandler<Message> for Fallback {
                 errors.insert(*peer, error.to_string());
             }
             Event::Opened { peer, .. } => drop(self.errors().remove(peer)),
+            // These streams carry appends and their answers. The router passes `Ended` to no group.
             Event::Ended {
                 peer, kind: StreamKind::MsgApp, direction: Direction::Outgoing, ..
             }
@@ -75,7 +62,7 @@ impl MessageHandler<Message> for Fallback {
                 direction: Direction::Incoming,
                 ..
             } => {
-                self.calls().iter().filter_map(Weak::upgrade).for_each(|it| it.interrupt(*peer));
+                self.groups.all().values().for_each(|group| group.calls.interrupt(*peer));
             }
             _ => {}
         }

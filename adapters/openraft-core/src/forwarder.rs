@@ -76,8 +76,8 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
         });
         let forwarder = Self { link, local, restart, responses, timeout: TIMEOUT };
         let Link { host, group, .. } = &*forwarder.link;
-        if let Some(forwarded) = host.groups.all().get_mut(group) {
-            *forwarded = Some(Arc::new(forwarder.clone()));
+        if let Some(group) = host.groups.all().get_mut(group) {
+            group.forwarded = Some(Arc::new(forwarder.clone()));
         }
         forwarder
     }

@@ -1,5 +1,6 @@
-//! The groups of a host, and which of them take the writes and reads of other nodes.
+//! The groups of a host.
 
+use crate::calls::Calls;
 use crate::format::BoxError;
 use bytes::Bytes;
 use raftwire::GroupId;
@@ -15,11 +16,17 @@ pub(crate) trait Forwarded: Send + Sync {
     fn answer(&self, command: Option<Bytes>) -> BoxFuture<'_, Result<Bytes, BoxError>>;
 }
 
+pub(crate) struct Group {
+    pub(crate) calls: Arc<Calls>,
+    /// Takes the writes and reads of other nodes.
+    pub(crate) forwarded: Option<Arc<dyn Forwarded>>,
+}
+
 #[derive(Default)]
-pub(crate) struct Groups(Mutex<HashMap<GroupId, Option<Arc<dyn Forwarded>>>>);
+pub(crate) struct Groups(Mutex<HashMap<GroupId, Group>>);
 
 impl Groups {
-    pub(crate) fn all(&self) -> MutexGuard<'_, HashMap<GroupId, Option<Arc<dyn Forwarded>>>> {
+    pub(crate) fn all(&self) -> MutexGuard<'_, HashMap<GroupId, Group>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,9 +4,6 @@ use crate::config::HostConfig;
 use crate::directory::Directory;
 use crate::fallback::Fallback;
 use crate::groups::Groups;
-use crate::link::Link;
-use crate::release::Release;
-use crate::wire::Codec;
 use crate::wire::forwarded::{Answer, READ, WRITE};
 use raftwire::raftpb::Message;
 use raftwire::transport::{
@@ -89,9 +86,9 @@ impl Host {
         let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
-        let fallback = Arc::new(Fallback::new(transport.clone()));
-        let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
         let groups = Arc::<Groups>::default();
+        let fallback = Arc::new(Fallback::new(transport.clone(), groups.clone()));
+        let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
         transport.start(router.clone(), &runtime)?;
         if let Err(error) = listener.map_or(Ok(()), |listener| transport.serve(listener)) {
             // The handler refers to the transport, so dropping it would not end its tasks.
@@ -101,7 +98,7 @@ impl Host {
         for name in [WRITE, READ] {
             let groups = groups.clone();
             transport.answer_calls(name, move |Call { group, request, .. }| {
-                let forwarded = groups.all().get(&group).cloned().flatten();
+                let forwarded = groups.all().get(&group).and_then(|it| it.forwarded.clone());
                 async move {
                     let Some(forwarded) = forwarded else {
                         let text = format!("group {} has not called Network::forwarder", group.0);
@@ -122,12 +119,6 @@ impl Host {
             router,
             groups,
         })
-    }
-
-    /// Replaces an earlier network of the group.
-    pub fn link<R: Release>(&self, group: GroupId, codec: Codec<R>) -> Arc<Link<R>> {
-        self.groups.all().insert(group, None);
-        Link::new(self, group, codec)
     }
 
     /// Call this for each valid request for a vote.

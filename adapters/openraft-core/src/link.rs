@@ -2,6 +2,7 @@
 
 use crate::calls::Calls;
 use crate::format::BoxError;
+use crate::groups::Group;
 use crate::host::Host;
 use crate::places::{Place, Places};
 use crate::release::Release;
@@ -61,7 +62,7 @@ impl<R: Release> Link<R> {
             last_fault: Mutex::default(),
             refusals: Throttle::default(),
         });
-        host.fallback.watch(&link.calls);
+        host.groups.all().insert(group, Group { calls: link.calls.clone(), forwarded: None });
         host.router.insert(group, Arc::new(Idle(link.clone())));
         link
     }

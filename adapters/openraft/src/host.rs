@@ -5,7 +5,7 @@ use crate::types::{NodeAddress, RaftTypes, SnapshotData, TypeConfig, nodes};
 use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportConfig, TransportError};
 use raftwire::{ClusterId, GroupId};
-use raftwire_openraft_core::internal::{Codec, Coder, Nodes};
+use raftwire_openraft_core::internal::{Codec, Coder, Link};
 use raftwire_openraft_core::{Format, HostConfig, Raw};
 use std::io;
 use std::net::{TcpListener, ToSocketAddrs};
@@ -21,7 +21,7 @@ impl Host {
             decode: |bytes| Ok(bytes.into()),
         };
         let codec = Codec { commands, ids: Coder::of::<Raw>(), nodes: nodes() };
-        Network::new(self.inner.link(group, codec))
+        Network::new(Link::new(&self.inner, group, codec))
     }
 
     /// Returns the network of a group whose commands have a [`Format`], such as `Serde`.
@@ -35,7 +35,7 @@ impl Host {
         Raw: Format<C::NodeId>,
     {
         let codec = Codec { commands: Coder::of::<F>(), ids: Coder::of::<Raw>(), nodes: nodes() };
-        Network::new(self.inner.link(group, codec))
+        Network::new(Link::new(&self.inner, group, codec))
     }
 
     /// Returns the network of a group whose commands, ids and nodes have a [`Format`].
@@ -52,8 +52,6 @@ impl Host {
         C: RaftTypes,
         F: Format<C::D> + Format<C::NodeId> + Format<C::Node>,
     {
-        let nodes = Nodes::whole::<F>(address);
-        let codec = Codec { commands: Coder::of::<F>(), ids: Coder::of::<F>(), nodes };
-        Network::new(self.inner.link(group, codec))
+        Network::new(Link::new(&self.inner, group, Codec::whole::<F>(address)))
     }
 }

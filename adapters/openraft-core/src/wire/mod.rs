@@ -36,17 +36,6 @@ pub struct Nodes<N> {
     pub from_parts: fn(String, Vec<u8>) -> Result<N, BoxError>,
 }
 
-impl<N> Nodes<N> {
-    /// The data of each node is the whole node, in the format `F`.
-    pub fn whole<F: Format<N>>(address: impl Fn(&N) -> String + Send + Sync + 'static) -> Self {
-        Self {
-            address: Box::new(address),
-            data: |node| F::encode(node).map(Into::into),
-            from_parts: |_, data| F::decode(data.into()),
-        }
-    }
-}
-
 /// A request for a vote, or its answer.
 #[derive(Debug)]
 pub struct Ballot<R: Release> {
@@ -107,6 +96,19 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 impl<R: Release> Codec<R> {
+    /// Commands, ids and whole nodes have the format `F`.
+    pub fn whole<F>(address: impl Fn(&R::Node) -> String + Send + Sync + 'static) -> Self
+    where
+        F: Format<R::Command> + Format<R::Id> + Format<R::Node>,
+    {
+        let nodes = Nodes {
+            address: Box::new(address),
+            data: |node: &R::Node| F::encode(node).map(Into::into),
+            from_parts: |_, data| <F as Format<R::Node>>::decode(data.into()),
+        };
+        Self { commands: Coder::of::<F>(), ids: Coder::of::<F>(), nodes }
+    }
+
     pub(crate) fn address(&self, node: &R::Node) -> String {
         (self.nodes.address)(node)
     }
