@@ -26,14 +26,21 @@ pub(crate) struct Directory {
 #[derive(Debug)]
 struct Known {
     id: Box<dyn Any + Send>,
-    /// The address that each group has for the node. `None` stands for the application.
-    named: HashMap<Option<GroupId>, String>,
+    /// The address that each group has for the node.
+    named: HashMap<GroupId, String>,
     urls: Vec<PeerUrl>,
     /// Why the last address cannot be used.
     fault: Option<String>,
     /// Whether the transport got `urls` for a call. It then ignores the address in the node's requests.
     is_remote: bool,
     news: News,
+}
+
+impl Known {
+    fn leave_old_addresses(&mut self) {
+        self.urls.clear();
+        self.news = News::Move;
+    }
 }
 
 /// The change of address that the transport has not been given yet.
@@ -94,51 +101,56 @@ impl Directory {
         }
     }
 
+    /// Replaces all addresses of a node by the one that the application names.
+    pub(crate) fn set<I: NodeId>(&self, node: &I, address: &str) -> Result<(), String> {
+        self.with(node, |member, known| {
+            known.leave_old_addresses();
+            self.add_address(member, known, address);
+            self.update_peer(member, known)
+        })
+    }
+
     /// Records the address that `group` has for a node. Without `is_newer`, only the group's first address counts.
     ///
     /// A change within a group means that the node has moved. The first address of a group may be older or newer than that of
     /// the other groups, so the transport tries both.
-    pub(crate) fn learn<I: NodeId>(
-        &self,
-        group: Option<GroupId>,
-        node: &I,
-        address: &str,
-        is_newer: bool,
-    ) -> Result<(), String> {
-        self.with(node, |member, known| {
-            let before = known.named.get(&group);
-            let is_news = before.is_none_or(|before| is_newer && before != address);
+    pub(crate) fn learn<I: NodeId>(&self, group: GroupId, node: &I, address: &str, is_newer: bool) {
+        // A call to the node reports the error.
+        let _ = self.with(node, |member, known| {
+            let is_news = known.named.get(&group).is_none_or(|old| is_newer && old != address);
             // A node without an address, such as `EmptyNode`, leaves it to the application.
-            if group.is_none() || is_news && !address.is_empty() {
-                if known.named.insert(group, address.to_owned()).is_some() || group.is_none() {
-                    known.urls.clear();
-                    known.news = News::Move;
+            if is_news && !address.is_empty() {
+                if known.named.insert(group, address.to_owned()).is_some() {
+                    known.leave_old_addresses();
                 }
-                match parse(address, self.has_tls) {
-                    Ok(url) if known.urls.contains(&url) => {}
-                    Ok(url) => {
-                        known.urls.truncate(URLS_MAX - 1);
-                        known.urls.insert(0, url);
-                        (known.fault, known.news) = (None, known.news.max(News::Address));
-                    }
-                    Err(fault) if known.urls.is_empty() => known.fault = Some(fault),
-                    Err(_) => {}
-                }
-                // A wrong address in one group must not cut off the others.
-                let fits = |url: &PeerUrl| self.allows_both || url.is_tls() == self.has_tls;
-                if known.urls.iter().any(fits) {
-                    known.urls.retain(fits);
-                }
-                if known.is_remote && self.transport.peer(member).is_none() {
-                    self.set_remote(member, known);
-                }
+                self.add_address(member, known, address);
             }
-            if self.transport.peer(member).is_some() {
-                self.set_peer(member, known)
-            } else {
-                Ok(())
+            self.update_peer(member, known)
+        });
+    }
+
+    fn add_address(&self, member: MemberId, known: &mut Known, address: &str) {
+        match parse(address, self.has_tls) {
+            Ok(url) if !known.urls.contains(&url) => {
+                known.urls.truncate(URLS_MAX - 1);
+                known.urls.insert(0, url);
+                (known.fault, known.news) = (None, known.news.max(News::Address));
             }
-        })
+            Err(fault) if known.urls.is_empty() => known.fault = Some(fault),
+            _ => {}
+        }
+        // A wrong address in one group must not cut off the others.
+        let fits = |url: &PeerUrl| self.allows_both || url.is_tls() == self.has_tls;
+        if known.urls.iter().any(fits) {
+            known.urls.retain(fits);
+        }
+        if known.is_remote && self.transport.peer(member).is_none() {
+            self.set_remote(member, known);
+        }
+    }
+
+    fn update_peer(&self, member: MemberId, known: &mut Known) -> Result<(), String> {
+        self.transport.peer(member).map_or(Ok(()), |_| self.set_peer(member, known))
     }
 
     /// Makes a peer of a node, if it has an address.
@@ -213,6 +225,6 @@ impl Directory {
     }
 
     pub(crate) fn forget(&self, group: GroupId) {
-        self.nodes().values_mut().for_each(|known| drop(known.named.remove(&Some(group))));
+        self.nodes().values_mut().for_each(|known| drop(known.named.remove(&group)));
     }
 }

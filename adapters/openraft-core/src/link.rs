@@ -172,9 +172,7 @@ impl<R: Release> Link<R> {
     /// Takes the addresses of a current membership.
     pub fn learn(&self, membership: &R::Membership) {
         for (id, node) in R::nodes(membership) {
-            // A call to the node reports the error.
-            let _ =
-                self.host.directory.learn(Some(self.group), id, &self.codec.address(node), true);
+            self.host.directory.learn(self.group, id, &self.codec.address(node), true);
         }
     }
 

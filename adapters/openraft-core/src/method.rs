@@ -77,7 +77,7 @@ impl Host {
     }
 
     pub fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
-        let added = self.directory.learn(None, node, address, true);
+        let added = self.directory.set(node, address);
         let added = added.and_then(|()| self.directory.reach(node));
         added.map(drop).map_err(|fault| Error::new(node, fault, false))
     }

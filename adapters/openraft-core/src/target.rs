@@ -50,8 +50,7 @@ impl<R: Release> Target<R> {
     pub fn new(link: Arc<Link<R>>, id: R::Id, node: &R::Node) -> Self {
         // openraft may pass the node of an earlier membership.
         let is_newer = !link.is_served.load(Relaxed);
-        let _ =
-            link.host.directory.learn(Some(link.group), &id, &link.codec.address(node), is_newer);
+        link.host.directory.learn(link.group, &id, &link.codec.address(node), is_newer);
         let is_peer = link.host.directory.dial(&id).is_ok().into();
         Self {
             link,
