@@ -1,7 +1,7 @@
 //! Starts nodes and groups with any types.
 
-pub(crate) use crate::Types;
-pub(crate) use crate::shared::cluster::{MINUTE, WAIT, put};
+use crate::Types;
+use crate::shared::cluster::{WAIT, put};
 use crate::store::{Kv, Store};
 use openraft::impls::OneshotResponder;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy, TokioRuntime};

@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+#[path = "../../../openraft-core/tests/shared/command.rs"]
+mod command;
+
+pub use command::Command;
 use openraft::storage::RaftStateMachine;
 use openraft::{
     Entry, EntryPayload, LogId, RaftSnapshotBuilder, RaftTypeConfig, Snapshot, SnapshotMeta,
@@ -14,23 +18,6 @@ use std::sync::{Arc, Mutex};
 
 type Result<T, C> = std::result::Result<T, StorageError<<C as RaftTypeConfig>::NodeId>>;
 type Meta<C> = SnapshotMeta<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node>;
-
-/// The response is the old value.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub enum Command {
-    Put {
-        key: String,
-        value: String,
-    },
-    Delete(String),
-    /// Appends "!" or the suffix to all values. An old node lacks the field.
-    Append {
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        suffix: Option<String>,
-    },
-    /// An old node lacks this variant.
-    Clear,
-}
 
 /// The data of a snapshot.
 pub trait Data: From<Cursor<Vec<u8>>> + Into<Cursor<Vec<u8>>> {}
@@ -72,17 +59,7 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
             state.meta.last_log_id = Some(log_id.clone());
             match payload {
                 EntryPayload::Blank => None,
-                EntryPayload::Normal(Command::Put { key, value }) => state.pairs.insert(key, value),
-                EntryPayload::Normal(Command::Delete(key)) => state.pairs.remove(&key),
-                EntryPayload::Normal(Command::Append { suffix }) => {
-                    let suffix = suffix.as_deref().unwrap_or("!");
-                    state.pairs.values_mut().for_each(|value| value.push_str(suffix));
-                    None
-                }
-                EntryPayload::Normal(Command::Clear) => {
-                    state.pairs.clear();
-                    None
-                }
+                EntryPayload::Normal(command) => command.apply(&mut state.pairs),
                 EntryPayload::Membership(members) => {
                     state.meta.last_membership = StoredMembership::new(Some(log_id), members);
                     None

@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 mod forwarding;
 mod moves;
 mod reads;
-mod simulated;
+pub(crate) mod simulated;
 mod tls;
+mod transfers;
 mod upgrades;

@@ -6,13 +6,14 @@ use crate::adapter::Serde;
 use crate::store::Store;
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::RaftStateMachine;
+use raftwire_testkit::links::Links;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 /// `MemoryLog` has no `save_committed`.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_restarts_at_its_snapshot_reads_nothing_stale() {
-    let mut nodes = cluster(Serde).await;
+    let mut nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
     let (leader, mut store) = (&mut nodes[0], Store::default());
     leader.put("color", "red").await;
     let snapshot = leader.store.build_snapshot().await.unwrap();
@@ -38,7 +39,7 @@ async fn a_leader_that_restarts_alone_serves_reads() {
 
 #[tokio::test(start_paused = true)]
 async fn many_reads_delay_no_write_and_see_the_one_before() {
-    let nodes = cluster(Serde).await;
+    let nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
     let term = nodes[0].term().await;
     for round in 0..5 {
         let (begin, mut reads) = (Instant::now(), JoinSet::new());

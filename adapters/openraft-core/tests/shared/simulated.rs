@@ -1,38 +1,74 @@
-//! Starts nodes with openraft's default settings, on a simulated network for a paused clock.
+//! Starts nodes on a simulated network, for a paused clock.
 
-use super::cluster::{Node, WAIT};
-use crate::adapter::{ClusterId, Format, GroupId, Host, member_of};
+use super::cluster::{MINUTE, Node, WAIT, put};
+use crate::adapter::{ClusterId, Format, GroupId, Host, Serde, member_of};
 use crate::log;
 use crate::store::{Command, Store};
 use openraft::{BasicNode, Config};
-use raftwire::transport::TransportConfig;
+use raftwire::transport::{QueueLimits, TransportConfig};
 use raftwire_testkit::links::Links;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-pub(super) const MS: Duration = Duration::from_millis(1);
+pub(crate) const MS: Duration = Duration::from_millis(1);
 
-/// Starts the nodes 1 to 3. The first one leads.
-pub(super) async fn cluster(format: impl Format<Command> + Copy) -> Vec<Node> {
-    let (links, mut nodes) = (Links::new(1000, MS), Vec::new());
-    for id in 1..=3 {
-        let mut settings = TransportConfig::new(member_of(&id), ClusterId(7));
-        links.configure(&mut settings);
-        let host = Host::start(settings, TcpListener::bind("127.0.0.1:0").unwrap()).unwrap();
-        links.plug(id, host.transport());
+pub(crate) fn host(links: &Links, id: u64, queue: QueueLimits) -> Host {
+    let mut settings = TransportConfig::new(member_of(&id), ClusterId(7));
+    links.configure(&mut settings);
+    settings.queue = queue;
+    let host = Host::start(settings, TcpListener::bind("127.0.0.1:0").unwrap()).unwrap();
+    links.plug(id, host.transport());
+    host
+}
+
+pub(crate) async fn join(host: &Host, group: u64, id: u64, config: Config) -> Node {
+    let network = host.network_with(GroupId(group), Serde);
+    Node::on(id, host, network, config, log(), Store::default()).await
+}
+
+pub(crate) async fn start(links: &Links, id: u64, config: Config) -> Node {
+    join(&host(links, id, QueueLimits::default()), 0, id, config).await
+}
+
+/// Starts the nodes 1 to `count`, with openraft's default settings. The first one leads.
+pub(crate) async fn cluster(
+    links: &Links,
+    count: u64,
+    format: impl Format<Command> + Copy,
+) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for id in 1..=count {
+        let host = host(links, id, QueueLimits::default());
         let network = host.network_with(GroupId(0), format);
         nodes.push(Node::on(id, &host, network, Config::default(), log(), Store::default()).await);
     }
-    let members = (1..=3).map(|id| (id, BasicNode::new(Links::address(id))));
-    nodes[0].raft.initialize(BTreeMap::from_iter(members)).await.unwrap();
-    nodes[0].raft.wait(WAIT).current_leader(1, "an election").await.unwrap();
-    sleep(2000 * MS).await;
+    nodes[0].found_up_to(count).await;
     nodes
 }
 
 impl Node {
+    /// Founds a group of the nodes 1 to `count`, and waits until all have its first entries.
+    pub(crate) async fn found_up_to(&self, count: u64) {
+        let members = (1..=count).map(|id| (id, BasicNode::new(Links::address(id))));
+        self.raft.initialize(BTreeMap::from_iter(members)).await.unwrap();
+        self.raft.wait(WAIT).current_leader(self.id, "an election").await.unwrap();
+        sleep(2000 * MS).await;
+    }
+
+    /// Returns the index of the new membership.
+    pub(crate) async fn add_learner(&self, id: u64) -> u64 {
+        let added = self.raft.add_learner(id, BasicNode::new(Links::address(id)), false);
+        added.await.unwrap().log_id.index
+    }
+
+    /// Puts a pair without the forwarder, which limits its size. Returns its index.
+    pub(crate) async fn write(&self, key: &str, value: &str) -> u64 {
+        let written = timeout(MINUTE, self.raft.client_write(put(key, value))).await;
+        written.expect("a commit").unwrap().log_id.index
+    }
+
     /// Starts the node again, with its log and another state machine.
     pub(super) async fn restart(
         &mut self,
@@ -44,11 +80,11 @@ impl Node {
         *self = Self::on(id, &self.host, network, Config::default(), self.log.clone(), store).await;
     }
 
-    pub(super) async fn term(&self) -> u64 {
+    pub(crate) async fn term(&self) -> u64 {
         self.raft.wait(WAIT).metrics(|_| true, "the term").await.unwrap().current_term
     }
 
-    pub(super) fn pairs(&self) -> BTreeMap<String, String> {
+    pub(crate) fn pairs(&self) -> BTreeMap<String, String> {
         self.store.0.lock().unwrap().pairs.clone()
     }
 }

@@ -5,6 +5,7 @@ use super::simulated::{MS, cluster};
 use crate::adapter::{BoxError, Format, Serde, Strict};
 use crate::store::{Command, Store};
 use bytes::Bytes;
+use raftwire_testkit::links::Links;
 use std::cell::RefCell;
 use std::io;
 use tokio::time::sleep;
@@ -45,7 +46,7 @@ async fn an_old_node_waits_at_a_new_variant() {
 /// Upgrades one node after the other, and writes `command` too early.
 async fn upgrade_with(command: Command, cause: &str) {
     Warnings::collect();
-    let mut nodes = cluster(Old).await;
+    let mut nodes = cluster(&Links::new(1000, MS), 3, Old).await;
     nodes[0].put("color", "blue").await;
     nodes[1].restart(Serde::STRICT, Store::default()).await;
     let error = nodes[1].forwarder.write(command.clone()).await.unwrap_err();

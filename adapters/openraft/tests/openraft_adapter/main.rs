@@ -5,6 +5,5 @@
 mod bounds;
 mod cluster;
 mod scripted;
-mod simulation;
 #[path = "../../examples/openraft_kv/store.rs"]
 mod store;

@@ -4,6 +4,7 @@
 
 #[path = "../../../openraft-core/tests/shared/mod.rs"]
 mod shared;
+mod simulation;
 mod store;
 mod types;
 

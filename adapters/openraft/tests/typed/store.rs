@@ -1,6 +1,10 @@
 //! The state machine: a map in memory, for any types of commands, ids and nodes.
 
+#[path = "../../../openraft-core/tests/shared/command.rs"]
+mod command;
+
 use bytes::Bytes;
+pub(crate) use command::Command;
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
@@ -9,23 +13,6 @@ use raftwire_openraft::{Format, RaftTypes, Serde};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
-
-/// The response is the old value.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) enum Command {
-    Put {
-        key: String,
-        value: String,
-    },
-    Delete(String),
-    /// Appends "!" or the suffix to all values. An old node lacks the field.
-    Append {
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        suffix: Option<String>,
-    },
-    /// An old node lacks this variant.
-    Clear,
-}
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -70,19 +57,9 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
             state.meta.last_log_id = Some(entry.log_id.clone());
             let response = match entry.payload {
                 EntryPayload::Blank => None,
-                EntryPayload::Normal(command) => match command.into() {
-                    Command::Put { key, value } => state.pairs.insert(key, value),
-                    Command::Delete(key) => state.pairs.remove(&key),
-                    Command::Append { suffix } => {
-                        let suffix = suffix.as_deref().unwrap_or("!");
-                        state.pairs.values_mut().for_each(|value| value.push_str(suffix));
-                        None
-                    }
-                    Command::Clear => {
-                        state.pairs.clear();
-                        None
-                    }
-                },
+                EntryPayload::Normal(command) => {
+                    Into::<Command>::into(command).apply(&mut state.pairs)
+                }
                 EntryPayload::Membership(members) => {
                     state.meta.last_membership = StoredMembership::new(Some(entry.log_id), members);
                     None

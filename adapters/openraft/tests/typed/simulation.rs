@@ -1,0 +1,172 @@
+//! Real rafts on a simulated network, with a paused clock.
+
+use crate::Types;
+use crate::shared::cluster::{Node, WAIT, put};
+use crate::shared::simulated::{MS, cluster, join, start};
+use openraft::{Config, ReadPolicy, SnapshotPolicy};
+use raftwire::transport::StreamKind;
+use raftwire_openraft::{Serde, member_id};
+use raftwire_testkit::links::Links;
+use tokio::time::{Instant, sleep, timeout};
+
+fn appends(from: &Node, to: u64) -> u64 {
+    let stats = from.host.transport().peer(member_id(to)).unwrap();
+    stats.stream(StreamKind::MsgApp).written_messages
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_entry_is_sent_once_and_causes_no_election() {
+    for (megabits, bytes) in
+        [(100, 16 << 20), (100, 1 << 20), (1000, 5 << 20), (4, 3 << 20), (1, 200_000)]
+    {
+        let links = Links::new(megabits, MS);
+        let nodes = cluster(&links, 3, Serde).await;
+        let term = nodes[0].term().await;
+        nodes[0].write("large", &"v".repeat(bytes)).await;
+        let index = nodes[0].write("small", "v").await;
+        for node in &nodes {
+            node.applied(index).await;
+            assert_eq!(node.term().await, term, "{megabits} Mbit/s");
+        }
+        sleep(2000 * MS).await;
+        let sent = links.sent_bytes(1);
+        assert!(sent < 2 * bytes + bytes / 4, "{sent} bytes at {megabits} Mbit/s");
+        for node in &nodes {
+            node.raft.shutdown().await.unwrap();
+            node.host.stop().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_gets_the_parts_of_a_request_once() {
+    let links = Links::new(100, MS);
+    let leader = cluster(&links, 1, Serde).await.remove(0);
+    for _ in 0..6 {
+        leader.write("large", &"v".repeat(1 << 20)).await;
+    }
+    let learner = start(&links, 2, Config::default()).await;
+    learner.applied(leader.add_learner(2).await).await;
+    sleep(2000 * MS).await;
+    assert!(links.sent_bytes(1) < 7 << 20, "{} bytes", links.sent_bytes(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_may_take_longer_than_its_timeout() {
+    let links = Links::new(20, MS);
+    let config = Config {
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: 0,
+        ..Config::default()
+    };
+    let leader = start(&links, 1, config).await;
+    leader.found_up_to(1).await;
+    let index = leader.write("large", &"v".repeat(2 << 20)).await;
+    leader.raft.trigger().snapshot().await.unwrap();
+    let is_purged =
+        |it: &openraft::RaftMetrics<Types>| it.purged.is_some_and(|it| it.index == index);
+    leader.raft.wait(WAIT).metrics(is_purged, "the purge").await.unwrap();
+
+    let learner = start(&links, 2, Config::default()).await;
+    leader.add_learner(2).await;
+    // A paused clock would stand still while a thread reads or saves the snapshot.
+    tokio::time::resume();
+    learner.applied(index).await;
+    assert!(links.sent_bytes(1) < 3 << 20, "{} bytes", links.sent_bytes(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn appends_succeed_if_a_round_trip_takes_nearly_a_heartbeat() {
+    let links = Links::new(100, 22 * MS);
+    let nodes = cluster(&links, 3, Serde).await;
+    for round in 0..20 {
+        let begin = Instant::now();
+        nodes[0].write("round", &round.to_string()).await;
+        assert!(begin.elapsed() < 50 * MS, "{:?} in round {round}", begin.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_entry_of_one_group_does_not_stop_another_group() {
+    let links = Links::new(100, MS);
+    let (large, mut small) = (cluster(&links, 3, Serde).await, Vec::new());
+    for (id, node) in (1..).zip(&large) {
+        small.push(join(&node.host, 1, id, Config::default()).await);
+    }
+    small[0].found_up_to(3).await;
+    let value = "v".repeat(8 << 20);
+    let later = async {
+        sleep(10 * MS).await;
+        small[0].write("small", &value[..1 << 20]).await
+    };
+    let (_, index) = tokio::join!(large[0].write("large", &value), later);
+    small[2].applied(index).await;
+    assert_eq!(small[2].term().await, 1);
+    sleep(2000 * MS).await;
+    assert!(links.sent_bytes(1) < 19 << 20, "{} bytes", links.sent_bytes(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_of_one_proposer_takes_one_append_for_each_follower() {
+    let nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
+    let (before, mut index) = ([2, 3].map(|id| appends(&nodes[0], id)), 0);
+    for _ in 0..100 {
+        index = nodes[0].write("key", "value").await;
+    }
+    // The followers still learn of the last commit before the next heartbeat.
+    let begin = Instant::now();
+    for (id, before) in (2..).zip(before) {
+        nodes[usize::try_from(id).unwrap() - 1].applied(index).await;
+        let appends = appends(&nodes[0], id) - before;
+        assert!((100..=103).contains(&appends), "{appends}");
+    }
+    assert!(begin.elapsed() < 6 * MS, "{:?}", begin.elapsed());
+}
+
+/// The answers of a follower wait on their way, as they do in the socket of a leader that is paused.
+#[tokio::test(start_paused = true)]
+async fn old_answers_confirm_no_read_of_a_deposed_leader() {
+    for pause in [1, 10] {
+        let links = Links::new(1000, MS);
+        let patient = Config {
+            heartbeat_interval: 10_000,
+            election_timeout_min: 60_000,
+            election_timeout_max: 61_000,
+            ..Config::default()
+        };
+        let old = start(&links, 1, patient).await;
+        let manual = Config { enable_elect: false, ..Config::default() };
+        let new = start(&links, 2, manual.clone()).await;
+        let _third = start(&links, 3, manual).await;
+        old.found_up_to(3).await;
+        old.write("color", "green").await;
+        sleep(100 * MS).await;
+
+        [2, 3].into_iter().for_each(|id| links.hold(id, 1));
+        let mut answered = Vec::new();
+        for color in ["red", "pink"] {
+            let writer = old.raft.clone();
+            tokio::spawn(async move { writer.client_write(put("color", color)).await });
+            sleep(10 * MS).await;
+            answered.push(Instant::now());
+        }
+        sleep(1000 * MS).await;
+        [2, 3].into_iter().for_each(|id| links.hold(1, id));
+        // The followers refuse to vote while they trust the old leader.
+        sleep(400 * MS).await;
+        new.raft.trigger().elect(false).await.unwrap();
+        sleep(100 * MS).await;
+        new.write("color", "blue").await;
+
+        let answers = async {
+            // The first answer commits a write. So openraft makes a new request, before the second answer arrives.
+            for time in answered {
+                sleep(pause * MS).await;
+                links.hold_after(3, 1, time);
+            }
+        };
+        let read = timeout(1000 * MS, old.raft.ensure_linearizable(ReadPolicy::ReadIndex));
+        let (read, ()) = tokio::join!(read, answers);
+        assert!(!matches!(read, Ok(Ok(_))), "the old leader reads {:?}", old.pairs());
+    }
+}
