@@ -13,6 +13,7 @@ use std::sync::Arc;
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
 const VALUES: TableDefinition<&str, &[u8]> = TableDefinition::new("values");
 
+/// A type that the store can read. A strict reader writes the value again, to find a dropped field.
 pub trait Stored: Serialize + DeserializeOwned {}
 
 impl<T: Serialize + DeserializeOwned> Stored for T {}

@@ -82,7 +82,8 @@ impl<R: Release> Link<R> {
         let committed = message.commit;
         let append = self.codec.read_append(peer, message);
         let append = append.map_err(|error| Box::new(wire::failure(self.refuse(peer, &error))))?;
-        // This cannot wait for raft's answer. An old membership in the entries would take effect before it.
+        // Record the commit index before raft takes the entries. Else the host would learn the addresses of an old
+        // membership among them. `committed` ignores the claim of a deposed leader.
         let claim = (rank::<R>(&append.vote), committed);
         let mut latest = self.committed.lock().unwrap_or_else(PoisonError::into_inner);
         if claim > *latest {
