@@ -53,7 +53,7 @@ impl<C: RaftTypes> Appends<C> {
         within: Duration,
     ) -> Response<C> {
         if request.entries.is_empty() {
-            let outcome = heartbeat(target, &request, within).await?;
+            let outcome = self.heartbeat(target, &request, within).await?;
             return response(target, &request, outcome);
         }
         if self.pause.is_on() {
@@ -84,16 +84,25 @@ impl<C: RaftTypes> Appends<C> {
         within: Duration,
     ) -> Response<C> {
         let within = within - MARGIN.min(within / 4);
-        match tokio::join!(heartbeat(target, request, within), sleep(within)).0 {
+        match tokio::join!(self.heartbeat(target, request, within), sleep(within)).0? {
             // openraft panics at a partial success without a log id.
-            Ok(Outcome::Accepted(None)) => Err(target.broken("it has refused the entries before")),
-            Ok(outcome) => response(target, request, outcome),
-            Err(fault @ (Fault::Unreachable(_) | Fault::Refused(_))) => {
-                self.pause.end();
-                Err(fault)
-            }
-            Err(fault) => Err(fault),
+            Outcome::Accepted(None) => Err(target.broken("it has refused the entries before")),
+            outcome => response(target, request, outcome),
         }
+    }
+
+    /// Ends the pause if the node takes no heartbeats either. openraft's backoff then spaces the calls.
+    async fn heartbeat(
+        &self,
+        target: &Target<Nine<C>>,
+        request: &AppendEntriesRequest<C>,
+        within: Duration,
+    ) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
+        let outcome = heartbeat(target, request, within).await;
+        if let Err(Fault::Unreachable(_) | Fault::Refused(_)) = outcome {
+            self.pause.end();
+        }
+        outcome
     }
 }
 

@@ -40,7 +40,9 @@ impl Pause {
         end.is_some()
     }
 
-    /// openraft keeps a backoff until a call succeeds. So it must not delay the calls to a node that was down, and now refuses.
+    /// Returns a backoff that is zero during a pause.
+    ///
+    /// openraft keeps a backoff until a call succeeds. A node that was down, and now refuses entries, still needs heartbeats.
     pub(crate) fn backoff(&self) -> Backoff {
         let end = self.0.clone();
         Backoff::new(std::iter::repeat_with(move || {

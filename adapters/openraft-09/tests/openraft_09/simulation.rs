@@ -1,10 +1,13 @@
 //! Real rafts with openraft's default settings, on a simulated network with a paused clock.
 
-use crate::shared::cluster::put;
+use crate::Types;
+use crate::shared::cluster::{MINUTE, put};
 use crate::shared::simulated::{MS, cluster, host, join};
-use openraft::Config;
+use openraft::network::{RPCOption, RaftNetwork};
+use openraft::raft::AppendEntriesRequest;
+use openraft::{BasicNode, Config, Entry, RaftNetworkFactory, Vote};
 use raftwire::transport::QueueLimits;
-use raftwire_openraft_09::Serde;
+use raftwire_openraft_09::{GroupId, Serde};
 use raftwire_testkit::links::Links;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -110,4 +113,20 @@ async fn the_heartbeats_of_reads_take_no_place_of_an_append() {
         assert!(begin.elapsed() < 100 * MS, "{:?} in round {round}", begin.elapsed());
     }
     assert_eq!(nodes[1].term().await, before);
+}
+
+/// After a refusal, a snapshot may bring the node up to date. Then only heartbeats follow.
+#[tokio::test(start_paused = true)]
+async fn a_failed_heartbeat_brings_the_backoff_back_after_a_refusal() {
+    let links = Links::new(1000, MS);
+    let [leader, _without_raft] = [1, 2].map(|id| host(&links, id, QueueLimits::default()));
+    let mut network = leader.network_with::<Types, _>(GroupId(0), Serde);
+    let mut client = network.new_client(2, &BasicNode::new(Links::address(2))).await;
+    for (entries, backoff) in [(vec![Entry::default()], Duration::ZERO), (vec![], 500 * MS)] {
+        let vote = Vote::new_committed(1, 1);
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+        let error = client.append_entries(request, RPCOption::new(MINUTE)).await.unwrap_err();
+        assert_eq!(client.backoff().next(), Some(backoff), "{error}");
+    }
 }
