@@ -7,12 +7,13 @@ use super::callers::{self, Caller, Callers};
 use super::cluster::ClusterError;
 use super::data_dir::wal_dir;
 use super::ports::Ports;
-use super::roll_call::{self, Answer};
+use super::roll_call::{self, Answer, ListedMember};
 use super::stored_log::Log;
 use crate::config::Config;
 use crate::peer::PeerClient;
 use crate::state::check_database;
 use crate::state::unsupported::value;
+use bytes::Bytes;
 use futures_util::future::join_all;
 use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
@@ -77,20 +78,20 @@ pub(super) async fn check_log(
     // The start reports a database that cannot be read.
     let database = check_database(&OsDisk::new(), &config.data_dir().join("member/snap/db"));
     let database = database.ok().flatten();
-    let is_in = |bucket: &str, id: MemberId| {
-        let found = database.as_ref().map(|it| value(it, bucket, id.to_string().as_bytes()));
-        matches!(found, Some(Ok(Some(_))))
+    let stored = |bucket: &str, id: MemberId| {
+        value(database.as_ref()?, bucket, id.to_string().as_bytes()).ok().flatten()
     };
-    let is_removed = |id| log.has_removed(id) || is_in("members_removed", id);
+    let is_removed = |id| log.has_removed(id) || stored("members_removed", id).is_some();
     callers.retain(|caller| !is_removed(caller.id));
     let client = PeerClient::new(ports.peer_tls().cloned());
     let answers = callers.iter().map(|it| roll_call::ask(&it.urls, &client, ANSWER_TIME_MAX));
     let answers = join_all(answers).await;
     for (caller, answer) in callers.iter().zip(&answers) {
         let voters = answer.as_ref().map(voters).unwrap_or_default();
-        let is_known = log.knows(caller.id, &Snapshot::default()) || is_in("members", caller.id);
+        let record = stored("members", caller.id);
+        let is_known = log.knows(caller.id, &Snapshot::default()) || record.is_some();
         // This is a learner.
-        if is_known && !voters.contains(&caller.id) {
+        if is_known && !answer.as_ref().is_ok_and(|it| was_promoted(caller.id, record, it)) {
             continue;
         }
         // A restore leaves the old members behind. So does force, and its member may not have known
@@ -103,6 +104,15 @@ pub(super) async fn check_log(
         warn!("{caller} is left over from an earlier cluster with the same id. Stop it");
     }
     Ok(())
+}
+
+/// Returns whether the answer of the learner `id` shows a promotion. `record` is what the database has for it.
+fn was_promoted(id: MemberId, record: Option<Bytes>, answer: &Answer) -> bool {
+    // etcd lists no learners until it has received the log. It has the log once it lists itself as started.
+    let is_voter = |it: &ListedMember| it.id == id.0 && !it.is_learner && it.has_started();
+    // Older releases of etcd list a learner as a voter once its addresses change. The database then does too.
+    let record = record.and_then(|json| serde_json::from_slice::<ListedMember>(&json).ok());
+    answer.members.iter().any(is_voter) && record.is_none_or(|it| it.is_learner)
 }
 
 fn voters(answer: &Answer) -> Vec<MemberId> {

@@ -6,6 +6,7 @@
 //! | `scene.rs` | makes the cluster of a cell, and watches the start |
 //! | `steps.rs` | what an operator does: add, copy, restore |
 //! | `cases.rs` | starts that the table does not have |
+//! | `learners.rs` | starts of the only voter beside learners |
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -15,6 +16,7 @@
 #![cfg(target_os = "linux")]
 
 mod cases;
+mod learners;
 mod scene;
 mod steps;
 mod table;
