@@ -163,7 +163,11 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
         later.retain(|caller| others.iter().all(|founder| founder.id != caller.id));
         let ask = later.iter().map(|it| roll_call::ask(&it.urls, &client, FOUNDER_ANSWER_TIME_MAX));
         let lists = join_all(ask).await;
-        check_not_started(id, lists.iter().flatten().flat_map(|answer| &answer.members))?;
+        for (caller, list) in later.iter().zip(&lists) {
+            // The flags do not name this caller, so the error must.
+            check_not_started(id, list.iter().flat_map(|answer| &answer.members))
+                .map_err(|_| ClusterError::StillRuns { id, caller: caller.to_string() })?;
+        }
         let missing = count_missing(id, cluster, members.len(), &answers)?;
         let is_due = missing > 0 && reminder.is_due();
         for (Founder { id: member, .. }, answer) in others.iter().zip(&answers) {

@@ -63,7 +63,9 @@ fn founders_without_data_hear_of_a_member_that_has_joined() {
     [&mut a, &mut b].into_iter().for_each(lose_directory);
     [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
     for site in [&mut a, &mut b] {
-        assert!(ending(site).contains("has already been bootstrapped"));
+        let words = ending(site);
+        assert!(words.contains("has already been bootstrapped"), "{words}");
+        assert!(words.contains(&c.peer_url()) && words.contains("stop the old members"), "{words}");
         assert!(!site.data_dir().join("member/wal").exists());
     }
 }
