@@ -57,7 +57,7 @@ impl Election {
         let LeaderKey { key, rev, lease, .. } = leader.ok_or(Error::NoLeaderKey)?;
         let lease = self.lease_or_new(caller, lease).await?;
         let put = PutRequest { key: key.clone(), value, lease, ..Default::default() };
-        let done = self.if_created_at(caller, rev, key, Request::Put(put), None).await?;
+        let done = self.if_created_at(caller, rev, key, Request::Put(put), []).await?;
         if !done.succeeded {
             return Err(Error::NotElectionLeader);
         }
@@ -71,7 +71,7 @@ impl Election {
     ) -> Result<HeaderResponse, Error> {
         let LeaderKey { key, rev, .. } = leader.ok_or(Error::NoLeaderKey)?;
         let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
-        let done = self.if_created_at(caller, rev, key, Request::DeleteRange(delete), None).await?;
+        let done = self.if_created_at(caller, rev, key, Request::DeleteRange(delete), []).await?;
         Ok(HeaderResponse { header: done.header })
     }
 
@@ -99,7 +99,7 @@ impl Election {
 
     /// Puts a key into a queue, and waits for its turn. Returns the answer to the put.
     ///
-    /// Returns the error `expired` if the key is deleted during the wait. After any other error, deletes the key.
+    /// Returns the error `expired` if the key is deleted during the wait. After any other error, withdraws the key.
     pub(super) async fn win(
         &self,
         caller: &Caller,
@@ -112,8 +112,13 @@ impl Election {
         let put =
             PutRequest { key: key.clone(), value: value.clone(), lease, ..Default::default() };
         let get = RangeRequest { key: key.clone(), ..Default::default() };
-        let (put, get) = (Request::Put(put), Request::Range(get));
-        let entered = self.if_created_at(caller, 0, key.clone(), put, Some(get)).await?;
+        // A second call with the same lease shares the key. This put tells that to `withdraw` of the first one.
+        let mark = self.kv.member.state().auth_revision().map(|_| {
+            Request::Put(PutRequest { value: Bytes::new(), ignore_value: true, ..put.clone() })
+        });
+        let failure = [Request::Range(get)].into_iter().chain(mark);
+        let entered =
+            self.if_created_at(caller, 0, key.clone(), Request::Put(put), failure).await?;
         let old = match entered.responses.first().and_then(|first| first.response.as_ref()) {
             Some(Response::Range(found)) => found.kvs.first().map(decode),
             _ => None,
@@ -121,7 +126,7 @@ impl Election {
         let put_at = entered.header.map_or(0, |header| header.revision);
         let rev = old.as_ref().map_or(put_at, |old| old.create_revision);
         let leader = LeaderKey { name, key, rev, lease };
-        let mut candidate = Candidate(Some((self.clone(), leader.clone())));
+        let mut candidate = Candidate(Some((self.clone(), waiter.clone(), leader.clone())));
         let has_won = async {
             if old.is_some_and(|old| old.value != value) {
                 let request = ProclaimRequest { leader: Some(leader.clone()), value };
@@ -132,7 +137,7 @@ impl Election {
         let has_won = has_won.await;
         if has_won.is_err() {
             // The client may try again as soon as it has the error, and must not find this key.
-            self.withdraw(leader.clone()).await;
+            self.withdraw(&waiter, leader.clone()).await;
         }
         candidate.0 = None;
         if has_won? { Ok((entered, leader)) } else { Err(expired) }
@@ -165,12 +170,34 @@ impl Election {
         Ok(own.is_some_and(|own| own.create_revision == leader.rev))
     }
 
-    /// Deletes the key of a call that has not won. Its caller may have lost the right to do that.
-    async fn withdraw(&self, leader: LeaderKey) {
-        let (member, request) =
-            (Caller::member(&self.kv.member), ResignRequest { leader: Some(leader) });
+    /// Deletes the key of a call that has not won.
+    ///
+    /// If the caller has lost the right to that, the member deletes the key, unless it was written again. Then
+    /// another call may hold the lock with it.
+    async fn withdraw(&self, caller: &Caller, leader: LeaderKey) {
+        let (key, revision) = (leader.key.clone(), leader.rev);
+        let request = ResignRequest { leader: Some(leader) };
         // A timeout gets no second attempt. By then the client may have won with the same key.
-        let _ = despite_auth_changes(|| self.resign(&member, request.clone())).await;
+        let Err(
+            Error::InvalidToken
+            | Error::PermissionDenied
+            | Error::UserEmpty
+            | Error::OldAuthRevision,
+        ) = despite_auth_changes(|| self.resign(caller, request.clone())).await
+        else {
+            return;
+        };
+        let is_untouched = Compare {
+            target: CompareTarget::Mod.into(),
+            key: key.clone(),
+            operand: Some(Operand::ModRevision(revision)),
+            ..Default::default()
+        };
+        let delete = Request::DeleteRange(DeleteRangeRequest { key, ..Default::default() });
+        let success = vec![RequestOp { request: Some(delete) }];
+        let txn = TxnRequest { compare: vec![is_untouched], success, failure: Vec::new() };
+        let member = Caller::member(&self.kv.member);
+        let _ = despite_auth_changes(|| self.kv.write_txn(&member, txn.clone())).await;
     }
 
     /// Executes `success` if a key was created at a revision. A missing key has revision 0.
@@ -180,7 +207,7 @@ impl Election {
         revision: i64,
         key: Bytes,
         success: Request,
-        failure: Option<Request>,
+        failure: impl IntoIterator<Item = Request>,
     ) -> Result<TxnResponse, Error> {
         let op = |request| RequestOp { request: Some(request) };
         let condition = Compare {
@@ -202,12 +229,14 @@ impl Election {
 }
 
 /// A key in a queue. If the client goes away before its turn, the key is deleted.
-struct Candidate(Option<(Election, LeaderKey)>);
+struct Candidate(Option<(Election, Caller, LeaderKey)>);
 
 impl Drop for Candidate {
     fn drop(&mut self) {
-        if let (Some((election, leader)), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
-            runtime.spawn(async move { election.withdraw(leader).await });
+        if let (Some((election, caller, leader)), Ok(runtime)) =
+            (self.0.take(), Handle::try_current())
+        {
+            runtime.spawn(async move { election.withdraw(&caller, leader).await });
         }
     }
 }

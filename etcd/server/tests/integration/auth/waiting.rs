@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Streaming;
 
 const TTL_SECONDS: u64 = 2;
+const LOCK: &str = "/v3lockpb.Lock/Lock";
 
 /// A member at which a key of root is the first one in the queue `a`.
 struct Queue {
@@ -48,9 +49,15 @@ impl Queue {
         until(method, || call(&self.log_in("root"), method, request.clone()).ok())
     }
 
-    fn has(&self, lease: i64) -> bool {
+    /// Returns how often the key `a/LEASE` was written.
+    fn version(&self, lease: i64) -> i64 {
         let range = RangeRequest { key: format!("a/{lease}").into(), ..Default::default() };
-        self.as_root::<RangeResponse>("KV/Range", range).count == 1
+        let found: RangeResponse = self.as_root("KV/Range", range);
+        found.kvs.first().map_or(0, |pair| KeyValue::decode(pair.clone()).unwrap().version)
+    }
+
+    fn has(&self, lease: i64) -> bool {
+        self.version(lease) > 0
     }
 
     fn delete(&self, key: &'static str) {
@@ -60,7 +67,10 @@ impl Queue {
 
     /// Calls `Lock` or `Campaign`, whose requests are alike. Returns once the key `a/LEASE` waits.
     fn enter(&self, path: &'static str, name: &str, lease: i64) -> JoinHandle<Result<(), String>> {
-        self.as_root::<()>("Lease/LeaseGrant", LeaseGrantRequest { ttl: 600, id: lease });
+        let version = self.version(lease);
+        if version == 0 {
+            self.as_root::<()>("Lease/LeaseGrant", LeaseGrantRequest { ttl: 600, id: lease });
+        }
         until("the key is in the queue", || {
             let (client, request) = (self.log_in(name), LockRequest { name: "a".into(), lease });
             let calling = async move {
@@ -69,7 +79,9 @@ impl Queue {
             let mut task = None;
             wait(async { task = Some(tokio::spawn(calling)) });
             let task = task?;
-            until("a key or an error", || (task.is_finished() || self.has(lease)).then_some(()));
+            until("a key or an error", || {
+                (task.is_finished() || self.version(lease) > version).then_some(())
+            });
             (!task.is_finished()).then_some(task)
         })
     }
@@ -84,7 +96,6 @@ fn next_leader(leaders: &mut Streaming<LeaderResponse>) -> Option<Bytes> {
 }
 
 fn outlive_tokens(options: Options) {
-    const LOCK: &str = "/v3lockpb.Lock/Lock";
     let queue = Queue::start(options);
     let lock = queue.enter(LOCK, "ann", 1);
     let campaign = queue.enter("/v3electionpb.Election/Campaign", "ann", 2);
@@ -123,6 +134,22 @@ fn outlive_tokens(options: Options) {
         assert_eq!(soon(task).unwrap(), Err(format!("etcdserver: {error}")));
         assert!(!queue.has(lease));
     }
+}
+
+/// Otherwise the next call in the queue would hold the lock too.
+#[test]
+fn a_call_without_rights_leaves_the_key_that_it_shares_with_the_holder() {
+    let queue = Queue::start(Options::new());
+    let [first, holder, last] = ["bob", "ann", "cat"].map(|name| queue.enter(LOCK, name, 1));
+    for name in ["bob", "cat"] {
+        queue.as_root::<()>("Auth/UserDelete", AuthUserDeleteRequest { name: name.into() });
+    }
+    queue.delete("a/root");
+    for task in [first, last] {
+        assert_eq!(soon(task).unwrap(), Err("etcdserver: invalid auth token".to_owned()));
+    }
+    assert_eq!(soon(holder).unwrap(), Ok(()));
+    assert!(queue.has(1));
 }
 
 #[test]
