@@ -42,6 +42,9 @@ const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The longest message of a client. No budget counts it while it arrives.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 
+/// How many bytes of pongs wait for a client that does not read. Beyond them, only its last ping gets an answer.
+const PONG_BYTES_MAX: usize = 4 << 10;
+
 /// How long the client may take to answer the last frame.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -115,6 +118,7 @@ async fn serve(session: Arc<Session>, method: MethodId, mut request: Request<Chu
     let config = WebSocketConfig::default()
         .read_buffer_size(4 << 10)
         .write_buffer_size(0)
+        .max_write_buffer_size(PONG_BYTES_MAX)
         .max_message_size(Some(MESSAGE_BYTES_MAX))
         .max_frame_size(Some(MESSAGE_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(TokioIo::new(socket), Role::Server, Some(config));

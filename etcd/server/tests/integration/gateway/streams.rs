@@ -142,6 +142,25 @@ fn a_websocket_gets_answers_to_its_pings_and_its_close_between_long_responses() 
 }
 
 #[test]
+fn pongs_do_not_pile_up_for_a_client_that_does_not_read() {
+    // Their 25 MB do not fit into the buffers of the kernel.
+    const PINGS: usize = 200_000;
+    let (_cluster, [web, _]) = start(Options::new());
+    let (mut socket, key) = (connect(&web, "kv/put", &[]), r#"{"key":"dw=="}"#);
+    let pings = [&[0x89, 0x80 | 125, 0, 0, 0, 0][..], &[0; 125]].concat().repeat(1000);
+    for _ in 0..PINGS / 1000 {
+        soon(socket.get_mut().write_all(&pings)).unwrap();
+    }
+    soon(socket.send(Message::text(key))).unwrap();
+    until("the member has read the pings", || web.post("kv/range", key).1.get("kvs").map(drop));
+    let mut pongs = 0;
+    while soon(socket.next()).unwrap().unwrap().is_pong() {
+        pongs += 1;
+    }
+    assert!(pongs < PINGS, "{pongs}");
+}
+
+#[test]
 fn a_stream_takes_requests_while_it_answers() {
     let (_cluster, webs) = start(Options::new());
     for web in &webs {
