@@ -9,9 +9,10 @@ use prost::Message;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
-    PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest, TxnResponse,
+    PutRequest, RangeRequest, RangeResponse, Request, RequestOp, Response, TxnRequest, TxnResponse,
 };
 use std::fs;
+use tonic::Code;
 
 /// Vitastor sets this limit.
 const REQUEST_BYTES: usize = 100 << 20;
@@ -23,10 +24,17 @@ fn largest(key: &'static str) -> PutRequest {
 }
 
 /// Puts a value. On a busy machine, the answer may take longer than the timeout of a request.
+///
+/// The put is then usually still on its way. A second one would only add to the memory and the log.
 fn put(client: &Client, put: &PutRequest) {
+    let count = RangeRequest { key: put.key.clone(), count_only: true, ..Default::default() };
     until("a large put", || match wait(client.put(put.clone())) {
-        Err(status) if status.message().contains("timed out") => None,
-        answer => Some(answer.unwrap()),
+        Err(status) if status.code() == Code::Unavailable => {
+            let found: RangeResponse =
+                until("a read", || wait(client.call("/etcdserverpb.KV/Range", count.clone())).ok());
+            (found.count == 1).then_some(())
+        }
+        answer => answer.map(|_| Some(())).unwrap(),
     });
 }
 
