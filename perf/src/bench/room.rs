@@ -9,7 +9,8 @@ use std::path::Path;
 use rustix::fs::statvfs;
 
 use super::error::BenchError;
-use super::scratch::{TMPFS, medium_of, remove_leftovers};
+use super::leftovers::remove_leftovers;
+use super::medium::{TMPFS, medium_of};
 
 /// The space that one member needs. It preallocates log segments of 64 MB, and writes more during a run.
 const MEMBER_BYTES: u64 = 200 << 20;

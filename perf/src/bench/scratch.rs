@@ -3,73 +3,24 @@
 //! They are removed when a run ends, fails or is interrupted. The next run removes those of a run that was killed.
 
 use std::fs::File;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use rustix::fs::{FlockOperation, StatFs, flock, statfs};
+use rustix::fs::{FlockOperation, flock};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::bench::error::BenchError;
+use crate::bench::leftovers::{PREFIX, remove, remove_leftovers};
+use crate::bench::medium::{DISK, TMPFS, expect_medium, folder_on_disk};
 use crate::bench::room::{expect_room, free_bytes};
 
-/// `tmpfs` and `ramfs` in `linux/magic.h`.
-const MEMORY_MAGICS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
-
-pub(crate) const DISK: &str = "disk";
-pub(crate) const TMPFS: &str = "tmpfs";
-
-const PREFIX: &str = "raftwire-bench-";
 /// A run fails when one of its folders has less free space than this.
 const FREE_BYTES_MIN: u64 = 32 << 20;
 /// The time between two checks of the free space.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);
-
-fn stat(folder: &Path) -> Result<StatFs, BenchError> {
-    statfs(folder).map_err(|error| BenchError::io(folder, error.into()))
-}
-
-/// Returns [`DISK`] or [`TMPFS`].
-pub(crate) fn medium_of(folder: &Path) -> Result<&'static str, BenchError> {
-    // Some machines have a signed 32-bit word here.
-    #[allow(clippy::cast_sign_loss, reason = "only the lower half counts")]
-    let magic = stat(folder)?.f_type as u64 & 0xffff_ffff;
-    Ok(if MEMORY_MAGICS.contains(&magic) { TMPFS } else { DISK })
-}
-
-/// Returns an error if `folder` is on the other medium.
-pub(crate) fn expect_medium(folder: &Path, medium: &str) -> Result<(), BenchError> {
-    if medium_of(folder)? == medium {
-        return Ok(());
-    }
-    let reason = if medium == DISK {
-        "it is a tmpfs, where an fsync does not wait for a disk; name a folder on a disk with \
-         --disk"
-    } else {
-        "it is no tmpfs; name a folder on one with --tmpfs"
-    };
-    Err(BenchError::Folder { path: folder.to_owned(), reason: reason.to_owned() })
-}
-
-/// Returns `given`, or else the first default folder that is on a disk.
-pub(crate) fn folder_on_disk(given: Option<&Path>) -> Result<PathBuf, BenchError> {
-    if let Some(folder) = given {
-        expect_medium(folder, DISK)?;
-        return Ok(folder.to_owned());
-    }
-    let program = std::env::current_exe().ok();
-    let beside = program.as_deref().and_then(Path::parent).map(Path::to_owned);
-    let candidates = [beside, Some(std::env::temp_dir()), std::env::current_dir().ok()];
-    let mut folders = candidates.into_iter().flatten();
-    let found = folders.find(|folder| {
-        matches!(medium_of(folder), Ok(DISK))
-            && rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).is_ok()
-    });
-    found.ok_or(BenchError::Usage("no default folder is on a disk; name one with --disk"))
-}
 
 /// The options for the folders of the members' data.
 #[derive(Debug, Default, clap::Args)]
@@ -191,44 +142,6 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes the folders that killed runs of this user have left in `folder`.
-pub(super) fn remove_leftovers(folder: &Path) {
-    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
-    let user = rustix::process::geteuid().as_raw();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        let numbers = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.split_once('-'));
-        if numbers.is_some_and(|(process, count)| {
-            is_number(process) && is_number(count) && !is_other_run(process)
-        }) && entry.metadata().is_ok_and(|it| it.is_dir() && it.uid() == user)
-            && let Ok(lock) = File::open(entry.path())
-            && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
-        {
-            remove(&entry.path());
-        }
-    }
-}
-
-/// Returns true if this process id belongs to another `raftwire`. Earlier releases do not lock their folders.
-fn is_other_run(process: &str) -> bool {
-    let arguments = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
-    let program = arguments.split(|byte| *byte == 0).next().unwrap_or_default();
-    let name = program.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-    name.starts_with(b"raftwire") && process != std::process::id().to_string()
-}
-
-fn remove(path: &Path) {
-    // A member that still runs may create a file meanwhile.
-    for _ in 0..100 {
-        match fs::remove_dir_all(path) {
-            Ok(()) => return,
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !path.exists() => return,
-            Err(_) => thread::sleep(Duration::from_millis(20)),
-        }
-    }
-    eprintln!("raftwire bench: cannot remove {}", path.display());
-}
-
 /// Catches SIGINT, SIGTERM and SIGHUP from now on, and waits for one of them.
 ///
 /// The result is the exit status that a shell reports for a command that the signal ended.
@@ -295,28 +208,6 @@ pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
 mod tests {
     use super::*;
 
-    /// Returns a mounted tmpfs. Every Linux has one.
-    fn tmpfs() -> PathBuf {
-        let mounts = fs::read_to_string("/proc/mounts").unwrap();
-        let mut mounts = mounts.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-        let is_tmpfs = |mount: &Vec<&str>| mount[2] == "tmpfs" && fs::metadata(mount[1]).is_ok();
-        mounts.find(is_tmpfs).expect("a tmpfs is mounted")[1].into()
-    }
-
-    #[test]
-    fn tells_media_apart() {
-        expect_medium(&tmpfs(), TMPFS).unwrap();
-        let error = expect_medium(&tmpfs(), DISK).unwrap_err();
-        assert!(error.to_string().contains(": it is a tmpfs"), "{error}");
-        assert_eq!(error.exit_status(), 2);
-        let error = expect_medium(Path::new("/proc"), TMPFS).unwrap_err();
-        assert!(error.to_string().contains("no tmpfs"), "{error}");
-        assert!(expect_medium(Path::new("/nowhere"), DISK).is_err());
-        if let Ok(folder) = folder_on_disk(None) {
-            expect_medium(&folder, DISK).unwrap();
-        }
-    }
-
     #[test]
     fn refuses_a_folder_that_is_no_tmpfs() {
         let proc = Folders { tmpfs: Some("/proc".into()), ..Folders::default() };
@@ -337,26 +228,6 @@ mod tests {
         assert!(!path("raftwire-bench-1-2").exists());
         assert!(running.path().exists() && path("raftwire-bench-3-4").exists());
         assert!(kept.iter().all(|name| path(name).join("member").exists()));
-    }
-
-    #[test]
-    fn keeps_the_folder_of_an_earlier_release_while_that_runs() {
-        use raftwire_testkit::process::{Killed, command};
-        use std::os::unix::process::CommandExt;
-        use std::process::Stdio;
-
-        let mut run = command("sh");
-        run.arg0("/bin/raftwire").args(["-c", "echo; read -r line"]);
-        let mut run = Killed(run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
-        io::Read::read_exact(run.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let unlocked = folder.path().join(format!("raftwire-bench-{}-0", run.0.id()));
-        fs::create_dir(&unlocked).unwrap();
-        remove_leftovers(folder.path());
-        assert!(unlocked.exists());
-        drop(run);
-        remove_leftovers(folder.path());
-        assert!(!unlocked.exists());
     }
 
     #[test]

@@ -38,6 +38,7 @@ use std::time::Duration;
 use clap::value_parser;
 
 use crate::bench::machine::{Machine, ProcessorTime};
+use crate::bench::medium::folder_on_disk;
 use crate::bench::report::USED_BY_OTHERS_MAX;
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{self, Scratch};
@@ -111,7 +112,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         let interruption = scratch::interruption().map_err(ReplaceError::system)?;
         let work = async {
             let programs = Programs::find(args.etcd.as_deref(), args.raftwire.as_deref()).await?;
-            let folder = scratch::folder_on_disk(args.disk.as_deref())?;
+            let folder = folder_on_disk(args.disk.as_deref())?;
             match &args.part {
                 Some(Part::Join(options)) => join::measure(options, &programs, &folder).await,
                 None => replace(args, &programs, &folder).await,

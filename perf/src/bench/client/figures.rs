@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::clients::Run;
 use super::options::{Load, Operation};
+use crate::bench::medium::DISK;
 use crate::bench::process::Consumed;
 use crate::bench::report::row::{
     CEILING, OURS, Part, Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, THREAD_CPU, THREADS, WRITTEN,
 };
-use crate::bench::scratch::DISK;
 use crate::bench::turn::{FEW_SAMPLES_BEYOND_MIN, Turn, set_percentiles, summarize};
 use crate::bench::usage::Used;
 

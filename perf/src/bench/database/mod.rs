@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{BenchError, Fault};
 use super::etcd::contenders;
+use super::medium::{DISK, folder_on_disk};
 use super::objects::Objects;
 use super::process::{Consumed, Contender, Process, anonymous_memory_bytes};
 use super::progress::Progress;
@@ -22,7 +23,7 @@ use super::report::row::{
     MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, RESTART, Row,
 };
 use super::report::{About, PartRun, Report};
-use super::scratch::{DISK, Scratch, folder_on_disk, remove_on_signals};
+use super::scratch::{Scratch, remove_on_signals};
 use super::server;
 use super::shape::Shape;
 use super::turn::{Plan, Settings, take_turns};

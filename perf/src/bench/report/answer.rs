@@ -6,7 +6,7 @@ use super::row::{
     ALLOCATIONS, COMMIT, DECODE, ENCODE, ETCD, EVERY, KUBERNETES, LIMIT, Measure, OURS, P50,
     PHASES, PHASES_MEAN, PLAIN, PUT, RATE, ROUND_TRIP, Row, THROUGHPUT, TONIC, best,
 };
-use crate::bench::scratch::TMPFS;
+use crate::bench::medium::TMPFS;
 
 /// The contenders side by side: the beginning of their names, and their headings.
 pub(super) const CONTENDERS: [(&str, &str); 5] =

@@ -10,10 +10,11 @@ use super::protocol::SendSnapshot;
 use super::rust;
 use crate::bench::error::BenchError;
 use crate::bench::etcd::contenders;
+use crate::bench::medium::{TMPFS, expect_medium};
 use crate::bench::report::row::{Part, RATE, Row, SNAPSHOT, THROUGHPUT};
 use crate::bench::report::{PartRun, Report};
 use crate::bench::room::expect_room_for_data;
-use crate::bench::scratch::{Scratch, TMPFS, expect_medium, remove_on_signals};
+use crate::bench::scratch::{Scratch, remove_on_signals};
 use crate::bench::turn::{Settings, summarize, take_turns};
 
 #[derive(Debug, clap::Args)]
