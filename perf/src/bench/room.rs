@@ -160,14 +160,16 @@ impl<C> Clusters<C> {
     }
 
     fn make_room(&mut self, at: usize) {
+        let used = |cluster: &C| used_bytes((self.folder_of)(cluster));
+        let mut sizes: Vec<_> = self.running.iter().map(|it| it.as_ref().map(used)).collect();
         loop {
-            let used = |cluster: &C| used_bytes((self.folder_of)(cluster));
-            let sizes: Vec<_> = self.running.iter().map(|it| it.as_ref().map(used)).collect();
             let founding = if sizes[at].is_none() { self.founding_bytes } else { 0 };
             let expected = sizes.iter().flatten().sum::<u64>() + founding + self.turn_bytes;
             let running = (0..sizes.len()).filter(|at| sizes[*at].is_some());
             match running.max_by_key(|at| sizes[*at]) {
-                Some(largest) if expected > self.budget_bytes => self.running[largest] = None,
+                Some(largest) if expected > self.budget_bytes => {
+                    (self.running[largest], sizes[largest]) = (None, None);
+                }
                 _ => return,
             }
             self.has_dropped = true;

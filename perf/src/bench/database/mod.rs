@@ -23,6 +23,7 @@ use super::report::row::{
     MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, RESTART, Row,
 };
 use super::report::{About, PartRun, Report};
+use super::room::expect_room_for_data;
 use super::scratch::{Scratch, remove_on_signals};
 use super::server;
 use super::shape::Shape;
@@ -203,6 +204,9 @@ fn compete(
     contenders: &[Contender],
     plan: &Plan,
 ) -> Result<Vec<Row>, BenchError> {
+    // Pages may be half full, and a commit copies each page that it changes.
+    let file_bytes = |step: &Step| 3 * step.load.count as u64 * step.load.value_bytes as u64;
+    expect_room_for_data(folder, 1, steps.iter().map(file_bytes).max().unwrap_or(0))?;
     let mut bytes = vec![None; steps.len()];
     let turns = take_turns(contenders.len(), plan.repetitions, |at| {
         let name = &contenders[at].about.contender;
