@@ -24,7 +24,7 @@ pub(super) async fn check_address(
         return Ok(());
     }
     if !hosts.is_empty() {
-        // Many networks do not answer reverse questions. Waiting for that would use up the time of the handshake.
+        // Many networks do not answer reverse lookups. Waiting for one would use up the time of the handshake.
         let (mut lookups, wanted) = (JoinSet::new(), hosts.clone());
         let is_wanted = move |name: &str| wanted.iter().any(|host| is_host(host, name));
         lookups.spawn(has_name(address, is_wanted, random));
@@ -43,10 +43,25 @@ pub(super) async fn check_address(
 /// Whether `name` is `host`. `*.a` is each name that ends with `.a`.
 fn is_host(host: &str, name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
-    match host.strip_prefix('*') {
+    let is_match = match host.strip_prefix('*') {
         Some(end) if end.starts_with('.') => name.ends_with(end),
         _ => host == name,
-    }
+    };
+    is_match && is_well_formed(name)
+}
+
+/// Returns whether Go keeps this name in the result of a reverse lookup.
+///
+/// Source: Go `net/dnsclient.go` (`isDomainName`).
+fn is_well_formed(name: &str) -> bool {
+    let is_label = |it: &str| {
+        (1..=63).contains(&it.len())
+            && !it.starts_with('-')
+            && !it.ends_with('-')
+            && it.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let is_numeric = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    name.len() <= 253 && !is_numeric && name.split('.').all(is_label)
 }
 
 async fn one_resolves_to(hosts: Vec<String>, address: IpAddr) -> bool {

@@ -1,4 +1,4 @@
-//! Decides which certificates the lists of revoked ones stand for.
+//! Decides whether a list of revoked certificates applies to a certificate.
 //!
 //! A serial number is unique only among the certificates of one issuer. With OpenSSL's usual settings, a CA has the
 //! same number as its first client.
@@ -30,7 +30,7 @@ impl Lists {
         Some(())
     }
 
-    /// Returns whether any list has the serial number of a certificate. etcd asks no more.
+    /// Returns whether any list has the serial number of a certificate. etcd checks only this.
     pub(super) fn have_number_of(&self, it: &Parsed) -> bool {
         self.0.iter().any(|entry| entry.list.serials.contains(&it.serial))
     }
@@ -54,8 +54,9 @@ impl Lists {
 }
 
 impl Entry {
-    /// Returns whether the list comes from the issuer of a certificate. In doubt, the name decides.
+    /// Returns whether the list comes from the issuer of a certificate.
     ///
+    /// If no signature can be verified, the issuer's name and key id decide.
     /// Only the keys of the CA file count, because the other side chooses what it sends.
     fn is_by_issuer_of(&self, it: &Parsed, roots: &Roots, algorithms: &Algorithms) -> bool {
         if self.list.issuer != it.issuer {

@@ -15,28 +15,70 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::crypto::SecureRandom;
 
 const PORT: u16 = 53;
-/// The bit in the third byte of an answer which says that it has not fit into a datagram.
+/// The question follows a header of this length.
+const HEADER_BYTES: usize = 12;
+/// Flags in the third byte of the header. A truncated answer did not fit into a datagram.
+const RESPONSE: u8 = 0x80;
 const TRUNCATED: u8 = 0x02;
-/// How long a name server gets at most. Three of them then fit into the time of a handshake.
+/// Go and the system ignore further name servers.
+const SERVERS_MAX: usize = 3;
+/// How long a name server gets at most. All of them then fit into the time of a handshake.
 const ANSWER_SECONDS_MAX: u32 = 3;
 
-/// Returns whether one of the names of an address is wanted. A lookup that fails finds no name.
+/// When the hosts file is consulted.
+#[derive(Debug, PartialEq)]
+enum HostsFile {
+    BeforeDns,
+    AfterDns,
+    Never,
+}
+
+/// Returns whether `is_wanted` accepts a name of the address. A lookup that fails finds no name.
 pub(super) async fn has_name(
     address: IpAddr,
     is_wanted: impl Fn(&str) -> bool,
     random: &'static dyn SecureRandom,
 ) -> bool {
-    let listed = listed_names(&String::from_utf8_lossy(&read("/etc/hosts").await), address);
-    if listed.iter().any(|name| is_wanted(name)) {
+    // On Windows, any user may create `\etc\hosts` or listen on port 53.
+    if !cfg!(unix) {
+        return first_name(address).await.is_some_and(|first| is_wanted(&first));
+    }
+    let order = hosts_file_order(&String::from_utf8_lossy(&read("/etc/nsswitch.conf").await));
+    let listed = match order {
+        HostsFile::Never => Vec::new(),
+        _ => listed_names(&String::from_utf8_lossy(&read("/etc/hosts").await), address),
+    };
+    if order == HostsFile::BeforeDns && !listed.is_empty() {
+        return listed.iter().any(|name| is_wanted(name));
+    }
+    // The system knows whether it uses DNS at all.
+    let Some(first) = first_name(address).await else { return false };
+    if is_wanted(&first) {
         return true;
     }
-    // The system knows whether it uses DNS at all. If it has answered from the hosts file, Go does not ask DNS either.
-    let first = match spawn_blocking(move || dns_lookup::lookup_addr(&address)).await {
-        Ok(Ok(first)) if first.parse::<IpAddr>().is_err() && !listed.contains(&first) => first,
-        _ => return false,
-    };
-    is_wanted(&first)
-        || ask_all(address, random).await.is_some_and(|all| all.iter().any(|it| is_wanted(it)))
+    let Some(records) = ask_all(address, random).await else { return false };
+    let names = if records.is_empty() { listed } else { records };
+    names.iter().any(|name| is_wanted(name))
+}
+
+/// Returns the name that the resolver of the system has for an address.
+async fn first_name(address: IpAddr) -> Option<String> {
+    let name = spawn_blocking(move || dns_lookup::lookup_addr(&address)).await.ok()?.ok()?;
+    name.parse::<IpAddr>().is_err().then_some(name)
+}
+
+/// Reads the order of the sources from `nsswitch.conf`.
+fn hosts_file_order(nsswitch: &str) -> HostsFile {
+    let line = nsswitch.lines().find_map(|it| it.split('#').next()?.trim().strip_prefix("hosts:"));
+    let sources: Vec<_> = line.unwrap_or("").split_ascii_whitespace().collect();
+    let place = |name: &str| sources.iter().position(|it| *it == name);
+    match (place("files"), place("dns")) {
+        (Some(files), Some(dns)) if dns < files => HostsFile::AfterDns,
+        // Without `dns` in the line, Go takes any other source for DNS.
+        (Some(1..), None) => HostsFile::AfterDns,
+        (None, _) if !sources.is_empty() => HostsFile::Never,
+        _ => HostsFile::BeforeDns,
+    }
 }
 
 /// Reads a file of the system. One that is missing counts as empty.
@@ -66,7 +108,7 @@ async fn ask_all(address: IpAddr, random: &dyn SecureRandom) -> Option<Vec<Strin
     query.questions.push(Question::new(name, TYPE::PTR.into(), CLASS::IN.into(), false));
     let query = query.build_bytes_vec().ok()?;
     let time_max = Duration::from_secs(system.timeout.clamp(1, ANSWER_SECONDS_MAX).into());
-    for server in system.get_nameservers_or_local() {
+    for server in system.get_nameservers_or_local().into_iter().take(SERVERS_MAX) {
         let server = SocketAddr::new(server.into(), PORT);
         if let Ok(Ok(answer)) = timeout(time_max, ask(server, &query, system.use_vc)).await
             && let Ok(answer) = Packet::parse(&answer)
@@ -107,7 +149,7 @@ async fn ask(server: SocketAddr, query: &[u8], only_tcp: bool) -> io::Result<Vec
         socket.connect(server).await?;
         socket.send(query).await?;
         let mut answer = Vec::with_capacity(u16::MAX.into());
-        while answer.get(..2) != query.get(..2) {
+        while !is_answer(&answer, query) {
             answer.clear();
             socket.recv_buf(&mut answer).await?;
         }
@@ -120,7 +162,15 @@ async fn ask(server: SocketAddr, query: &[u8], only_tcp: bool) -> io::Result<Vec
     socket.write_all(&[&length.to_be_bytes(), query].concat()).await?;
     let mut answer = vec![0; socket.read_u16().await?.into()];
     socket.read_exact(&mut answer).await?;
-    Ok(answer)
+    if is_answer(&answer, query) { Ok(answer) } else { Err(io::ErrorKind::InvalidData.into()) }
+}
+
+/// Returns whether a message is a response with the id and the question of the query.
+fn is_answer(message: &[u8], query: &[u8]) -> bool {
+    let questions = message.get(HEADER_BYTES..query.len()).zip(query.get(HEADER_BYTES..));
+    message.get(..2) == query.get(..2)
+        && message.get(2).is_some_and(|flags| flags & RESPONSE != 0)
+        && questions.is_some_and(|(repeated, asked)| repeated.eq_ignore_ascii_case(asked))
 }
 
 #[cfg(test)]
@@ -132,5 +182,32 @@ mod tests {
         let hosts =
             "# 10.0.0.1 no\n10.0.0.1\ta a.test#no\r\n10.0.0.11 no\nnonsense\n\n ::ffff:10.0.0.1 b";
         assert_eq!(listed_names(hosts, [10, 0, 0, 1].into()), ["a", "a.test", "b"]);
+    }
+
+    #[test]
+    fn reads_the_order_of_the_sources() {
+        for (text, order) in [
+            ("", HostsFile::BeforeDns),
+            ("#hosts: dns\nhosts:\tfiles", HostsFile::BeforeDns),
+            ("hosts: resolve [!UNAVAIL=return] files myhostname dns", HostsFile::BeforeDns),
+            ("hosts: dns files", HostsFile::AfterDns),
+            ("hosts: resolve files", HostsFile::AfterDns),
+            ("passwd: files\nhosts: dns # files", HostsFile::Never),
+        ] {
+            assert_eq!(hosts_file_order(text), order, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_answer_repeats_the_id_and_the_question() {
+        let message = |id: u8, flags: u8, rest: &str| {
+            [&[0, id, flags][..], &[0; 9][..], rest.as_bytes()].concat()
+        };
+        let query = message(7, 0, "question");
+        assert!(is_answer(&message(7, RESPONSE, "QUESTION and records"), &query));
+        assert!(!is_answer(&message(8, RESPONSE, "question"), &query));
+        assert!(!is_answer(&message(7, RESPONSE, "another question"), &query));
+        assert!(!is_answer(&query, &query));
+        assert!(!is_answer(&[], &query));
     }
 }

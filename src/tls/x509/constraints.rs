@@ -84,14 +84,14 @@ impl NameConstraints {
         // Go looks only at the nearest base that is not above the address. So it may miss a base with host bits.
         let is_alone =
             permitted.iter().filter(|it| it.base.is_ipv4() == address.is_ipv4()).count() == 1;
-        let nearest = permitted.iter().map(|it| it.base).filter(|base| *base <= address).max();
-        let is_nearest = |it: &Network| {
-            Some(it.base) == nearest
-                && permitted.iter().all(|other| other.base != it.base || other == it)
-        };
+        let nearest = permitted.iter().filter(|it| it.base <= address).max_by_key(|it| it.base);
+        let nearest = nearest
+            .filter(|it| permitted.iter().all(|other| other.base != it.base || other == *it));
         let counts = |it: &&Network| {
             !is_mapped(it.base)
-                && (is_alone || bits(it.base).trailing_zeros() >= it.host_bits || is_nearest(it))
+                && (is_alone
+                    || bits(it.base).trailing_zeros() >= it.host_bits
+                    || nearest == Some(*it))
         };
         // Go also misses networks if one of them touches the mapped addresses.
         if address.is_ipv6() && !is_alone && permitted.iter().any(Network::touches_mapped) {

@@ -1,7 +1,7 @@
 //! The policies of a certificate, and whether those of a chain fit together.
 //!
 //! Source: RFC 5280, section 6.1, and Go `crypto/x509/verify.go` (`policiesValid`). etcd asks for no particular policy.
-//! So the last level of the RFC's tree is enough: the chain is valid if that level is not empty, or if no CA requires it.
+//! So the last level of the RFC's tree is enough: the chain is valid if that level is not empty, or if no policy is required.
 
 use super::Parsed;
 use super::schema::PolicyMapping;

@@ -11,7 +11,11 @@ const IS_INSIDE: &str = "RAFTWIRE_TEST_HAS_OWN_NAMES";
 
 /// The files that cover those of `/etc` in the namespace.
 const FILES: [(&str, &str); 3] = [
-    ("hosts", "127.0.0.1 a a.pods.test # a.comment.test\n127.0.0.1 a.again.test\n::1 b.six.test\n"),
+    (
+        "hosts",
+        "127.0.0.1 a a.pods.test # a.comment.test\n127.0.0.1 a.again.test a!.odd.test\n::1 b.six.test\n\
+         10.0.0.10 c c.late.test\n",
+    ),
     ("nsswitch.conf", "hosts: files dns\n"),
     ("resolv.conf", "nameserver 127.0.0.1\noptions timeout:30\n"),
 ];
@@ -51,6 +55,9 @@ fn answer(query: &[u8], is_udp: bool) -> Option<Vec<u8>> {
     } else if asks_name(5) || (asks_name(6) && !is_cut) || asks(&six, 12) {
         // Kubernetes has a name for each service that selects a pod.
         vec![labels("10-0-0-5.clients.test"), labels("etcd-0.pods.test")]
+    } else if asks_name(9) {
+        // The first label of the second name contains a dot.
+        vec![labels("a.clients.test"), b"\x06a.pods\x04test\0".to_vec(), labels("a!.odd.test")]
     } else if asks("1.0.0.127.in-addr.arpa", 12) {
         vec![labels("a.dns.test")]
     } else if asks("forward.test", 1) {
@@ -101,7 +108,7 @@ fn each_name_of_an_address_counts() {
     let authority = Authority::new();
     let member = authority.member();
     let mut wrong = Vec::new();
-    for (name, from, is_accepted) in [
+    let usual = [
         ("*.pods.test", "127.0.0.1", true),
         ("*.again.test", "127.0.0.1", true),
         ("*.comment.test", "127.0.0.1", false),
@@ -116,10 +123,26 @@ fn each_name_of_an_address_counts() {
         ("*.pods.test", "10.0.0.6", true),
         ("*.pods.test", "fd00::1a", true),
         ("*.pods.test", "10.0.0.8", false),
-        // The name server does not answer the reverse question.
+        // Go ignores a malformed name, but not the other names of the address.
+        ("*.odd.test", "127.0.0.1", false),
+        ("*.odd.test", "10.0.0.9", false),
+        ("*.pods.test", "10.0.0.9", false),
+        ("*.clients.test", "10.0.0.9", true),
+        // The name server does not answer the reverse lookup.
         ("forward.test", "10.0.0.7", true),
         ("forward.test", "10.0.0.8", false),
-    ] {
+    ];
+    let others = [
+        ("dns files", ("*.dns.test", "127.0.0.1", true)),
+        ("dns files", ("*.pods.test", "127.0.0.1", false)),
+        ("dns files", ("*.late.test", "10.0.0.10", true)),
+        ("dns", ("*.late.test", "10.0.0.10", false)),
+        ("files", ("*.late.test", "10.0.0.10", true)),
+    ];
+    let cases = usual.map(|it| ("files dns", it)).into_iter().chain(others);
+    for (order, (name, from, is_accepted)) in cases {
+        // This file of the current folder is mounted in `/etc`.
+        fs::write("nsswitch.conf", format!("hosts: {order}\n")).unwrap();
         let peer = Tls::new(authority.issue("peer", &[name])).unwrap();
         let ((near, far), from) = (duplex(1 << 16), from.parse().ok());
         let ends =
@@ -127,7 +150,9 @@ fn each_name_of_an_address_counts() {
         match runtime.block_on(ends).0 {
             Ok(_) if is_accepted => {}
             Err(error) if !is_accepted && error.to_string().contains("and not for") => {}
-            other => wrong.push(format!("{name} from {from:?}: {:?}", other.map(drop))),
+            other => {
+                wrong.push(format!("{name} from {from:?} with {order}: {:?}", other.map(drop)))
+            }
         }
     }
     // One thread still waits for the name server.
