@@ -73,6 +73,7 @@ impl Case {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn listens_on_localhost_beside_each_of_its_addresses() {
     let case = Case::new("mount --bind hosts /etc/hosts", &[]);
     fs::write(case.host.path("hosts"), "127.0.0.1 localhost\n::1 localhost\n").unwrap();
@@ -87,6 +88,7 @@ fn listens_on_localhost_beside_each_of_its_addresses() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn the_folders_may_be_in_one_that_this_user_can_neither_write_nor_list() {
     let case = Case::new("", &["closed/wal", "closed/data"]);
     case.set_mode("closed", 0o111);
@@ -101,6 +103,7 @@ fn the_folders_may_be_in_one_that_this_user_can_neither_write_nor_list() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_capability_counts_like_a_permission() {
     let case = Case { user: "--map-user=1 --map-group=1 --keep-caps", ..Case::new("", &["data"]) };
     case.set_mode("data", 0o500);
@@ -109,6 +112,7 @@ fn a_capability_counts_like_a_permission() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn the_folders_may_be_mount_points_or_links() {
     let mounts = "mount --bind wal wal; mount --bind data data";
     Case::new(mounts, &["wal/lost+found", "data/lost+found"]).works("--wal-dir=wal");
@@ -122,6 +126,7 @@ fn the_folders_may_be_mount_points_or_links() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn both_refuse_the_same_addresses() {
     let case = Case::new("", &["closed"]);
     let port = case.host.client.address().port();
@@ -139,6 +144,7 @@ fn both_refuse_the_same_addresses() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn both_refuse_the_same_settings_of_a_new_member() {
     for (flags, reason) in [
         ("--auto-tls --trusted-ca-file=lost.crt", "lost.crt"),
@@ -160,6 +166,7 @@ fn both_refuse_the_same_settings_of_a_new_member() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn both_refuse_the_same_files() {
     let case = Case::new("", &[]);
     case.starts("").stop();
@@ -186,6 +193,7 @@ fn both_refuse_the_same_files() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_member_that_knows_of_its_removal_does_not_pass() {
     let (a, b) = (Case::new("", &[]), Case::new("", &[]));
     // The first member stays the leader, so it applies its own removal.
