@@ -3,6 +3,7 @@
 //! A joint change is a `ConfChangeV2`. Servers of etcd 3.4 to 3.7 end when they apply one. So use
 //! joint changes only in clusters without etcd. All other changes are `ConfChange`s, as in etcd.
 
+use crate::json::{MemberJson, go_json};
 use crate::membership::{ChangeKind, MemberChange};
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -49,20 +50,6 @@ pub(crate) struct CommittedChange {
     context: Option<Bytes>,
 }
 
-/// etcd's JSON form of a member.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct MemberJson {
-    id: u64,
-    #[serde(rename = "peerURLs", default)]
-    peer_urls: Option<Vec<String>>,
-    #[serde(rename = "isLearner", default, skip_serializing_if = "std::ops::Not::not")]
-    is_learner: bool,
-    #[serde(skip_deserializing, skip_serializing_if = "String::is_empty")]
-    name: String,
-    #[serde(rename = "isPromote", default, skip_serializing_if = "std::ops::Not::not")]
-    is_promote: bool,
-}
-
 /// The context of a joint change. `members` has the same order as the changes. etcd has no such
 /// context.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -103,7 +90,9 @@ pub(crate) fn propose_with(
                 MemberChange::Remove { .. } => None,
                 _ => {
                     let is_learner = is_learner || member.is_learner;
-                    Some(json(&MemberJson { name: name.to_owned(), is_learner, ..member }))
+                    Some(
+                        go_json(&MemberJson { name: name.to_owned(), is_learner, ..member }).into(),
+                    )
                 }
             };
             let ConfChangeSingle { change_type, node_id } = single;
@@ -187,8 +176,8 @@ fn single(change: &MemberChange) -> Result<(ConfChangeSingle, MemberJson), Chang
         id: id.0,
         peer_urls: urls.map(|urls| urls.iter().map(PeerUrl::to_string).collect()),
         is_learner: matches!(change, MemberChange::AddLearner { .. }),
-        name: String::new(),
         is_promote: matches!(change, MemberChange::Promote { .. }),
+        ..MemberJson::default()
     };
     Ok((ConfChangeSingle { change_type, node_id: MemberId(id.0) }, member))
 }
@@ -204,7 +193,7 @@ fn joint(request: u64, change: &MemberChange) -> Result<ConfChangeV2, ChangeErro
         0 => ConfChangeTransition::AUTO,
         _ => ConfChangeTransition::JOINT_EXPLICIT,
     };
-    let context = Some(json(&JointJson { request, members }));
+    let context = Some(go_json(&JointJson { request, members }).into());
     Ok(ConfChangeV2 { transition, changes, context })
 }
 
@@ -230,17 +219,6 @@ fn member_change(
         ConfChangeType::REMOVE_NODE => MemberChange::Remove { id },
         other => return Err(ChangeError::Kind(other.0)),
     }))
-}
-
-fn json(value: &impl Serialize) -> Bytes {
-    // JSON can hold all values of these types.
-    escape_as_go(serde_json::to_string(value).unwrap_or_default()).into()
-}
-
-/// Escapes the characters in a JSON text that Go escapes too, so that the bytes equal etcd's.
-fn escape_as_go(json: String) -> String {
-    let escape = |json: String, it: char| json.replace(it, &format!("\\u{:04x}", u32::from(it)));
-    ['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(json, escape)
 }
 
 fn parse<'a, T: Deserialize<'a>>(context: &'a [u8]) -> Result<T, ChangeError> {

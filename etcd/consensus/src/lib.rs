@@ -13,6 +13,8 @@
 mod change_rules;
 mod conf_change;
 mod config;
+#[doc(hidden)]
+pub mod json;
 mod log_limit;
 mod member;
 mod members_tree;

@@ -60,7 +60,7 @@ impl Store {
         let (header, more) = (ResponseHeader::at(view.revision), count > pairs.len() as i64);
         let (mut in_file, mut saved) =
             (in_file.into_iter().peekable(), saved.map(Saved::into_pairs));
-        let mut parts = Parts::default();
+        let mut parts = PairBuffer::default();
         for (position, mut pair) in pairs.into_iter().enumerate() {
             if let Some((saved, (revision, _))) =
                 saved.as_mut().zip(in_file.next_if(|(_, at)| *at == position))
@@ -89,12 +89,12 @@ fn is_read_directly(found: &Found) -> Result<bool, Error> {
 
 /// Collects encoded pairs.
 #[derive(Default)]
-struct Parts {
+struct PairBuffer {
     full: Vec<Bytes>,
     last: Vec<u8>,
 }
 
-impl Parts {
+impl PairBuffer {
     fn push(&mut self, pair: &[u8]) {
         let bytes = PREFIX_BYTES_MAX + pair.len();
         if self.last.capacity() - self.last.len() < bytes {

@@ -1,7 +1,6 @@
 //! Why a request has no answer, with etcd's codes and texts. Clients compare both.
 
 use raftwire_consensus::{ChangeRefused, ProposeError, ReadError};
-use std::io;
 use tonic::Code;
 
 /// Makes [`Error`] from a table. A row has a name, any fields, the code and the text.
@@ -142,23 +141,9 @@ errors! {
     UnexpectedReply = Internal "etcdserver: unexpected reply";
 }
 
-impl Error {
-    /// Wraps the reason for which an entry changes nothing. `From` unwraps it again.
-    ///
-    /// The public result of an entry has an error of the store, and that enum cannot get new variants.
-    pub(crate) fn into_reply(self) -> raftwire_mvcc::Error {
-        raftwire_bolt::Error::Io(io::Error::new(io::ErrorKind::PermissionDenied, self)).into()
-    }
-}
-
 impl From<raftwire_mvcc::Error> for Error {
     fn from(error: raftwire_mvcc::Error) -> Self {
         use raftwire_mvcc::Error as Store;
-        if let Store::Database(raftwire_bolt::Error::Io(io)) = &error
-            && let Some(refusal) = io.get_ref().and_then(|inner| inner.downcast_ref::<Self>())
-        {
-            return refusal.clone();
-        }
         match error {
             Store::Compacted => Self::Compacted,
             Store::FutureRevision => Self::FutureRevision,

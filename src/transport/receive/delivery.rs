@@ -61,12 +61,12 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     /// Set while the pool has no memory.
     memory_retry: Option<Pin<Box<Sleep>>>,
     reads: u32,
-    turn: Turn,
+    since_yield: SinceYield,
 }
 
 /// What the reader has done since it last yielded.
 #[derive(Clone, Copy, Default)]
-struct Turn {
+struct SinceYield {
     bytes: usize,
     frames: u32,
 }
@@ -109,7 +109,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             threshold: ReadThreshold::new(),
             memory_retry: None,
             reads: 0,
-            turn: Turn::default(),
+            since_yield: SinceYield::default(),
         }
     }
 
@@ -127,7 +127,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         if let Poll::Ready(timeout) = self.timeout.poll_expired(cx) {
             return Poll::Ready(ConnectionError::ReadTimeout(timeout));
         }
-        self.turn = Turn::default();
+        self.since_yield = SinceYield::default();
         let delivered = match self.deliver(cx) {
             Ok(Delivered::Nothing) => ready!(self.poll_reads(cx)),
             delivered => delivered,
@@ -150,9 +150,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     /// Reads and delivers until the socket has no more bytes, or the turn is over.
     fn poll_reads(&mut self, cx: &mut Context<'_>) -> Poll<Result<Delivered, ConnectionError>> {
         loop {
-            let before = self.turn.bytes;
+            let before = self.since_yield.bytes;
             let delivered = ready!(self.poll_read(cx));
-            let Turn { bytes, frames } = self.turn;
+            let SinceYield { bytes, frames } = self.since_yield;
             let may_reread =
                 bytes > before && bytes < REREAD_BYTES_MAX && frames < REREAD_FRAMES_MAX;
             if !may_reread || !matches!(delivered, Ok(Delivered::Progress | Delivered::Nothing)) {
@@ -193,7 +193,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Poll::Ready(Ok(bytes)) => {
                 self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
                 self.counters.read(bytes);
-                self.turn.bytes += bytes;
+                self.since_yield.bytes += bytes;
                 self.timeout.progress();
                 self.busy_poll.received(now);
                 self.threshold.received();
@@ -293,7 +293,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 Err(error) => break Err(error.into()),
             }
         };
-        self.turn.frames += frames;
+        self.since_yield.frames += frames;
         if delivered > 0 {
             self.counters.received_messages(delivered);
             context.emit(&Event::Delivered { peer: from });

@@ -1,6 +1,6 @@
 //! Applies committed entries: requests to the state machine, membership changes to raft.
 
-use super::job::{AppliedBatch, Batch, JobKind, committed, data_bytes, is_slow};
+use super::job::{AppliedBatch, Batch, JobKind, Progress, apply, committed, is_slow};
 use super::{Member, NodeError, PeerChange};
 use crate::change_rules::Referee;
 use crate::conf_change::CommittedChange;
@@ -42,32 +42,26 @@ impl<S: StateMachine> Member<S> {
         if !self.can_apply() || self.has_batch() {
             return Ok(());
         }
-        let (before, end) = (self.applied, self.end_of_turn());
+        let end = self.end_of_turn();
         self.recorder.committed(end);
-        let machine = &*self.machine;
-        let (applied, log_bytes) = (&mut self.applied, &mut self.snapshot_schedule.log_bytes);
-        let entries = self.raft.log().range(before.index + 1..=end);
-        let requests = entries
-            .take_while(|entry| {
-                entry.entry_type == EntryType::NORMAL
-                    && !is_slow(machine, self.durable_index, entry)
-            })
-            .inspect(|entry| {
-                *applied = Position::from(*entry);
-                *log_bytes += data_bytes(entry);
-                if entry.index <= self.durable_index {
-                    machine.replay(committed(entry));
-                }
-            })
-            .filter(|entry| entry.index > self.durable_index);
+        let (machine, durable_index) = (&*self.machine, self.durable_index);
+        let requests = self.raft.log().range(self.applied.index + 1..=end).take_while(|entry| {
+            entry.entry_type == EntryType::NORMAL && !is_slow(machine, durable_index, entry)
+        });
         let outcomes = &mut self.updates.applied;
-        let mut answers = Answers { ids: &self.ids, replayed: self.replayed, outcomes };
-        machine.apply(requests.map(committed), &mut answers).map_err(NodeError::State)?;
-        if self.applied.index > before.index {
-            self.recorder.applied(self.applied.index);
-            self.find_readable();
+        let answers = Answers { ids: &self.ids, replayed: self.replayed, outcomes };
+        if let Some(progress) = apply(machine, durable_index, requests.map(committed), answers)? {
+            self.recorder.applied(progress.last.index);
+            self.advance(progress);
         }
         Ok(())
+    }
+
+    /// Takes note of entries that the state machine has applied.
+    fn advance(&mut self, Progress { last, bytes }: Progress) {
+        self.applied = last;
+        self.snapshot_schedule.log_bytes += bytes;
+        self.find_readable();
     }
 
     /// Fails if the last entry in the state is not the one that the cluster has committed.
@@ -99,14 +93,9 @@ impl<S: StateMachine> Member<S> {
                 self.apply_change(&entry, &change);
                 // The state machine must see every index.
                 let changed = Committed { members: Some(&self.members), ..committed(&entry) };
-                if entry.index > self.durable_index {
-                    let outcomes = &mut self.updates.applied;
-                    let mut answers = Answers { ids: &self.ids, replayed: self.replayed, outcomes };
-                    let entries = std::iter::once(changed);
-                    self.machine.apply(entries, &mut answers).map_err(NodeError::State)?;
-                } else {
-                    self.machine.replay(changed);
-                }
+                let outcomes = &mut self.updates.applied;
+                let answers = Answers { ids: &self.ids, replayed: self.replayed, outcomes };
+                apply(&*self.machine, self.durable_index, [changed].into_iter(), answers)?;
                 self.find_readable();
             }
         }
@@ -186,10 +175,10 @@ impl<S: StateMachine> Member<S> {
 
     pub(super) fn finish_apply_job(&mut self, mut batch: AppliedBatch<S::Outcome>) {
         self.is_applying = false;
-        self.applied = batch.last;
-        self.snapshot_schedule.log_bytes += batch.bytes;
         self.updates.applied.append(&mut batch.outcomes);
-        self.find_readable();
+        if let Some(progress) = batch.progress {
+            self.advance(progress);
+        }
         self.report_applied();
         self.step_snapshot();
     }

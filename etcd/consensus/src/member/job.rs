@@ -51,9 +51,15 @@ pub(super) struct Batch {
 
 /// The entries that a job has applied.
 pub(super) struct AppliedBatch<O> {
+    pub(super) progress: Option<Progress>,
+    pub(super) outcomes: Vec<(u64, O)>,
+}
+
+/// The last entry of a call of [`apply`], and the bytes of all its requests.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
     pub(super) last: Position,
     pub(super) bytes: u64,
-    pub(super) outcomes: Vec<(u64, O)>,
 }
 
 /// The result of a [`Job`], for [`Member::finish_job`].
@@ -130,15 +136,13 @@ impl<S: StateMachine> Job<S> {
             JobKind::Apply { machine, batch, ids, replayed } => {
                 let Batch { first, further, recorder } = &batch;
                 let further = further.iter().take_while(|entry| !is_slow(&*machine, 0, entry));
-                let (mut last, mut bytes) = (Position::from(first), 0);
-                let entries = std::iter::once(first).chain(further).inspect(|entry| {
-                    (last, bytes) = (Position::from(*entry), bytes + data_bytes(entry));
-                });
+                let entries = std::iter::once(first).chain(further).map(committed);
                 let mut outcomes = Vec::new();
-                let mut answers = Answers { ids: &ids, replayed, outcomes: &mut outcomes };
-                machine.apply(entries.map(committed), &mut answers).map_err(NodeError::State)?;
-                recorder.applied(last.index);
-                JobResult::Applied(AppliedBatch { last, bytes, outcomes })
+                let answers = Answers { ids: &ids, replayed, outcomes: &mut outcomes };
+                // A job gets no entry that the state has already.
+                let progress = apply(&*machine, 0, entries, answers)?;
+                progress.inspect(|it| recorder.applied(it.last.index));
+                JobResult::Applied(AppliedBatch { progress, outcomes })
             }
             JobKind::Commit { machine } => {
                 machine.commit().map_err(NodeError::State)?;
@@ -202,6 +206,28 @@ fn load<S: StateMachine>(
     Ok(LoadedState { state, volatile, members, data, file })
 }
 
+/// Passes entries to the state machine, on the member's thread or in a job. Returns `None` if there were none.
+///
+/// The state has the entries up to `durable_index` already, so these are only replayed.
+pub(super) fn apply<'a, S: StateMachine>(
+    machine: &S,
+    durable_index: u64,
+    entries: impl Iterator<Item = Committed<'a>>,
+    mut answers: Answers<'_, S::Outcome>,
+) -> Result<Option<Progress>, NodeError> {
+    let (mut last, mut bytes) = (None, 0);
+    let new = entries.filter(|entry| {
+        last = Some(Position { index: entry.index, term: entry.term });
+        bytes += entry.request.map_or(0, |request| request.len() as u64);
+        if entry.index <= durable_index {
+            machine.replay(*entry);
+        }
+        entry.index > durable_index
+    });
+    machine.apply(new, &mut answers).map_err(NodeError::State)?;
+    Ok(last.map(|last| Progress { last, bytes }))
+}
+
 /// Returns an entry as the state machine sees it.
 pub(super) fn committed(entry: &Entry) -> Committed<'_> {
     let data = entry.data.as_ref().filter(|data| !data.is_empty());
@@ -214,10 +240,6 @@ pub(super) fn committed(entry: &Entry) -> Committed<'_> {
 pub(super) fn is_slow(machine: &impl StateMachine, durable_index: u64, entry: &Entry) -> bool {
     entry.index > durable_index
         && committed(entry).request.is_some_and(|request| machine.is_slow(request))
-}
-
-pub(super) fn data_bytes(entry: &Entry) -> u64 {
-    entry.data.as_ref().map_or(0, |data| data.len() as u64)
 }
 
 impl<S: StateMachine> Member<S> {

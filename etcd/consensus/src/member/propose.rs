@@ -22,14 +22,8 @@ impl<S: StateMachine> Member<S> {
         if self.is_full() {
             return Err(ProposeError::TooManyRequests);
         }
-        let entries = requests.into_iter();
-        self.propose_entries(entries.map(|data| Entry { data: Some(data), ..Entry::default() }))
-    }
-
-    pub(super) fn propose_entries(
-        &mut self,
-        entries: impl IntoIterator<Item = Entry>,
-    ) -> Result<(), ProposeError> {
+        let entries =
+            requests.into_iter().map(|data| Entry { data: Some(data), ..Entry::default() });
         self.raft.propose(entries).map_err(|_| ProposeError::Dropped)
     }
 
@@ -66,7 +60,7 @@ impl<S: StateMachine> Member<S> {
         if self.raft.has_pending_conf_change() || is_joint != leaves_joint {
             return Err(ProposeError::Refused(ChangeRefused::Pending));
         }
-        self.propose_entries([entry])
+        self.raft.propose([entry]).map_err(|_| ProposeError::Dropped)
     }
 
     /// Asks for a linearizable read.

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
 /// A client's request for the state machine.
-pub(super) struct Proposal<O> {
+pub(super) struct QueuedRequest<O> {
     pub(super) request: u64,
     pub(super) data: Bytes,
     pub(super) answer: Answer<Result<O, ProposeError>>,
@@ -73,9 +73,9 @@ pub(super) enum Input<S: StateMachine> {
 /// Everything that waits for the loop.
 pub(super) struct Queues<S: StateMachine> {
     /// The proposals for the next turn.
-    pub(super) proposals: Vec<Proposal<S::Outcome>>,
+    pub(super) proposals: Vec<QueuedRequest<S::Outcome>>,
     /// The proposals that wait until the log has room.
-    held: VecDeque<Proposal<S::Outcome>>,
+    held: VecDeque<QueuedRequest<S::Outcome>>,
     pub(super) requests: Vec<ClientRequest>,
     pub(super) inputs: Vec<Input<S>>,
     /// The memory that proposals are encoded into.
@@ -89,7 +89,7 @@ pub(super) struct Queues<S: StateMachine> {
 impl<S: StateMachine> Queues<S> {
     /// Drops the proposals that need another leadership than the current one.
     pub(super) fn drop_outdated(&mut self, led_term: Option<u64>) {
-        let is_outdated = |it: &mut Proposal<S::Outcome>| matches!(it.line, Line::Leading(term) if Some(term) != led_term);
+        let is_outdated = |it: &mut QueuedRequest<S::Outcome>| matches!(it.line, Line::Leading(term) if Some(term) != led_term);
         for proposal in self.proposals.extract_if(.., is_outdated) {
             // An error means that the client has left.
             let _ = proposal.answer.send(Err(ProposeError::Dropped));
@@ -209,8 +209,13 @@ impl<S: StateMachine> Mailbox<S> {
                 *encoded = BytesMut::with_capacity(ENCODED_BYTES);
             }
             encode(request, encoded);
-            let proposal =
-                Proposal { request, data: encoded.split().freeze(), answer, proposed_ns, line };
+            let proposal = QueuedRequest {
+                request,
+                data: encoded.split().freeze(),
+                answer,
+                proposed_ns,
+                line,
+            };
             if is_first {
                 proposals.push(proposal);
             } else {

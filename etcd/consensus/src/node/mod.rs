@@ -15,8 +15,8 @@
 
 mod apply_thread;
 mod mailbox;
+mod mailbox_feeder;
 mod panic;
-mod peer_handler;
 mod run;
 mod snapshot_rate;
 #[cfg(test)]
@@ -31,7 +31,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::{Recorder, Trace};
 use bytes::BytesMut;
 use mailbox::{ClientRequest, Line, Mailbox};
-use peer_handler::PeerHandler;
+use mailbox_feeder::MailboxFeeder;
 use prometheus::Registry;
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
@@ -395,6 +395,6 @@ fn start_transport<S: StateMachine>(
     adjust(&mut settings);
     let transport = Transport::new(settings)?;
     removed.for_each(|member| transport.remove_peer(member));
-    transport.start(Arc::new(PeerHandler::new(mailbox.clone())), runtime)?;
+    transport.start(Arc::new(MailboxFeeder::new(mailbox.clone())), runtime)?;
     Ok(transport)
 }

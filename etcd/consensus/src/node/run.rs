@@ -1,7 +1,7 @@
 //! The loop of a member: it empties the mailbox, makes turns, and answers clients.
 
 use super::apply_thread::{ApplyThread, BATCH_ENTRIES_MIN};
-use super::mailbox::{ClientRequest, Input, Mailbox, Proposal, Queues};
+use super::mailbox::{ClientRequest, Input, Mailbox, QueuedRequest, Queues};
 use super::panic::catch_panic;
 use super::snapshot_rate::SnapshotRate;
 use super::waiters::SharedWaiters;
@@ -179,14 +179,14 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     /// Proposes all waiting requests in one message.
-    fn propose(&mut self, proposals: &mut Vec<Proposal<S::Outcome>>) {
+    fn propose(&mut self, proposals: &mut Vec<QueuedRequest<S::Outcome>>) {
         let member = &mut self.member;
         member.record_proposals(proposals.iter().map(|proposal| proposal.proposed_ns));
         let requests = proposals.iter_mut().map(|proposal| std::mem::take(&mut proposal.data));
         let proposed = member.propose(requests);
         let mut waiters = self.waiters.lock();
         let now_ticks = waiters.now_ticks();
-        for Proposal { request, answer, .. } in proposals.drain(..) {
+        for QueuedRequest { request, answer, .. } in proposals.drain(..) {
             match proposed {
                 Ok(()) => waiters.proposals.add(request, now_ticks, answer),
                 Err(error) => {

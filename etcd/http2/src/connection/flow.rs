@@ -26,8 +26,8 @@ pub(super) const STREAM_WINDOW: usize = 128 << 10;
 /// The same while the connection holds many bytes. 10 000 such windows have 20 MiB.
 pub(super) const TIGHT_STREAM_WINDOW: usize = 2 << 10;
 
-/// The wait of a connection for its turn.
-pub(super) struct Turn {
+/// A reservation that the connection waits for.
+pub(super) struct PendingReservation {
     bytes: usize,
     reservation: BoxFuture<'static, Option<Reservation>>,
 }
@@ -117,23 +117,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             }
             self.open_window(id);
         }
-        self.turn = None;
+        self.pending = None;
     }
 
     fn poll_reservation(&mut self, bytes: usize, cx: &mut Context<'_>) -> Option<Reservation> {
-        let turn = self.turn.take().filter(|turn| turn.bytes == bytes);
+        let pending = self.pending.take().filter(|pending| pending.bytes == bytes);
         if !self.account.may_reserve(bytes) {
             return None;
         }
         if let Some(reservation) = self.account.try_reserve(bytes) {
             return Some(reservation);
         }
-        let mut turn =
-            turn.or_else(|| Some(Turn { bytes, reservation: self.account.reserve(bytes)? }))?;
-        match turn.reservation.poll_unpin(cx) {
+        let mut pending = pending.or_else(|| {
+            Some(PendingReservation { bytes, reservation: self.account.reserve(bytes)? })
+        })?;
+        match pending.reservation.poll_unpin(cx) {
             Poll::Ready(reservation) => reservation,
             Poll::Pending => {
-                self.turn = Some(turn);
+                self.pending = Some(pending);
                 None
             }
         }

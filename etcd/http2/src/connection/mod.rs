@@ -33,7 +33,7 @@ use crate::stream::{Call, NextPart, Stream};
 use crate::{Error, Handler, Limits, PREFACE, hpack};
 use bytes::{Buf, BufMut, BytesMut};
 use clock::Clock;
-use flow::{STREAM_WINDOW, Turn};
+use flow::{PendingReservation, STREAM_WINDOW};
 use futures_util::future::Abortable;
 use futures_util::stream::FuturesUnordered;
 use output::Output;
@@ -201,7 +201,7 @@ struct Connection<S, H: Handler> {
     receive_window: usize,
     /// Streams that need a reservation.
     waiting_for_memory: VecDeque<u32>,
-    turn: Option<Turn>,
+    pending: Option<PendingReservation>,
     /// Whether a body has grown since the last tick of the clock.
     has_received_data: bool,
     /// How many bytes have arrived since the last WINDOW_UPDATE for the connection.
@@ -279,7 +279,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             ended_early: VecDeque::new(),
             receive_window: STREAM_WINDOW,
             waiting_for_memory: VecDeque::new(),
-            turn: None,
+            pending: None,
             has_received_data: false,
             received_bytes: 0,
             taken,

@@ -7,7 +7,7 @@ pub use crate::state::ETCD_VERSION;
 #[expect(deprecated, reason = "the name stays")]
 pub use error::ApiError;
 
-use crate::bootstrap::Parts;
+use crate::bootstrap::Assembly;
 use crate::client::{Port, Serves};
 use crate::config::{Host, ServiceConfig, Values};
 use crate::member::{Member, Server};
@@ -37,7 +37,7 @@ pub struct Api {
     pub progress_period: Duration,
     /// The quota for the database, in bytes.
     pub quota_bytes: u64,
-    parts: OnceLock<Parts>,
+    assembly: OnceLock<Assembly>,
 }
 
 impl Api {
@@ -53,7 +53,7 @@ impl Api {
             timeout: node.request_timeout,
             progress_period: defaults.progress_period,
             quota_bytes: defaults.quota_bytes,
-            parts: OnceLock::new(),
+            assembly: OnceLock::new(),
             server,
         }
     }
@@ -65,11 +65,11 @@ impl Api {
     /// The member has not stopped within [`timeout`](Self::timeout), for example because its disk hangs.
     /// Dropping the member then blocks.
     pub async fn stop(&self) -> Result<(), Elapsed> {
-        self.parts().stop().await
+        self.assembly().stop().await
     }
 
-    fn parts(&self) -> &Parts {
-        self.parts.get_or_init(|| {
+    fn assembly(&self) -> &Assembly {
+        self.assembly.get_or_init(|| {
             let Self { id, cluster_id, timeout, .. } = *self;
             let Self { learners_max, protects_quorum, progress_period, quota_bytes, .. } = *self;
             let Values { service, clients, .. } = Values::default();
@@ -81,7 +81,7 @@ impl Api {
                 ..service
             };
             let member = Member::new(self.server.clone(), config, &Host::detect());
-            Parts::new(Member { id, cluster_id, timeout, ..member }, &clients, false)
+            Assembly::new(Member { id, cluster_id, timeout, ..member }, &clients, false)
         })
     }
 }
@@ -89,7 +89,7 @@ impl Api {
 impl PeerHandler {
     /// Lets `api` answer from now on.
     pub fn set(&self, api: &Arc<Api>) {
-        self.attach(&api.parts().member);
+        self.attach(&api.assembly().member);
     }
 }
 
@@ -98,7 +98,7 @@ impl PeerHandler {
 /// The clients of each member may take all but 150 of the files that the process may open. So raise that limit
 /// if one process has several members.
 pub async fn serve(api: Arc<Api>, listener: TcpListener, tls: Option<Tls>) {
-    api.parts().clients.clone().serve(Port::tcp(listener, tls), Serves::All).await;
+    api.assembly().clients.clone().serve(Port::tcp(listener, tls), Serves::All).await;
 }
 
 /// Runs the background work of a member.
@@ -106,5 +106,5 @@ pub async fn serve(api: Arc<Api>, listener: TcpListener, tls: Option<Tls>) {
 /// A leader revokes expired leases, and compares the members. A member without a leader ends the streams
 /// that require one.
 pub async fn lead(api: Arc<Api>) {
-    api.parts().clone().run_tasks().await;
+    api.assembly().clone().run_tasks().await;
 }

@@ -3,9 +3,10 @@
 use super::jwt;
 use crate::config::values::auth::TokenKind;
 use crate::error::Error;
-use crate::member::{Member, propose_entry, run_blocking};
+use crate::member::{Member, propose, run_blocking};
 use crate::messages::InternalAuthenticateRequest;
-use crate::state::auth::{hash_password, tags};
+use crate::state::auth::hash_password;
+use crate::state::tags;
 use crate::state::{ClusterVersion, Proposal};
 use std::thread;
 use tracing::warn;
@@ -90,11 +91,10 @@ async fn simple_token(member: &Member, name: &str) -> Result<String, Error> {
     random.truncate(RANDOM_LETTERS);
     let (name, simple_token) = (name.to_owned(), random.clone());
     let request = InternalAuthenticateRequest { name, simple_token, password: String::new() };
-    let applied = propose_entry(member, None, Proposal::control(tags::LOG_IN, &request)).await?;
-    applied.reply?;
+    let (index, _) = propose(member, None, Proposal::control(tags::LOG_IN, &request)).await?;
     let version = member.cluster().version;
     let names_own_entry = version.is_some_and(ClusterVersion::has_tokens_of_3_4);
-    Ok(format!("{random}.{}", applied.index - u64::from(!names_own_entry)))
+    Ok(format!("{random}.{}", index - u64::from(!names_own_entry)))
 }
 
 /// Runs bcrypt in turn with others, on a thread of low priority. So a storm of logins delays only logins.

@@ -15,7 +15,7 @@ use super::callers::{self, Callers};
 use super::data_dir::wal_dir;
 use super::founders::{self, Founders, FoundersError, hosts};
 use super::ports::Ports;
-use super::roll_call::{self, Answer, ListedMember, shown};
+use super::roll_call::{self, Answer, shown};
 use super::{only_voter, stop_mark};
 use crate::config::{ClusterState, Config};
 use crate::peer::PeerClient;
@@ -24,6 +24,7 @@ use crate::tasks::Reminder;
 use futures_util::future::join_all;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
+use raftwire_consensus::json::MemberJson;
 use raftwire_consensus::{Founder, NodeConfig};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, WalError};
@@ -211,7 +212,7 @@ fn count_missing(
     let answers: Vec<_> = answers.iter().flatten().filter(|it| it.cluster == cluster).collect();
     // A member that lists another one as started has applied the entries of all founders.
     let lacks_this = |Answer { members, .. }: &&Answer| {
-        members.iter().any(ListedMember::has_started)
+        members.iter().any(MemberJson::has_started)
             && members.iter().all(|member| member.id != id.0)
     };
     if answers.iter().any(lacks_this) {
@@ -223,7 +224,7 @@ fn count_missing(
 /// Fails if the member `id` is listed as started.
 fn check_not_started<'a>(
     id: MemberId,
-    mut listed: impl Iterator<Item = &'a ListedMember>,
+    mut listed: impl Iterator<Item = &'a MemberJson>,
 ) -> Result<(), ClusterError> {
     match listed.any(|member| member.id == id.0 && member.has_started()) {
         true => Err(ClusterError::HasStarted(id)),
@@ -244,7 +245,7 @@ async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterEr
     let answer = ask_until_answered(config, &founders, client).await?;
     let (cluster, members, own) = (answer.cluster, &answer.members, founders.own);
     // As in etcd, this member also recognises itself by the addresses that --initial-cluster lists under its name.
-    let all: Vec<_> = members.iter().map(ListedMember::urls).collect();
+    let all: Vec<_> = members.iter().map(MemberJson::urls).collect();
     let this = hosts::position(&all, &[advertised, &own], hosts::PATIENCE).await;
     let this = this.map_err(FoundersError::from)?.ok_or_else(|| ClusterError::NotAdded {
         advertised: shown(advertised),
@@ -263,7 +264,7 @@ async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterEr
         id,
         members.iter().chain(answers.iter().flatten().flat_map(|it| &it.members)),
     )?;
-    let founder = |member: &ListedMember| {
+    let founder = |member: &MemberJson| {
         let (urls, is_learner) = (member.urls(), member.is_learner);
         Founder { id: MemberId(member.id), urls, is_learner }
     };

@@ -6,7 +6,7 @@
 use super::folders::check_writable;
 use super::stored_log::Log;
 use crate::config::Config;
-use crate::member::Release;
+use crate::member::ReleaseChoice;
 use crate::peer::Unapplied;
 use crate::state::unsupported::{Unsupported, value};
 use crate::state::{ClusterVersion, check_database, cluster_id, io_error};
@@ -197,7 +197,7 @@ impl DataDir {
         }
         // After the first write to the database, nothing else shows that etcd has run here.
         if contents.is_from_etcd && contents.version < Some(ClusterVersion::NEWEST) {
-            Release::hold(disk, &self.dir).map_err(NodeError::OpenState)?;
+            ReleaseChoice::hold(disk, &self.dir).map_err(NodeError::OpenState)?;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@
 //! defrag     shrinks the database before the start
 //! systemd    tells systemd that the member is ready
 //! threads    the threads that serve clients
-//! parts      connects the parts of a member, and stops them
+//! assembly   connects the parts of a member, and stops them
 //! ports      opens the ports, and hands them over
 //! founders   the first members, by flags or by discovery
 //! roll_call  asks another member for its cluster
@@ -23,6 +23,7 @@
 //! ```
 
 mod advice;
+mod assembly;
 mod callers;
 mod check;
 mod cluster;
@@ -33,7 +34,6 @@ mod format_0;
 mod founders;
 mod log;
 mod only_voter;
-mod parts;
 mod ports;
 mod roll_call;
 mod start;
@@ -42,4 +42,4 @@ mod stored_log;
 mod systemd;
 mod threads;
 
-pub(crate) use parts::Parts;
+pub(crate) use assembly::Assembly;

@@ -7,7 +7,7 @@ use super::callers::{self, Caller, Callers};
 use super::cluster::ClusterError;
 use super::data_dir::wal_dir;
 use super::ports::Ports;
-use super::roll_call::{self, Answer, ListedMember};
+use super::roll_call::{self, Answer};
 use super::stored_log::Log;
 use crate::config::Config;
 use crate::peer::PeerClient;
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
+use raftwire_consensus::json::MemberJson;
 use raftwire_storage::disk::OsDisk;
 use std::time::Duration;
 use tracing::{info, warn};
@@ -109,9 +110,9 @@ pub(super) async fn check_log(
 /// Returns whether the answer of the learner `id` shows a promotion. `record` is what the database has for it.
 fn was_promoted(id: MemberId, record: Option<Bytes>, answer: &Answer) -> bool {
     // etcd lists no learners until it has received the log. It has the log once it lists itself as started.
-    let is_voter = |it: &ListedMember| it.id == id.0 && !it.is_learner && it.has_started();
+    let is_voter = |it: &MemberJson| it.id == id.0 && !it.is_learner && it.has_started();
     // Older releases of etcd list a learner as a voter once its addresses change. The database then does too.
-    let record = record.and_then(|json| serde_json::from_slice::<ListedMember>(&json).ok());
+    let record = record.and_then(|json| serde_json::from_slice::<MemberJson>(&json).ok());
     answer.members.iter().any(is_voter) && record.is_none_or(|it| it.is_learner)
 }
 

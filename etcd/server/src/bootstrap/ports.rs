@@ -6,8 +6,8 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
+use super::assembly::Assembly;
 use super::folders::check_writable;
-use super::parts::Parts;
 use crate::client::{Acceptor, Port, Serves};
 use crate::config::protection::{Protection, ProtectionError};
 use crate::config::values::ports::PortsConfig;
@@ -146,10 +146,10 @@ impl Open {
     }
 
     /// Serves clients. `message` is that of the line in the log.
-    fn serve(self, parts: &Parts, message: &str) -> io::Result<()> {
+    fn serve(self, assembly: &Assembly, message: &str) -> io::Result<()> {
         if let Some(serves) = self.serves {
             info!(address = self.bound.address, "{message}");
-            tokio::spawn(parts.clients.clone().serve(self.port()?, serves));
+            tokio::spawn(assembly.clients.clone().serve(self.port()?, serves));
         }
         Ok(())
     }
@@ -232,21 +232,21 @@ impl Ports {
     }
 
     /// Serves what needs no quorum: the other members, metrics and probes. Call it within a runtime.
-    pub(super) fn serve_members(&mut self, parts: &Parts) -> Result<(), PortsError> {
-        let node = &parts.member.server.node;
+    pub(super) fn serve_members(&mut self, assembly: &Assembly) -> Result<(), PortsError> {
+        let node = &assembly.member.server.node;
         for Open { bound, tls, .. } in self.waiting.extract_if(.., |it| it.serves.is_none()) {
             let _entered = node.handle().enter();
             node.listen_on(bound.into_listener()?, tls.is_some()).map_err(io::Error::other)?;
         }
         let mut metrics = self.waiting.extract_if(.., |it| it.serves == Some(Serves::Metrics));
-        Ok(metrics.try_for_each(|open| open.serve(parts, "serving metrics"))?)
+        Ok(metrics.try_for_each(|open| open.serve(assembly, "serving metrics"))?)
     }
 
     /// Serves the clients. Call it within a runtime.
-    pub(super) fn serve_clients(&mut self, parts: &Parts) -> Result<(), PortsError> {
+    pub(super) fn serve_clients(&mut self, assembly: &Assembly) -> Result<(), PortsError> {
         Ok(self
             .waiting
             .drain(..)
-            .try_for_each(|open| open.serve(parts, "serving client traffic"))?)
+            .try_for_each(|open| open.serve(assembly, "serving client traffic"))?)
     }
 }

@@ -6,7 +6,7 @@ use hyper::header::HeaderName;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::Founder;
-use serde::Deserialize;
+use raftwire_consensus::json::MemberJson;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -19,43 +19,18 @@ const SHOWN_URLS_MAX: usize = 16;
 /// A cluster, as one of its members tells it.
 pub(super) struct Answer {
     pub(super) cluster: ClusterId,
-    pub(super) members: Vec<ListedMember>,
-}
-
-/// A member, as the others tell it.
-#[derive(Deserialize)]
-pub(super) struct ListedMember {
-    pub(super) id: u64,
-    #[serde(default)]
-    pub(super) name: String,
-    #[serde(rename = "peerURLs")]
-    peer_urls: Option<Vec<String>>,
-    #[serde(rename = "clientURLs", default)]
-    client_urls: Vec<String>,
-    #[serde(rename = "isLearner", default)]
-    pub(super) is_learner: bool,
-}
-
-impl ListedMember {
-    /// A member publishes its addresses before it serves clients.
-    pub(super) fn has_started(&self) -> bool {
-        !self.client_urls.is_empty()
-    }
-
-    pub(super) fn urls(&self) -> Vec<PeerUrl> {
-        self.peer_urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
-    }
+    pub(super) members: Vec<MemberJson>,
 }
 
 impl Answer {
     /// Returns the addresses of all members, for a message.
     pub(super) fn shown_urls(&self) -> String {
-        shown(self.members.iter().flat_map(ListedMember::urls))
+        shown(self.members.iter().flat_map(MemberJson::urls))
     }
 
     /// Returns false while the member lists only some founders, because it has not applied its first entries yet.
     pub(super) fn is_complete(&self) -> bool {
-        self.members.iter().any(ListedMember::has_started)
+        self.members.iter().any(MemberJson::has_started)
             || cluster_id(self.members.iter().map(|member| MemberId(member.id))) == self.cluster
     }
 
@@ -64,7 +39,7 @@ impl Answer {
     /// `token` tells the token of this member, and the setting that has it.
     pub(super) fn difference(&self, founders: &[Founder], token: &str) -> String {
         let own: BTreeSet<_> = founders.iter().flat_map(|it| it.urls.clone()).collect();
-        let other: BTreeSet<_> = self.members.iter().flat_map(ListedMember::urls).collect();
+        let other: BTreeSet<_> = self.members.iter().flat_map(MemberJson::urls).collect();
         let cause = if !self.is_complete() {
             "it does not list all its members yet. Compare --initial-cluster and the token"
                 .to_owned()
@@ -80,7 +55,7 @@ impl Answer {
                 shown(own)
             )
         };
-        match self.members.iter().any(ListedMember::has_started) {
+        match self.members.iter().any(MemberJson::has_started) {
             true => format!(
                 "{cause}. If this member was added to that cluster, write --initial-cluster-state existing"
             ),

@@ -1,9 +1,9 @@
 //! Starts a member, and serves clients until it is told to stop.
 
 use super::advice::with_advice;
+use super::assembly::Assembly;
 use super::cluster::{self, ClusterError};
 use super::data_dir::{DataDir, wal_dir};
-use super::parts::Parts;
 use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
 use super::{defrag, format_0, founders, log, stop_mark, systemd};
@@ -94,22 +94,22 @@ fn run(config: &Config) -> Result<(), StartError> {
     format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
     raise_file_limit();
     let threads = ClientThreads::start(config.client_threads).map_err(StartError::Thread)?;
-    let (parts, mut ports) = start(config, &threads)?;
+    let (assembly, mut ports) = start(config, &threads)?;
     threads.handle.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Thread)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
-        let (node, id) = (&parts.member.server.node, parts.member.id);
+        let (node, id) = (&assembly.member.server.node, assembly.member.id);
         // This also fails if the member has ended already. Its own error then says why.
-        if let Err(error) = ports.serve_members(&parts)
+        if let Err(error) = ports.serve_members(&assembly)
             && timeout(ENDING_TIME_MAX, node.ended()).await.is_err()
         {
             return Err(error.into());
         }
-        tokio::spawn(parts.clone().run_tasks());
+        tokio::spawn(assembly.clone().run_tasks());
         tokio::select! {
-            failed = serve(config, &parts, &mut ports) => failed,
-            _ = terminate.recv() => stop(config, &parts).await,
-            _ = interrupt.recv() => stop(config, &parts).await,
+            failed = serve(config, &assembly, &mut ports) => failed,
+            _ = terminate.recv() => stop(config, &assembly).await,
+            _ = interrupt.recv() => stop(config, &assembly).await,
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
                 let error = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
@@ -121,7 +121,7 @@ fn run(config: &Config) -> Result<(), StartError> {
 }
 
 /// Checks the directory, opens the ports, finds the cluster, and starts the member.
-fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), StartError> {
+fn start(config: &Config, threads: &ClientThreads) -> Result<(Assembly, Ports), StartError> {
     // This comes before TLS, which may write a certificate into the directory.
     let mut dir = DataDir::new(config, OsDisk::new());
     let checked = dir.check();
@@ -143,9 +143,9 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Parts, Ports), Sta
     let server =
         ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
-    let parts = Parts::new(member, &config.clients, config.tls.client_cert_auth);
-    handler.attach(&parts.member);
-    Ok((parts, ports))
+    let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);
+    handler.attach(&assembly.member);
+    Ok((assembly, ports))
 }
 
 /// Passes on the settings with which the member opens its files. `check` opens them in the same way.
@@ -167,11 +167,11 @@ pub(super) fn raise_file_limit() {
 }
 
 /// Publishes the member, and then serves clients. Returns only after an error.
-async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), StartError> {
-    parts.check_initially().await?;
+async fn serve(config: &Config, assembly: &Assembly, ports: &mut Ports) -> Result<(), StartError> {
+    assembly.check_initially().await?;
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
     let attributes = MemberAttributes { name, client_urls };
-    let Parts { member, others, .. } = parts;
+    let Assembly { member, others, .. } = assembly;
     let form = loop {
         match publish(member, others, attributes.clone()).await {
             Ok(form) => break form,
@@ -184,7 +184,7 @@ async fn serve(config: &Config, parts: &Parts, ports: &mut Ports) -> Result<(), 
     check_version(config, member.cluster().version)?;
     v2::warn_at_start(member);
     info!("ready to serve client requests");
-    ports.serve_clients(parts)?;
+    ports.serve_clients(assembly)?;
     systemd::notify(systemd::READY);
     publish_again(member, others, attributes, form).await;
     std::future::pending().await
@@ -203,15 +203,15 @@ pub(super) fn check_version(
     }
 }
 
-async fn stop(config: &Config, parts: &Parts) -> Result<(), StartError> {
+async fn stop(config: &Config, assembly: &Assembly) -> Result<(), StartError> {
     info!("received a signal, and stops when the open requests have ended");
     systemd::notify(systemd::STOPPING);
-    if parts.stop().await.is_err() {
+    if assembly.stop().await.is_err() {
         // Dropping the member would wait for its thread.
-        std::mem::forget(parts.clone());
+        std::mem::forget(assembly.clone());
         return Err(StartError::Stalled);
     }
-    if parts.member.server.node.status().voters == [parts.member.id.0] {
+    if assembly.member.server.node.status().voters == [assembly.member.id.0] {
         stop_mark::leave(&config.data_dir());
     }
     Ok(())

@@ -4,7 +4,7 @@ use super::handle::Member;
 use super::propose::propose;
 use crate::error::Error;
 use crate::messages::{AlarmAction, AlarmRequest, AlarmType};
-use crate::state::{ALARM, Proposal};
+use crate::state::{Proposal, tags};
 use raftwire::MemberId;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -24,7 +24,9 @@ const FREE_BYTES: u64 = 1 << 20;
 pub(crate) async fn raise(member: &Member, about: MemberId, kind: AlarmType) -> Result<(), Error> {
     let (action, alarm) = (AlarmAction::Activate.into(), kind.into());
     let request = AlarmRequest { action, member_id: about.0, alarm };
-    propose(member, member.root().as_ref(), Proposal::control(ALARM, &request)).await.map(drop)
+    propose(member, member.root().as_ref(), Proposal::control(tags::ALARM, &request))
+        .await
+        .map(drop)
 }
 
 /// Refuses a request for which the database has no room, and raises NOSPACE.

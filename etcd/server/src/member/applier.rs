@@ -1,14 +1,15 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
+use super::applied::Applied;
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
-use crate::state::{ClusterVersion, Reply, State, entry, io_error, v2_members};
+use crate::state::{ClusterVersion, State, entry, io_error, v2_members};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
 use raftwire_consensus::{Answers, ChangeRules, Committed, Members, StateMachine, disk_histogram};
-use raftwire_mvcc::messages::{PutResponse, RangeRequest};
+use raftwire_mvcc::messages::RangeRequest;
 use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::any::Any;
@@ -49,16 +50,6 @@ pub struct Applier {
     pub(crate) slow_log: SlowLog,
 }
 
-/// The result of a request.
-#[derive(Debug)]
-pub struct Applied {
-    /// The index of its entry.
-    pub index: u64,
-    /// The reply, or why the request changed nothing. If an alarm or a missing right has refused the request,
-    /// the error is `Database`, with an I/O error of the kind `PermissionDenied` that has etcd's text.
-    pub reply: Result<Reply, Error>,
-}
-
 /// A summary of the state, to compare members at the same index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest {
@@ -75,17 +66,6 @@ pub struct Digest {
 impl fmt::Debug for Applier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Applier").field("file", &self.state.file).finish_non_exhaustive()
-    }
-}
-
-impl Applied {
-    /// Returns how often the key of a put was put since it was created, if the request asked for
-    /// the previous pair. Returns 0 for other requests.
-    #[must_use]
-    pub fn version(&self) -> u64 {
-        let Ok(Reply::Put(PutResponse { prev_kv, .. })) = &self.reply else { return 0 };
-        let previous = prev_kv.clone().and_then(|pair| KeyValue::decode(pair).ok());
-        1 + previous.map_or(0, |pair| pair.version.unsigned_abs())
     }
 }
 
@@ -220,8 +200,8 @@ impl StateMachine for Applier {
                 *lock(&self.waiting_since) = None;
             }
             let is_awaited = |id| answers.is_awaited(committed.index, id);
-            if let Some((id, reply)) = self.state.apply(committed, &now, &is_awaited)? {
-                answers.push(id, Applied { index: committed.index, reply });
+            if let Some((id, outcome)) = self.state.apply(committed, &now, &is_awaited)? {
+                answers.push(id, Applied::new(committed.index, outcome));
             }
             *applied = committed.index;
         }

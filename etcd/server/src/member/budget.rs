@@ -36,15 +36,15 @@ pub(crate) struct Budgets {
     /// The bytes of the large requests that are on their way through the log.
     ///
     /// A leader with 64 MiB of unapplied entries drops forwarded requests, and their clients would time out.
-    pub(super) large_bytes: Budget,
+    pub(super) large_bytes: Allowance,
     /// The bytes of the large requests that may stay open for any time.
-    pub(crate) lasting_bytes: Budget,
+    pub(crate) lasting_bytes: Allowance,
     /// The operations and conditions of the open transactions. Each takes up to 512 bytes.
-    pub(crate) txn_parts: Budget,
+    pub(crate) txn_parts: Allowance,
     /// The MiB of the long responses that are read at once.
-    pub(crate) range_mib: Budget,
+    pub(crate) range_mib: Allowance,
     /// The long responses that are read in parts. Each takes 256 KiB, and one more value.
-    pub(crate) ranges_in_parts: Budget,
+    pub(crate) ranges_in_parts: Allowance,
     /// The events for clients that do not read their watches.
     pub(crate) watch_queues: WatchQueues,
     /// For long ranges. The other processors serve short requests.
@@ -69,11 +69,11 @@ impl Budgets {
             u32::try_from(divisor).unwrap_or(u32::MAX).min(DIVISOR_MAX).next_power_of_two();
         Self {
             message_bytes: (256 << 20) / divisor as usize,
-            large_bytes: Budget::new(16 << 20),
-            lasting_bytes: Budget::new((32 << 20) / divisor),
-            txn_parts: Budget::new((1 << 17) / divisor),
-            range_mib: Budget::new(512 / divisor),
-            ranges_in_parts: Budget::new(256 / divisor),
+            large_bytes: Allowance::new(16 << 20),
+            lasting_bytes: Allowance::new((32 << 20) / divisor),
+            txn_parts: Allowance::new((1 << 17) / divisor),
+            range_mib: Allowance::new(512 / divisor),
+            ranges_in_parts: Allowance::new(256 / divisor),
             watch_queues: WatchQueues::new((128 << 20) / divisor as usize),
             // Each takes up to half of `range_mib` while it reads.
             long_reads: Turns::new(2),
@@ -106,12 +106,12 @@ impl Budgets {
 
     /// Returns the share of a new connection.
     pub(crate) fn share(&self) -> Share {
-        let responses = Budget::new(CONNECTION_RESPONSES.min(self.ranges_in_parts.size / 4));
+        let responses = Allowance::new(CONNECTION_RESPONSES.min(self.ranges_in_parts.size / 4));
         Share {
             remote: Remote(None),
             responses,
-            cold_reads: Budget::new(CONNECTION_COLD_READS),
-            txn_parts: Budget::new(self.txn_parts.size / 4),
+            cold_reads: Allowance::new(CONNECTION_COLD_READS),
+            txn_parts: Allowance::new(self.txn_parts.size / 4),
         }
     }
 }
@@ -121,11 +121,11 @@ impl Budgets {
 pub(crate) struct Share {
     pub(crate) remote: Remote,
     /// Its long responses.
-    pub(crate) responses: Budget,
+    pub(crate) responses: Allowance,
     /// Its short reads that wait for the disk, until the connection has collected their results.
-    pub(crate) cold_reads: Budget,
+    pub(crate) cold_reads: Allowance,
     /// The operations and conditions of its open transactions.
-    pub(crate) txn_parts: Budget,
+    pub(crate) txn_parts: Allowance,
 }
 
 impl Share {
@@ -149,12 +149,12 @@ impl fmt::Display for Remote {
 
 /// A limit on bytes or items. A request for more than the whole budget takes the whole budget.
 #[derive(Clone, Debug)]
-pub(crate) struct Budget {
+pub(crate) struct Allowance {
     pub(crate) size: u32,
     free: Arc<Semaphore>,
 }
 
-impl Budget {
+impl Allowance {
     fn new(size: u32) -> Self {
         Self { size, free: Arc::new(Semaphore::new(size as usize)) }
     }

@@ -1,7 +1,7 @@
 //! A running member with its settings and budgets.
 
 use super::budget::Budgets;
-use super::release::Release;
+use super::release::ReleaseChoice;
 use super::server::{Server, message_bytes_max};
 use super::v2::Times;
 use crate::config::{Host, ServiceConfig};
@@ -30,7 +30,7 @@ pub(crate) struct Member {
     pub(crate) message_bytes_max: usize,
     pub(crate) config: ServiceConfig,
     pub(crate) budgets: Budgets,
-    pub(crate) release: Release,
+    pub(crate) release: ReleaseChoice,
     /// Is notified while the member has been without a leader for long.
     pub(crate) leaderless: Notify,
     /// Is set when the member finds that its data is damaged.
@@ -45,7 +45,7 @@ impl Member {
         let node = server.node.config();
         let chosen = config.versions.minor().map(ClusterVersion::of_minor);
         Self {
-            release: Release::new(chosen, config.enable_v2, node),
+            release: ReleaseChoice::new(chosen, config.enable_v2, node),
             id: node.id,
             cluster_id: node.cluster.0,
             timeout: node.request_timeout,

@@ -1,6 +1,7 @@
 //! What this member can do by itself: propose, read, and lead.
 //!
 //! ```text
+//! applied      the public form of an outcome
 //! applier      connects the state to consensus
 //! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state
@@ -18,6 +19,7 @@
 //! ```
 
 pub(crate) mod alarms;
+mod applied;
 mod applier;
 mod budget;
 mod handle;
@@ -34,10 +36,11 @@ mod tests;
 mod turns;
 pub(crate) mod v2;
 
-pub use applier::{Applied, Applier, Digest};
+pub use applied::Applied;
+pub use applier::{Applier, Digest};
 pub(crate) use budget::{Permit, Share};
 pub(crate) use handle::Member;
-pub(crate) use propose::{propose, propose_entry};
-pub(crate) use release::Release;
+pub(crate) use propose::propose;
+pub(crate) use release::ReleaseChoice;
 pub use server::Server;
 pub(crate) use turns::run_blocking;

@@ -1,10 +1,10 @@
 //! Passes the requests of clients to the log.
 
-use super::applier::Applied;
+use super::applied::Applied;
 use super::handle::Member;
 use super::server::Server;
 use crate::error::Error;
-use crate::state::{Proposal, Reply, User};
+use crate::state::{Proposal, Success, User};
 use raftwire_consensus::ProposeError;
 use std::pin::pin;
 use std::time::Duration;
@@ -17,33 +17,25 @@ const LARGE_BYTES: usize = 16 << 10;
 /// How long to wait before a dropped request is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Executes a request through the log.
+/// Executes a request through the log. Returns the index of its entry, and what the entry has done.
 pub(crate) async fn propose(
     member: &Member,
     user: Option<&User>,
     request: impl Into<Proposal>,
-) -> Result<Reply, Error> {
-    Ok(propose_entry(member, user, request.into()).await?.reply?)
-}
-
-/// Does what [`propose`] does, and returns the index of the entry too.
-pub(crate) async fn propose_entry(
-    member: &Member,
-    user: Option<&User>,
-    proposal: Proposal,
-) -> Result<Applied, Error> {
-    let server = &member.server;
-    Ok(match proposal.encoded_len() {
+) -> Result<(u64, Success), Error> {
+    let (server, proposal) = (&member.server, request.into());
+    let applied = match proposal.encoded_len() {
         ..LARGE_BYTES => {
-            member
-                .in_time(with_leader(server, || server.propose_for(user, proposal.clone())))
-                .await??
+            let submit = || server.submit(user, proposal.clone());
+            member.in_time(with_leader(server, submit)).await??
         }
-        bytes => propose_large(member, user.cloned(), proposal, bytes).await?,
-    })
+        bytes => submit_large(member, user.cloned(), proposal, bytes).await?,
+    };
+    Ok((applied.index, applied.into_outcome()?))
 }
 
-async fn propose_large(
+/// Submits a request as soon as the budget for large ones has room.
+async fn submit_large(
     member: &Member,
     user: Option<User>,
     proposal: Proposal,
@@ -58,8 +50,8 @@ async fn propose_large(
         let (permit, deadline) = wait_in_line(room.take(bytes), timeout, applied_index).await?;
         let term = server.node.with_status(|status| status.term);
         let applied = async {
-            let propose = || server.propose_for(user.as_ref(), proposal.clone());
-            let mut applied = pin!(with_leader(&server, propose));
+            let submit = || server.submit(user.as_ref(), proposal.clone());
+            let mut applied = pin!(with_leader(&server, submit));
             tokio::select! {
                 applied = &mut applied => return applied,
                 // The old leader may have lost the request. Others must not wait for its timeout.

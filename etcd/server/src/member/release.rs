@@ -23,7 +23,7 @@ use tracing::warn;
 const HOLD_FILE: &str = "member/raftwire-holds-version";
 
 #[derive(Debug)]
-pub(crate) struct Release {
+pub(crate) struct ReleaseChoice {
     /// The release that `RAFTWIRE_CLUSTER_VERSION` names.
     pub(crate) chosen: Option<ClusterVersion>,
     is_holding: AtomicBool,
@@ -32,7 +32,7 @@ pub(crate) struct Release {
     file: PathBuf,
 }
 
-impl Release {
+impl ReleaseChoice {
     /// Notes that the member replaces etcd on the data directory `dir`.
     pub(crate) fn hold(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         match disk.create(&dir.join(HOLD_FILE)) {

@@ -1,6 +1,7 @@
 //! A running member with its key-value store.
 
-use super::applier::{Applied, Applier};
+use super::applied::Applied;
+use super::applier::Applier;
 use super::patch;
 use crate::config::ServiceConfig;
 use crate::state::{Operation, Proposal, State, User, cluster_id, database_options, io_error};
@@ -129,11 +130,11 @@ impl Server {
     ///
     /// As [`put`](Self::put).
     pub async fn propose(&self, operation: Operation) -> Result<Applied, ProposeError> {
-        self.propose_for(None, operation.into()).await
+        self.submit(None, operation.into()).await
     }
 
-    /// Proposes a request whose entry names a user.
-    pub(crate) async fn propose_for(
+    /// Puts a request into the line that it belongs to, and waits until it is applied. Its entry may name a user.
+    pub(crate) async fn submit(
         &self,
         user: Option<&User>,
         proposal: Proposal,

@@ -7,7 +7,7 @@ use crate::member::{Member, Server, propose};
 use crate::messages::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions,
 };
-use crate::state::auth::tags;
+use crate::state::tags;
 use crate::state::{ClusterVersionSetRequest, Operation, Patch, Proposal};
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire::{ClusterId, MemberId};

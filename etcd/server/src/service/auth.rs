@@ -15,7 +15,8 @@ use crate::messages::{
     AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse, HeaderResponse,
     KeyPermission, PermissionType,
 };
-use crate::state::auth::{ROOT, check_name, check_permission, tags};
+use crate::state::auth::{ROOT, check_name, check_permission};
+use crate::state::tags;
 use crate::state::{Cluster, Proposal};
 use bytes::Bytes;
 use std::sync::Arc;

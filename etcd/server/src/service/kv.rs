@@ -10,7 +10,7 @@ use crate::member::{Member, propose};
 use crate::messages::{CompactionRequest, CompactionResponse, RangeStreamResponse};
 use crate::state::auth::Right;
 use crate::state::txn::guard_revisions;
-use crate::state::{Operation, Reply};
+use crate::state::{Operation, Reply, Success};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire_mvcc::is_read_only;
 use raftwire_mvcc::messages::{
@@ -174,7 +174,10 @@ impl Kv {
             user = caller.user(member)?;
             member.state().check_proposal(&operation, user.as_ref())?;
         }
-        propose(member, user.as_ref(), operation).await
+        match propose(member, user.as_ref(), operation).await? {
+            (_, Success::V3(reply)) => Ok(reply),
+            (_, Success::V2(_)) => Err(Error::UnexpectedReply),
+        }
     }
 
     /// Catches up if the range is linearizable. Then the caller's rights are the newest too, and are checked.

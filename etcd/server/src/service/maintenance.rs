@@ -10,7 +10,7 @@ use crate::messages::{
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
     StatusResponse,
 };
-use crate::state::{ALARM, ETCD_VERSION, Proposal, alarm_name};
+use crate::state::{ETCD_VERSION, Proposal, alarm_name, tags};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire::MemberId;
@@ -92,7 +92,7 @@ impl Maintenance {
             }
             AlarmAction::Activate | AlarmAction::Deactivate => {
                 caller.admit(member, Permission::Root).await?;
-                let proposal = Proposal::control(ALARM, &request);
+                let proposal = Proposal::control(tags::ALARM, &request);
                 match propose(member, caller.user(member)?.as_ref(), proposal).await {
                     Ok(_) if !is_any => vec![AlarmMember { member_id, alarm }],
                     Ok(_) | Err(Error::AlarmNotRaised) => Vec::new(),

@@ -6,17 +6,18 @@ use super::cluster::Cluster;
 use super::cluster_version::{ClusterVersion, Patch};
 use super::entry::{self, Control, LEVELS_MAX, Meaning};
 use super::file::{io_error, open};
+use super::outcome::{Outcome, Refusal, Reply, Success};
 use super::request::{Operation, is_slow_with};
 use super::txn::{LEVELS_USUAL, without_outer_ranges, without_reads};
 use super::unsupported::Unsupported;
 use super::v2_members;
 use super::v2_store::V2Store;
-use crate::error::Error as Refusal;
+use crate::error::Error;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
 use bytes::Bytes;
 use raftwire_consensus::{Committed, Members};
-use raftwire_mvcc::messages::{DeleteRangeResponse, PutResponse, TxnRequest, TxnResponse};
-use raftwire_mvcc::{Error, Options, Store};
+use raftwire_mvcc::messages::{TxnRequest, TxnResponse};
+use raftwire_mvcc::{Error as StoreError, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -53,30 +54,6 @@ pub(crate) struct State {
 
 /// Returns the time for leases and tokens. It is called when an entry needs it, after all waits.
 type Clock<'a> = &'a (dyn Fn() -> Duration + Sync);
-
-/// The id of a request, and its reply.
-pub(super) type Answer = (u64, Result<Reply, Error>);
-
-/// The reply to an operation in the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reply {
-    /// A value was put.
-    Put(PutResponse),
-    /// Keys were deleted.
-    DeleteRange(DeleteRangeResponse),
-    /// A transaction was executed.
-    Txn(TxnResponse),
-    /// A lease was granted.
-    LeaseGranted {
-        /// The time to live in seconds.
-        ttl: i64,
-    },
-    /// Anything else was done.
-    Done {
-        /// The revision of the store afterwards.
-        revision: i64,
-    },
-}
 
 impl State {
     /// Loads the state in a file, unless it has something that the member cannot honour.
@@ -211,7 +188,7 @@ impl State {
         });
     }
 
-    /// Applies an entry. Returns the answer if a client waits for it.
+    /// Applies an entry. Returns the id of its request and the outcome, if a client waits for it.
     ///
     /// The new state depends only on the old one and on the entry. A leader counts the time of a new lease
     /// from `now`, which is not replicated.
@@ -220,7 +197,7 @@ impl State {
         committed: Committed<'_>,
         now: Clock<'_>,
         is_awaited: &dyn Fn(u64) -> bool,
-    ) -> io::Result<Option<Answer>> {
+    ) -> io::Result<Option<(u64, Outcome)>> {
         self.apply_entry(committed, now, LEVELS_USUAL, is_awaited)
     }
 
@@ -231,7 +208,7 @@ impl State {
         now: Clock<'_>,
         levels_max: usize,
         is_awaited: &dyn Fn(u64) -> bool,
-    ) -> io::Result<Option<Answer>> {
+    ) -> io::Result<Option<(u64, Outcome)>> {
         let Committed { index, term, request, members } = committed;
         // The database must not get the index of an entry that is refused. So this comes first.
         let meaning = match request.map(|request| entry::read(request, levels_max)) {
@@ -249,21 +226,18 @@ impl State {
             self.v2.set_members(members);
         }
         let data = request.map_or(&[][..], |data| data);
+        let done = || Success::V3(Reply::Done { revision: self.store.revision() });
         let (id, mut operation) = match meaning {
             Meaning::Nothing => return Ok(None),
             Meaning::Operation(id, operation) => (id, operation),
             Meaning::V2(request) => {
-                let reply = match self.v2.apply(&request, || self.rules()) {
-                    _ if !is_awaited(request.id) => return Ok(None),
-                    Some(outcome) => Err(outcome.into_reply()),
-                    None => Ok(Reply::Done { revision: self.store.revision() }),
-                };
-                return Ok(Some((request.id, reply)));
+                let success =
+                    self.v2.apply(&request, || self.rules()).map_or_else(done, Success::V2);
+                return Ok(is_awaited(request.id).then_some((request.id, Ok(success))));
             }
             Meaning::Control(id, control) => {
-                let reply = self.control(*control, data, now).map_err(Refusal::into_reply);
-                let reply = reply.map(|()| Reply::Done { revision: self.store.revision() });
-                return Ok(is_awaited(id).then_some((id, reply)));
+                let outcome = self.control(*control, data, now).map(|()| done());
+                return Ok(is_awaited(id).then_some((id, outcome.map_err(Refusal::Rule))));
             }
         };
         let is_awaited = is_awaited(id);
@@ -277,7 +251,7 @@ impl State {
         if self.may_refuse()
             && let Err(refusal) = self.check(&operation, entry::user(data), self.exact_rules())
         {
-            return Ok(is_awaited.then(|| (id, Err(refusal.into_reply()))));
+            return Ok(is_awaited.then_some((id, Err(Refusal::Rule(refusal)))));
         }
         match &mut operation {
             _ if is_awaited => {}
@@ -287,11 +261,15 @@ impl State {
             _ => {}
         }
         match self.execute(operation, now) {
-            Err(error @ (Error::Database(_) | Error::Failed(_) | Error::Invalid { .. })) => {
+            Err(
+                error @ (StoreError::Database(_)
+                | StoreError::Failed(_)
+                | StoreError::Invalid { .. }),
+            ) => {
                 entry.fail(&error);
                 Err(io_error(&self.file, &error))
             }
-            reply => Ok(is_awaited.then_some((id, reply))),
+            reply => Ok(is_awaited.then_some((id, reply.map(Success::V3).map_err(Refusal::Store)))),
         }
     }
 
@@ -312,7 +290,7 @@ impl State {
         })
     }
 
-    fn control(&self, control: Control, entry: &[u8], now: Clock<'_>) -> Result<(), Refusal> {
+    fn control(&self, control: Control, entry: &[u8], now: Clock<'_>) -> Result<(), Error> {
         match control {
             Control::Alarm(request) => {
                 let version = self.rules();
@@ -320,7 +298,7 @@ impl State {
             }
             Control::LogIn { user, random } => {
                 self.cluster().auth.user_with_password(&user).map_err(|error| match error {
-                    Refusal::NoPasswordUser => Refusal::AuthFailed,
+                    Error::NoPasswordUser => Error::AuthFailed,
                     other => other,
                 })?;
                 self.tokens().insert(&random, &user, now());
@@ -334,7 +312,7 @@ impl State {
         }
     }
 
-    fn change_auth(&self, mut change: AuthChange, entry: &[u8]) -> Result<(), Refusal> {
+    fn change_auth(&self, mut change: AuthChange, entry: &[u8]) -> Result<(), Error> {
         let version = self.exact_rules();
         check_rights(&self.cluster(), entry::user(entry), version, |access| access.check_root())?;
         change.hash_password(self.bcrypt_cost.load(Ordering::Relaxed), version)?;
@@ -352,7 +330,7 @@ impl State {
         })
     }
 
-    fn execute(&self, operation: Operation, now: Clock<'_>) -> Result<Reply, Error> {
+    fn execute(&self, operation: Operation, now: Clock<'_>) -> Result<Reply, StoreError> {
         let store = &self.store;
         self.v2.follow(&operation);
         match operation {
@@ -389,9 +367,9 @@ impl State {
         Ok(Reply::Done { revision: store.revision() })
     }
 
-    fn txn(&self, mut txn: TxnRequest) -> Result<TxnResponse, Error> {
+    fn txn(&self, mut txn: TxnRequest) -> Result<TxnResponse, StoreError> {
         let response = self.store.txn(&txn);
-        if matches!(response, Err(Error::Compacted | Error::FutureRevision))
+        if matches!(response, Err(StoreError::Compacted | StoreError::FutureRevision))
             && self.rules().ignores_failed_ranges()
         {
             // The client gets the error, but this member must have the same data as the others.

@@ -5,7 +5,7 @@ use super::auth::Access;
 use super::cluster::Cluster;
 use super::cluster_version::ClusterVersion;
 use super::request::{Operation, User};
-use crate::error::Error as Refusal;
+use crate::error::Error;
 use std::sync::atomic::Ordering;
 use tracing::warn;
 
@@ -20,7 +20,7 @@ impl State {
         &self,
         operation: &Operation,
         user: Option<&User>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Error> {
         if !self.may_refuse() || !self.exact_rules().may_overlook_refusals() {
             return Ok(());
         }
@@ -34,7 +34,7 @@ impl State {
         operation: &Operation,
         user: (&[u8], u64),
         version: ClusterVersion,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Error> {
         let cluster = self.cluster();
         cluster.alarms.check(operation, version)?;
         check_rights(&cluster, user, version, |access| {
@@ -48,8 +48,8 @@ pub(super) fn check_rights(
     cluster: &Cluster,
     (name, revision): (&[u8], u64),
     version: ClusterVersion,
-    check: impl Fn(Access<'_>) -> Result<(), Refusal>,
-) -> Result<(), Refusal> {
+    check: impl Fn(Access<'_>) -> Result<(), Error>,
+) -> Result<(), Error> {
     let Some(access) = cluster.auth.access(name, revision) else { return Ok(()) };
     let is_suspended = cluster.alarms.suspend_rights(version);
     if !is_suspended {

@@ -9,12 +9,12 @@ use crate::messages::ClusterMember;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
+use raftwire_consensus::json::{MemberJson, go_json};
 use raftwire_consensus::{ChangeRules, MemberInfo, Members};
 use raftwire_mvcc::{Error, Store};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::mem;
-use std::ops::Not;
 use tracing::info;
 
 const MEMBERS: &str = "members";
@@ -26,7 +26,7 @@ const VOTERS: &str = "confState";
 /// The replicated state beside the keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cluster {
-    members: BTreeMap<u64, StoredMember>,
+    members: BTreeMap<u64, MemberJson>,
     /// The version that all members understand, once a leader has set it.
     pub(crate) version: Option<ClusterVersion>,
     /// The version to which the cluster is being downgraded.
@@ -35,20 +35,6 @@ pub(crate) struct Cluster {
     pub(super) stored_version: Option<ClusterVersion>,
     pub(crate) alarms: Alarms,
     pub(crate) auth: Auth,
-}
-
-/// A member, as etcd stores it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredMember {
-    id: u64,
-    #[serde(rename = "peerURLs", default)]
-    peer_urls: Option<Vec<String>>,
-    #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
-    is_learner: bool,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    name: String,
-    #[serde(rename = "clientURLs", default, skip_serializing_if = "Vec::is_empty")]
-    client_urls: Vec<String>,
 }
 
 impl Cluster {
@@ -72,9 +58,9 @@ impl Cluster {
             |bucket, key: &[u8], reason| Error::Invalid { bucket, key: key.into(), reason };
         let mut members = BTreeMap::new();
         for (key, value) in store.values(MEMBERS)? {
-            let member: StoredMember = serde_json::from_slice(&value)
+            let member: MemberJson = serde_json::from_slice(&value)
                 .map_err(|_| invalid(MEMBERS, &key, "the value is not a member"))?;
-            member.announce();
+            announce(&member);
             members.insert(member.id, member);
         }
         let (alarms, auth) = (Alarms::load(store)?, Auth::load(store)?);
@@ -96,7 +82,7 @@ impl Cluster {
 
     /// Returns the members, ordered by id.
     pub(crate) fn members(&self) -> Vec<ClusterMember> {
-        let member = |StoredMember { id, peer_urls, is_learner, name, client_urls }| {
+        let member = |MemberJson { id, peer_urls, is_learner, name, client_urls, .. }| {
             let peer_urls = peer_urls.unwrap_or_default();
             ClusterMember { id, name, peer_urls, client_urls, is_learner }
         };
@@ -111,7 +97,7 @@ impl Cluster {
 
     /// Returns the members as a JSON array, as etcd's members tell each other.
     pub(crate) fn members_json(&self) -> String {
-        json(&self.members.values().collect::<Vec<_>>()) + "\n"
+        go_json(&self.members.values().collect::<Vec<_>>()) + "\n"
     }
 
     /// Returns the rules of the release that the cluster runs.
@@ -148,7 +134,7 @@ impl Cluster {
                 members.context(MemberId(id)).and_then(|it| serde_json::from_slice(it).ok());
             let (is_learner, known) =
                 (info.is_learner, old.remove(&id).or(added).unwrap_or_default());
-            self.set_member(store, StoredMember { id, peer_urls, is_learner, ..known });
+            self.set_member(store, MemberJson { id, peer_urls, is_learner, ..known });
         }
         for gone in old.into_keys() {
             store.set_value(MEMBERS, key(MemberId(gone)), None);
@@ -170,7 +156,7 @@ impl Cluster {
             auto_leave: bool,
         }
         let (learners, voters) = self.members.keys().partition(|id| self.members[id].is_learner);
-        let value = json(&Voters { voters, learners, auto_leave: false }).into();
+        let value = go_json(&Voters { voters, learners, auto_leave: false }).into();
         let is_kept = self.version.is_none_or(ClusterVersion::has_raft_state);
         store.set_value(META, VOTERS.into(), is_kept.then_some(value));
     }
@@ -190,33 +176,22 @@ impl Cluster {
         // A removed member may have published itself too late.
         if let Some(known) = self.members.remove(&id) {
             let MemberAttributes { name, client_urls } = attributes;
-            self.set_member(store, StoredMember { name, client_urls, ..known });
+            self.set_member(store, MemberJson { name, client_urls, ..known });
         }
     }
 
-    fn set_member(&mut self, store: &Store, member: StoredMember) {
-        store.set_value(MEMBERS, key(MemberId(member.id)), Some(json(&member).into()));
-        member.announce();
+    fn set_member(&mut self, store: &Store, member: MemberJson) {
+        store.set_value(MEMBERS, key(MemberId(member.id)), Some(go_json(&member).into()));
+        announce(&member);
         self.members.insert(member.id, member);
     }
 }
 
-impl StoredMember {
-    fn announce(&self) {
-        let urls = self.peer_urls.as_deref().unwrap_or_default();
-        Cluster::announce(MemberId(self.id), &self.name, urls);
-    }
+fn announce(member: &MemberJson) {
+    let urls = member.peer_urls.as_deref().unwrap_or_default();
+    Cluster::announce(MemberId(member.id), &member.name, urls);
 }
 
 fn key(id: MemberId) -> Bytes {
     id.to_string().into()
-}
-
-/// Returns the JSON that Go writes, which escapes more characters than it must.
-pub(crate) fn json(value: &impl Serialize) -> String {
-    // JSON can hold all values of the types in this module.
-    let text = serde_json::to_string(value).unwrap_or_default();
-    ['<', '>', '&', '\u{2028}', '\u{2029}']
-        .into_iter()
-        .fold(text, |text, char| text.replace(char, &format!("\\u{:04x}", u32::from(char))))
 }

@@ -5,11 +5,11 @@
 //!
 //! Source: etcd `api/etcdserverpb/raft_internal.proto` and `server/etcdserver/apply`.
 
-use super::auth::{AuthChange, tags};
+use super::auth::AuthChange;
 use super::request::{
-    ALARM, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, DOWNGRADE, MemberAttributes,
-    Operation,
+    ClusterMemberAttrSetRequest, ClusterVersionSetRequest, MemberAttributes, Operation,
 };
+use super::tags;
 use super::txn::{TxnSize, decode_txn};
 use super::unsupported::{Unsupported, check_version};
 use super::v2_request;
@@ -21,8 +21,11 @@ use raftwire_v2::Request as V2Request;
 /// How deep the transactions of an entry may be. etcd 3.7 decodes only half as many levels.
 pub(super) const LEVELS_MAX: usize = 10_000;
 
-const V2: u64 = 2;
-const HEADER: u64 = super::request::HEADER as u64;
+const HEADER: u64 = tags::HEADER as u64;
+/// The tags of the header.
+const ID: u64 = 1;
+const USER: u64 = 2;
+const AUTH_REVISION: u64 = 3;
 
 /// The meaning of an entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,10 +68,13 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
     let (mut id, mut meaning) = (0, None);
     for field in fields(data) {
         let field = field?;
-        match (field.tag, field.bytes) {
-            (HEADER, Some(header)) => id = last_number(header, 1)?,
+        match (tags::narrow(field.tag), field.bytes) {
+            (tags::HEADER, Some(header)) => id = last_number(header, ID)?,
             // etcd writes one operation. If an entry has more, a version, attributes or a downgrade come first.
-            (tag, Some(request)) if meaning.is_none() || (1300..=1302).contains(&tag) => {
+            (tag, Some(request))
+                if meaning.is_none()
+                    || (tags::CLUSTER_VERSION..=tags::DOWNGRADE).contains(&tag) =>
+            {
                 meaning = read_request(data, tag, request, levels_max)?;
             }
             _ => {}
@@ -88,7 +94,8 @@ pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupport
 /// Returns the name of the user of an entry, and the revision of the users at which a member recognised it.
 pub(super) fn user(data: &[u8]) -> (&[u8], u64) {
     let header = last_bytes(data, HEADER).unwrap_or_default();
-    (last_bytes(header, 2).unwrap_or_default(), last_number(header, 3).unwrap_or_default())
+    let revision = last_number(header, AUTH_REVISION).unwrap_or_default();
+    (last_bytes(header, USER).unwrap_or_default(), revision)
 }
 
 /// Returns the operation of an entry if it sets attributes or the version. Decodes no transaction.
@@ -121,7 +128,8 @@ pub(crate) fn check_applied(data: &Bytes) -> Result<(), Unsupported> {
 
 /// Returns the meaning of an entry if it may concern the v2 store. Decodes no other entry.
 pub(crate) fn read_for_v2(data: &Bytes) -> Option<Meaning> {
-    let may_concern = fields(data).flatten().any(|field| matches!(field.tag, V2 | 1300 | 1301));
+    let concerning = [tags::V2, tags::CLUSTER_VERSION, tags::MEMBER_ATTRIBUTES];
+    let may_concern = fields(data).flatten().any(|it| concerning.contains(&tags::narrow(it.tag)));
     may_concern.then(|| read(data, 0))?.ok()
 }
 
@@ -135,48 +143,45 @@ fn read_old(request: V2Request) -> Result<Meaning, Unsupported> {
 /// Reads the request in a field of `data`. Returns `None` if the tag is unknown.
 fn read_request(
     data: &Bytes,
-    tag: u64,
+    tag: u32,
     request: &[u8],
     levels_max: usize,
 ) -> Result<Option<Meaning>, Unsupported> {
     let operation = match tag {
-        4 => Operation::Put(decode_flat(data, request)?),
-        5 => Operation::DeleteRange(decode_flat(data, request)?),
-        6 => match TxnSize::of(request)?.levels {
+        tags::PUT => Operation::Put(decode_flat(data, request)?),
+        tags::DELETE_RANGE => Operation::DeleteRange(decode_flat(data, request)?),
+        tags::TXN => match TxnSize::of(request)?.levels {
             levels if levels > levels_max => return Err(Unsupported::Depth(levels)),
             _ => Operation::Txn(decode_txn(data, request)?),
         },
-        7 => Operation::Compaction(decode_flat(data, request)?),
-        8 => Operation::LeaseGrant(decode_flat(data, request)?),
-        9 => Operation::LeaseRevoke(decode_flat(data, request)?),
-        11 => Operation::LeaseCheckpoint(decode_flat(data, request)?),
-        1300 => {
+        tags::COMPACTION => Operation::Compaction(decode_flat(data, request)?),
+        tags::LEASE_GRANT => Operation::LeaseGrant(decode_flat(data, request)?),
+        tags::LEASE_REVOKE => Operation::LeaseRevoke(decode_flat(data, request)?),
+        tags::LEASE_CHECKPOINT => Operation::LeaseCheckpoint(decode_flat(data, request)?),
+        tags::CLUSTER_VERSION => {
             let set: ClusterVersionSetRequest = decode_flat(data, request)?;
             check_version(set.version.as_bytes())?;
             Operation::ClusterVersion(set)
         }
-        1301 => Operation::MemberAttributes(read_attributes(request)?),
+        tags::MEMBER_ATTRIBUTES => Operation::MemberAttributes(read_attributes(request)?),
         _ => return read_other(data, tag, request),
     };
     Ok(Some(Meaning::Operation(0, operation)))
 }
 
 /// Reads a request that is no [`Operation`].
-fn read_other(data: &Bytes, tag: u64, request: &[u8]) -> Result<Option<Meaning>, Unsupported> {
+fn read_other(data: &Bytes, tag: u32, request: &[u8]) -> Result<Option<Meaning>, Unsupported> {
     let control = |control| Meaning::Control(0, Box::new(control));
     let field = |tag| last_bytes(request, tag).map(|bytes| data.slice_ref(bytes));
     Ok(Some(match tag {
-        V2 => read_old(decode_flat(data, request)?)?,
-        // A range, reads of users and roles, and the test of downgrades.
-        3 | 1013 | 1102 | 1106 | 1107 | 1202 | 9900 => Meaning::Nothing,
-        _ if tag == u64::from(DOWNGRADE) => {
+        tags::V2 => read_old(decode_flat(data, request)?)?,
+        tags::DOWNGRADE => {
             let target = String::from_utf8_lossy(last_bytes(request, 2)?).into_owned();
             control(Control::Downgrade((last_number(request, 1)? != 0).then_some(target)))
         }
-        _ if tag == u64::from(ALARM) => control(Control::Alarm(decode_flat(data, request)?)),
-        _ if tag == u64::from(tags::LOG_IN) => {
-            control(Control::LogIn { user: field(1)?, random: field(3)? })
-        }
+        tags::ALARM => control(Control::Alarm(decode_flat(data, request)?)),
+        tags::LOG_IN => control(Control::LogIn { user: field(1)?, random: field(3)? }),
+        _ if tags::READS.contains(&tag) => Meaning::Nothing,
         _ => return Ok(AuthChange::read(tag, request)?.map(Control::Auth).map(control)),
     }))
 }

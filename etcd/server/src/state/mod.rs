@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! wire, txn         read protobuf as leniently as Go does
+//! tags              the fields of an entry
 //! request           the requests in the log
 //! v2_request        those of etcd 3.4 and 3.5
 //! cluster_version   what depends on the version of the cluster
@@ -15,6 +16,7 @@
 //! v2_store          the store of the v2 API, which only the snapshots and the log keep
 //! file              opens the database
 //! checks            alarms and rights refuse an operation
+//! outcome           what an entry means for its client
 //! apply             State: executes an entry
 //! ids               the ids of members and clusters
 //! ```
@@ -28,7 +30,9 @@ mod cluster_version;
 pub(crate) mod entry;
 mod file;
 mod ids;
+mod outcome;
 mod request;
+pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 pub(crate) mod txn;
@@ -40,15 +44,17 @@ mod versions;
 pub(crate) mod wire;
 
 pub(crate) use alarms::alarm_name;
-pub use apply::Reply;
 pub(crate) use apply::State;
-pub(crate) use cluster::{Cluster, json as go_json};
+pub(crate) use cluster::Cluster;
 pub use cluster_version::ETCD_VERSION;
 pub(crate) use cluster_version::{ClusterVersion, Patch};
 pub(crate) use file::{check_database, database_options, io_error};
 pub use ids::{cluster_id, member_id};
-pub(crate) use request::{ALARM, Proposal, User};
+pub use outcome::Reply;
+pub(crate) use outcome::{Outcome, Refusal, Success};
+pub(crate) use raftwire_consensus::json::go_json;
 pub use request::{
     ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,
     Operation, RequestHeader,
 };
+pub(crate) use request::{Proposal, User};

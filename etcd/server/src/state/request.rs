@@ -1,7 +1,7 @@
 //! The requests in the log, in etcd's format.
 
-use super::auth::tags;
 use super::cluster_version::ClusterVersion;
+use super::tags::{self, HEADER};
 use super::txn::{RANGE_END, TxnSize};
 use super::v2_request;
 use super::wire::{Field, fields, has_bytes};
@@ -15,13 +15,6 @@ use prost::{Message, Oneof};
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, TxnRequest};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// The tag of the header in an entry.
-pub(super) const HEADER: u32 = 100;
-/// The tag of a request that raises or disarms an alarm.
-pub(crate) const ALARM: u32 = 10;
-/// The tag of a request that begins or ends a downgrade.
-pub(super) const DOWNGRADE: u32 = 1302;
 
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Message)]
@@ -136,7 +129,7 @@ impl Proposal {
     pub(crate) fn downgrade(target: Option<ClusterVersion>) -> Self {
         // The request has the same fields as this message.
         let target_version = target.map(|version| version.to_string()).unwrap_or_default();
-        Self::control(DOWNGRADE, &DowngradeInfo { enabled: target.is_some(), target_version })
+        Self::control(tags::DOWNGRADE, &DowngradeInfo { enabled: target.is_some(), target_version })
     }
 
     /// Returns a form of an operation on attributes or the version at which no release of etcd panics.
@@ -194,19 +187,20 @@ pub(super) fn is_slow_with(
 ) -> bool {
     /// Each part may read a value from the file.
     const FAST_PARTS_MAX: usize = 256;
+    const PLAIN_PASSWORD: u64 = 2;
     // This does not look at a put, because the operation is the first field. Only a tag above that of the header
     // may come after it.
     let mut fields = fields(request).flatten().filter(|field| field.tag != u64::from(HEADER));
     let Some(Field { tag, bytes: Some(operation), .. }) = fields.next() else {
         return v2_request::is_slow(request);
     };
-    match u32::try_from(tag) {
-        Ok(4) => checks_many(),
-        Ok(5) => has_bytes(operation, RANGE_END),
-        Ok(6) => TxnSize::of(operation)
+    match tags::narrow(tag) {
+        tags::PUT => checks_many(),
+        tags::DELETE_RANGE => has_bytes(operation, RANGE_END),
+        tags::TXN => TxnSize::of(operation)
             .is_ok_and(|size| size.has_range || size.parts > FAST_PARTS_MAX || checks_many()),
-        Ok(9) => revokes_many(),
-        Ok(tags::ADD_USER | tags::CHANGE_PASSWORD) => has_bytes(operation, 2),
+        tags::LEASE_REVOKE => revokes_many(),
+        tags::ADD_USER | tags::CHANGE_PASSWORD => has_bytes(operation, PLAIN_PASSWORD),
         _ => false,
     }
 }

@@ -1,8 +1,7 @@
-use super::apply::Answer;
 use super::entry::LEVELS_MAX;
 use super::txn::tests::{field, nested};
 use super::txn::{LEVELS_USUAL, guard_revisions};
-use super::{ClusterVersion, State};
+use super::{ClusterVersion, Outcome, Refusal, State};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::MemberId;
@@ -27,7 +26,7 @@ pub(super) fn apply(
     index: u64,
     request: &[u8],
     is_awaited: bool,
-) -> io::Result<Option<Answer>> {
+) -> io::Result<Option<(u64, Outcome)>> {
     let request = Bytes::copy_from_slice(request);
     let committed = Committed { index, term: 1, request: Some(&request), members: None };
     state.apply(committed, &|| Duration::ZERO, &|_| is_awaited)
@@ -125,7 +124,7 @@ fn a_transaction_with_a_failed_range_writes_in_older_clusters() {
     for (index, text, revision) in [(1, "3.0.0", 1), (3, "3.6.0", 2), (5, "3.7.0", 2)] {
         apply(&state, index, &version(text), false).unwrap();
         let answer = apply(&state, index + 1, &field(6, &txn.encode_to_vec()), true).unwrap();
-        assert!(matches!(answer, Some((_, Err(Error::FutureRevision)))));
+        assert!(matches!(answer, Some((_, Err(Refusal::Store(Error::FutureRevision))))));
         assert_eq!(state.store.revision(), revision, "{text}");
     }
 

@@ -10,8 +10,8 @@
 //! A snapshot has a dump of that store. etcd 3.4 and 3.5 take the members and the version from it, and 3.6 checks it.
 //! Each change here takes an index of the store, so it must be the same as in etcd.
 
-use super::cluster::json;
 use super::cluster_version::ClusterVersion;
+use super::go_json;
 use super::request::MemberAttributes;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
@@ -102,7 +102,7 @@ pub(crate) fn complete(dump: &mut Dump, members: &Members, published: &Published
     for (id, info) in members.iter() {
         dump.correct(&member_path(id, RAFT_ATTRIBUTES), &raft_attributes(info));
         if let Some(attributes) = published.attributes.get(&id.0) {
-            dump.correct(&member_path(id, ATTRIBUTES), &json(attributes));
+            dump.correct(&member_path(id, ATTRIBUTES), &go_json(attributes));
         }
     }
     for id in members.removed() {
@@ -130,7 +130,7 @@ fn member(store: &Store, id: MemberId) -> Option<serde_json::Result<MemberInfo>>
 
 fn raft_attributes(&MemberInfo { ref urls, is_learner, is_leaving }: &MemberInfo) -> String {
     let peer_urls = urls.iter().map(ToString::to_string).collect();
-    json(&RaftAttributes { peer_urls, is_learner, is_leaving })
+    go_json(&RaftAttributes { peer_urls, is_learner, is_leaving })
 }
 
 #[cfg(test)]

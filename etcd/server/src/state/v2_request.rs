@@ -1,6 +1,6 @@
 //! The requests of the v2 API in the log. etcd 3.4 and 3.5 write versions and attributes in this form too.
 
-use super::cluster::json;
+use super::go_json;
 use super::request::{ClusterMemberAttrSetRequest, ClusterVersionSetRequest, Operation};
 use super::unsupported::{Unsupported, check_version};
 use super::v2_members::{ATTRIBUTES, MEMBERS, VERSION, member_path};
@@ -15,7 +15,7 @@ pub(crate) fn old_form(operation: &Operation) -> Option<Request> {
     Some(match operation {
         Operation::ClusterVersion(set) => Request::put(VERSION, set.version.clone()),
         Operation::MemberAttributes(set) => {
-            let attributes = json(&set.attributes.clone().unwrap_or_default());
+            let attributes = go_json(&set.attributes.clone().unwrap_or_default());
             Request::put(member_path(MemberId(set.member_id), ATTRIBUTES), attributes)
         }
         _ => return None,

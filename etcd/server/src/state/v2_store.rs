@@ -9,7 +9,6 @@ use super::{v2_members, v2_request};
 use raftwire::MemberId;
 use raftwire_consensus::{Committed, Members};
 use raftwire_v2::{Event, Release, Request, Store};
-use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -58,11 +57,6 @@ impl Changes {
     }
 }
 
-/// The result of a request in the log, on its way to the client.
-#[derive(Debug, thiserror::Error)]
-#[error("the result of a request of the v2 API")]
-pub(crate) struct Outcome(Result<Arc<Event>, raftwire_v2::Error>);
-
 impl V2Store {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Store> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
@@ -77,7 +71,7 @@ impl V2Store {
         &self,
         request: &Request,
         version: impl FnOnce() -> ClusterVersion,
-    ) -> Option<Outcome> {
+    ) -> Option<Result<Arc<Event>, raftwire_v2::Error>> {
         // The releases differ only in updates. During a replay, only the store has the version of that time.
         let release = match request.prev_exist {
             Some(true) => {
@@ -86,9 +80,9 @@ impl V2Store {
             }
             _ => Release::V3_5,
         };
-        let outcome = self.lock().apply(request, release, self.now.load(Ordering::Relaxed));
+        let answer = self.lock().apply(request, release, self.now.load(Ordering::Relaxed));
         self.changes.add();
-        outcome.map(Outcome)
+        answer
     }
 
     /// Writes the members into the v2 store after they have changed.
@@ -123,22 +117,5 @@ impl V2Store {
             Some(Meaning::Operation(_, operation)) => self.follow(&operation),
             _ => {}
         }
-    }
-}
-
-impl Outcome {
-    /// Wraps the outcome as the result of an entry. The public enums of that result cannot get a variant for it.
-    pub(super) fn into_reply(self) -> raftwire_mvcc::Error {
-        raftwire_bolt::Error::Io(io::Error::other(self)).into()
-    }
-
-    /// Unwraps what [`into_reply`](Self::into_reply) has returned.
-    pub(crate) fn of_reply(
-        reply: raftwire_mvcc::Error,
-    ) -> Option<Result<Arc<Event>, raftwire_v2::Error>> {
-        let raftwire_mvcc::Error::Database(raftwire_bolt::Error::Io(io)) = reply else {
-            return None;
-        };
-        io.downcast::<Self>().ok().map(|outcome| outcome.0)
     }
 }

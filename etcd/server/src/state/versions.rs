@@ -2,8 +2,9 @@
 //!
 //! The version of the file is not replicated. It names the oldest release that can start on this directory.
 
-use super::cluster::{CLUSTER, Cluster, META, json};
+use super::cluster::{CLUSTER, Cluster, META};
 use super::cluster_version::ClusterVersion;
+use super::go_json;
 use raftwire_mvcc::{Error, Store};
 use serde::{Deserialize, Serialize};
 use tracing::info;
@@ -96,7 +97,7 @@ impl Cluster {
             enabled: target.is_some(),
             target: target.clone().unwrap_or_default(),
         };
-        store.set_value(CLUSTER, DOWNGRADE.into(), Some(json(&stored).into()));
+        store.set_value(CLUSTER, DOWNGRADE.into(), Some(go_json(&stored).into()));
         self.downgrade = target;
     }
 }

@@ -21,7 +21,7 @@ fn a_leader_refuses_an_invalid_change() {
     // Raft refuses what is not a membership change. Only its context may be invalid.
     for entry_type in [EntryType::CONF_CHANGE, EntryType::CONF_CHANGE_V2] {
         let invalid = Entry { entry_type, data: data.clone(), ..Entry::default() };
-        assert!(cluster.members[0].propose_entries([invalid]).is_err());
+        assert!(cluster.members[0].raft.propose([invalid]).is_err());
         let context = Some(Bytes::from_static(b"{"));
         let node_id = MemberId(2);
         let change = match entry_type {
@@ -56,7 +56,7 @@ fn a_committed_change_that_cannot_be_read_ends_the_member() {
         ConfChange { node_id: MemberId(2), context: Some("{".into()), ..Default::default() };
     let data = Some(change.encode(Dialect::V3_6).into());
     let invalid = Entry { entry_type: EntryType::CONF_CHANGE, data, ..Entry::default() };
-    member.propose_entries([invalid]).unwrap();
+    member.raft.propose([invalid]).unwrap();
     let error = (0..10).find_map(|_| {
         member.begin_turn(&mut |_| {});
         member.persist(&mut |_| {}).and_then(|()| member.end_turn()).err()

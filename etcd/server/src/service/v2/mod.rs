@@ -24,10 +24,9 @@ pub(crate) use records::from_json;
 
 use super::cluster::Cluster;
 use crate::error::Error;
-use crate::member::{Member, propose_entry};
+use crate::member::{Member, propose};
 use crate::peer::LeaderClient;
-use crate::state::Proposal;
-use crate::state::v2_store::Outcome;
+use crate::state::{Proposal, Success};
 use pending::Pending;
 use raftwire_v2::{Code, Event, LimitError, Request, Store};
 use std::sync::atomic::AtomicBool;
@@ -90,10 +89,10 @@ impl V2 {
     async fn propose(&self, request: Arc<Request>) -> Result<Arc<Event>, Failure> {
         self.check_index(&request)?;
         let admitted = self.pending.admit(&self.store(), &request)?;
-        let applied = propose_entry(&self.member, None, Proposal::V2(request)).await;
+        let applied = propose(&self.member, None, Proposal::V2(request)).await;
         admitted.end();
-        let outcome = applied?.reply.err().and_then(Outcome::of_reply);
-        Ok(outcome.ok_or(Error::UnexpectedReply)??)
+        let (_, Success::V2(answer)) = applied? else { return Err(Error::UnexpectedReply.into()) };
+        Ok(answer?)
     }
 
     /// Refuses a write after which the members could have different keys.

@@ -6,6 +6,7 @@ use super::rights::has_keys;
 use crate::error::Error;
 use crate::messages::{KeyPermission, UserAddOptions};
 use crate::state::cluster_version::ClusterVersion;
+use crate::state::tags;
 use crate::state::wire::{Malformed, decode_flat, find_bytes, last_bytes};
 use base64::Engine;
 use base64::alphabet::STANDARD;
@@ -15,22 +16,6 @@ use bytes::Bytes;
 use raftwire_mvcc::Store;
 use std::fmt;
 use tracing::info;
-
-/// The fields of an entry that have these requests.
-pub(crate) mod tags {
-    pub(crate) const ENABLE: u32 = 1000;
-    pub(crate) const DISABLE: u32 = 1011;
-    pub(crate) const LOG_IN: u32 = 1012;
-    pub(crate) const ADD_USER: u32 = 1100;
-    pub(crate) const DELETE_USER: u32 = 1101;
-    pub(crate) const CHANGE_PASSWORD: u32 = 1103;
-    pub(crate) const GRANT_ROLE: u32 = 1104;
-    pub(crate) const REVOKE_ROLE: u32 = 1105;
-    pub(crate) const ADD_ROLE: u32 = 1200;
-    pub(crate) const DELETE_ROLE: u32 = 1201;
-    pub(crate) const GRANT_PERMISSION: u32 = 1203;
-    pub(crate) const REVOKE_PERMISSION: u32 = 1204;
-}
 
 /// A name is a key of the database, which has no longer keys.
 const NAME_BYTES_MAX: usize = 32 << 10;
@@ -64,14 +49,14 @@ pub(crate) enum Password {
 
 impl AuthChange {
     /// Reads the request in a field of an entry. Returns `None` if the tag is not that of a change.
-    pub(in crate::state) fn read(tag: u64, request: &[u8]) -> Result<Option<Self>, Malformed> {
+    pub(in crate::state) fn read(tag: u32, request: &[u8]) -> Result<Option<Self>, Malformed> {
         // The names stay for long, so they must not keep the buffer of the entry.
         let field = |tag| last_bytes(request, tag).map(Bytes::copy_from_slice);
         let password = |hashed_tag| -> Result<_, Malformed> {
             let (plain, hashed) = (field(2)?, field(hashed_tag)?);
             Ok(if hashed.is_empty() { Password::Plain(plain) } else { Password::Hashed(hashed) })
         };
-        Ok(Some(match u32::try_from(tag).unwrap_or(0) {
+        Ok(Some(match tag {
             tags::ENABLE => Self::Enable,
             tags::DISABLE => Self::Disable,
             tags::ADD_USER => {

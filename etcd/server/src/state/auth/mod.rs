@@ -23,7 +23,7 @@ mod tokens;
 mod tree;
 
 pub(crate) use access::Access;
-pub(crate) use change::{AuthChange, check_name, check_permission, hash_password, tags};
+pub(crate) use change::{AuthChange, check_name, check_permission, hash_password};
 pub(crate) use records::{Auth, ROOT};
 pub(crate) use rights::Right;
 pub(crate) use tokens::Tokens;

@@ -1,11 +1,11 @@
 //! Users and roles in memory. Each change goes to the database too, as etcd stores it.
 
 use super::rights::{Ranges, Right};
-use crate::error::Error as Refusal;
+use crate::error::Error;
 use crate::messages::{KeyPermission, UserAddOptions};
 use bytes::Bytes;
 use prost::Message;
-use raftwire_mvcc::{Error, Store};
+use raftwire_mvcc::{Error as StoreError, Store};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -85,7 +85,7 @@ impl Account {
 
 impl Auth {
     /// Reads users and roles from the database, and gives it a revision if it has none.
-    pub(in crate::state) fn load(store: &Store) -> Result<Self, Error> {
+    pub(in crate::state) fn load(store: &Store) -> Result<Self, StoreError> {
         let revision = match store.value(AUTH, &REVISION.into())? {
             None => {
                 // A member of etcd that gets this database as a snapshot would count from 0. It would then accept
@@ -115,12 +115,12 @@ impl Auth {
     }
 
     /// Returns a user who may log in with a password.
-    pub(crate) fn user_with_password(&self, name: &[u8]) -> Result<&StoredUser, Refusal> {
+    pub(crate) fn user_with_password(&self, name: &[u8]) -> Result<&StoredUser, Error> {
         match self.user(name) {
-            _ if !self.is_enabled => Err(Refusal::AuthNotEnabled),
+            _ if !self.is_enabled => Err(Error::AuthNotEnabled),
             Some(user) if user.may_have_password() => Ok(user),
-            Some(_) => Err(Refusal::NoPasswordUser),
-            None => Err(Refusal::AuthFailed),
+            Some(_) => Err(Error::NoPasswordUser),
+            None => Err(Error::AuthFailed),
         }
     }
 
@@ -216,7 +216,7 @@ impl fmt::Debug for Auth {
 fn load_bucket<M: Message + Default>(
     store: &Store,
     bucket: &'static str,
-) -> Result<BTreeMap<Bytes, M>, Error> {
+) -> Result<BTreeMap<Bytes, M>, StoreError> {
     let decode = |(key, value): (Bytes, Bytes)| match M::decode(&*value) {
         Ok(record) => Ok((Bytes::copy_from_slice(&key), record)),
         Err(_) => Err(invalid(bucket, &key, "the value is not a user or a role")),
@@ -224,6 +224,6 @@ fn load_bucket<M: Message + Default>(
     store.values(bucket)?.into_iter().map(decode).collect()
 }
 
-fn invalid(bucket: &'static str, key: &[u8], reason: &'static str) -> Error {
-    Error::Invalid { bucket, key: key.into(), reason }
+fn invalid(bucket: &'static str, key: &[u8], reason: &'static str) -> StoreError {
+    StoreError::Invalid { bucket, key: key.into(), reason }
 }

@@ -1,5 +1,5 @@
-use super::tags::*;
 use crate::error::Error;
+use crate::state::tags::*;
 use crate::state::tests::{apply, open, version};
 use crate::state::txn::tests::field;
 use crate::state::{Operation, State, User};

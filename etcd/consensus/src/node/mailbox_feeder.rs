@@ -11,19 +11,19 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tracing::{Span, warn};
 
-pub(super) struct PeerHandler<S: StateMachine> {
+pub(super) struct MailboxFeeder<S: StateMachine> {
     mailbox: Arc<Mailbox<S>>,
     /// Shows the member's id in log lines.
     span: Span,
 }
 
-impl<S: StateMachine> PeerHandler<S> {
+impl<S: StateMachine> MailboxFeeder<S> {
     pub(super) fn new(mailbox: Arc<Mailbox<S>>) -> Self {
         Self { mailbox, span: Span::current() }
     }
 }
 
-impl<S: StateMachine> MessageHandler<Message> for PeerHandler<S> {
+impl<S: StateMachine> MessageHandler<Message> for MailboxFeeder<S> {
     fn message(&self, from: MemberId, message: Message) {
         if message.message_type == MessageType::SNAP {
             // `save_snapshot` has already passed it on. On a stream it has no state, and is useless.
@@ -88,7 +88,7 @@ impl<S: StateMachine> MessageHandler<Message> for PeerHandler<S> {
     }
 }
 
-impl<S: StateMachine> PeerHandler<S> {
+impl<S: StateMachine> MailboxFeeder<S> {
     fn report(&self, input: Input<S>) {
         self.mailbox.add_input(input);
         self.mailbox.wake();

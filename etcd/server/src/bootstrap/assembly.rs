@@ -12,13 +12,13 @@ use tokio::time::timeout;
 
 /// All that belongs to one member. Clones refer to the same member.
 #[derive(Clone, Debug)]
-pub(crate) struct Parts {
+pub(crate) struct Assembly {
     pub(crate) member: Arc<Member>,
     pub(crate) clients: Arc<Clients>,
     pub(super) others: Arc<Others>,
 }
 
-impl Parts {
+impl Assembly {
     pub(crate) fn new(
         member: Member,
         config: &ClientConfig,

@@ -1,0 +1,43 @@
+//! etcd's JSON, for the log and for the database of `raftwire-etcd`. It is not part of the API.
+
+use raftwire::transport::PeerUrl;
+use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// A member, in a membership change, in the database, and in the list that members tell each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberJson {
+    pub id: u64,
+    #[serde(rename = "peerURLs", default)]
+    pub peer_urls: Option<Vec<String>>,
+    #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
+    pub is_learner: bool,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(rename = "clientURLs", default, skip_serializing_if = "Vec::is_empty")]
+    pub client_urls: Vec<String>,
+    /// Only a membership change has it.
+    #[serde(rename = "isPromote", default, skip_serializing_if = "Not::not")]
+    pub is_promote: bool,
+}
+
+impl MemberJson {
+    /// A member publishes its addresses for clients before it serves them.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        !self.client_urls.is_empty()
+    }
+
+    /// Returns the addresses for members that the transport can dial.
+    #[must_use]
+    pub fn urls(&self) -> Vec<PeerUrl> {
+        self.peer_urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
+    }
+}
+
+/// Returns the JSON that Go writes, which escapes more characters than it must. JSON must be able to hold `value`.
+pub fn go_json(value: &impl Serialize) -> String {
+    let text = serde_json::to_string(value).unwrap_or_default();
+    let escape = |text: String, it: char| text.replace(it, &format!("\\u{:04x}", u32::from(it)));
+    ['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(text, escape)
+}
