@@ -177,6 +177,7 @@ mod tests {
 
     /// Vitastor allows 100 000 operations. To compare each put with each deletion would take minutes here.
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test limits the time of the check")]
     fn checks_many_puts_and_deletions_quickly() {
         let op = |number: usize| {
             let key = number.to_string().into();

@@ -164,6 +164,7 @@ impl Scene {
     }
 
     /// Writes and reads at `a` until it answers or ends. Without a `time`, it must do one of these.
+    #[expect(clippy::disallowed_methods, reason = "the members run in real time")]
     fn watch(&mut self, time: Option<Duration>) -> Outcome {
         let begin = Instant::now();
         until("the member serves or ends", || {
