@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Writes the figures of a report into README.md and BENCHMARKING.md: publish.sh perf/reports/NAME.json [MORE.json...]
+# Writes the figures of a report into README.md and docs/results.md: publish.sh perf/reports/NAME.json [MORE.json...]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 figures=$(mktemp)
 trap 'rm "$figures"' EXIT
-mark=figures files=(README.md BENCHMARKING.md)
-[[ $1 != *-embed* ]] || mark=embed files=(BENCHMARKING.md)
+mark=figures files=(README.md docs/results.md)
+[[ $1 != *-embed* ]] || mark=embed files=(docs/results.md)
 for file in "${files[@]}"; do
     jq -r --arg file "$file" --arg report "$1" -f perf/reports/tables.jq "$@" >"$figures"
     # Replaces what is between the marks.

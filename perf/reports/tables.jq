@@ -39,6 +39,15 @@ def table($part; $operations; $metrics):
         | [.operation, .input + (if $part == "commit" or $part == "client" then ", \(.medium)" else "" end),
             ($metrics[] as $metric | cells($rows; $metric[0]; $metric[2]))] | line);
 
+# One row for each shape, with the operations side by side.
+def codec:
+    .rows as $rows | ["encode", "decode", "decode with copy"] as $operations
+    | [$rows[] | select(.part == "codec" and .contender == "raftwire")] as $ours
+    | (["input", ($operations[] | "\(.) ns", "x etcd", "x plain")] | header),
+    ($ours[] | select(.operation == "encode") | .input as $input
+        | [$input, ($operations[] as $operation | $ours[] | select(.operation == $operation and .input == $input)
+            | cells($rows; "time"; ["etcd", "plain"]))] | line);
+
 def summary($name; $operation; $input; $metric; $unit):
     .rows as $rows | $rows[]
     | select(.contender == "raftwire" and .operation == $operation and .input == $input and .medium != "tmpfs")
@@ -51,7 +60,7 @@ def words: {cpu: "CPU time", written: "bytes written", same_work_memory: "memory
 def etcd_is_better:
     [.losses[] | select(.against == "etcd") | .factor = ([.ours / .theirs, .theirs / .ours] | max)]
     | if length == 0 then "etcd is clearly better in no load of this run."
-    else "etcd is better in [these rows](BENCHMARKING.md#where-raftwire-loses):", "",
+    else "etcd is better in [these rows](docs/results.md#where-raftwire-loses):", "",
         (["row", "figure", "by a factor of"] | header),
         (group_by([.operation, .place]) | map(max_by(.factor)) | sort_by(-.factor)[]
             | ["\(.operation), \(.place | sub(", disk$"; ""))", (.metric | words), (.factor | figure(2))] | line)
@@ -105,7 +114,8 @@ def embed:
     def within_goal($contender): [$loads[] | value($contender; "share_of_tonic") | values | select(. <= 0.5)] | length;
     ["raftwire", "tonic", "JSON over HTTP", "bare socket"] as $networks
     | if any($loads[]; value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
-    | "Source: [\($report)](\($report)) and the reports beside it. Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
+    | "Source: [\($report)](../\($report)) and the reports beside it.",
+    "Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
     ($reports[] | "- `raftwire \(.run.command_line[1:] | join(" "))`"),
     ([$reports[].run.used_by_others] | max * 100 | round | select(. > 10)
         | "", "**Not reliable:** other programs took up to \(.) % of the processors' time."),
@@ -137,7 +147,7 @@ elif $file == "README.md" then
     "", etcd_is_better,
     "", "Machine: \(.machine.cpu), \(.machine.cores) shared cores, so read the ratios rather than the times."
 else
-    "Source: [\($report)](\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
+    "Source: [\($report)](../\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
     "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
     "Command: `\(.run.command_line | join(" "))`.",
     (.more[] | "Further rows: `\(.)`."),
@@ -152,7 +162,7 @@ else
         ["memory", "memory MB, same time", ["etcd"]]]),
     "", threads,
     "", "### Codec", "",
-    table("codec"; ["encode", "decode", "decode with copy"]; [["time", "ns", ["etcd", "plain"]]]),
+    codec,
     "", "### Streams", "",
     table("stream"; ["send"]; [["rate", "messages/s", ["etcd", "tonic", "plain"]],
         ["cpu", "CPU µs", ["etcd", "tonic", "plain", "bare"]], ["syscalls", "system calls", ["etcd"]]]),
