@@ -2,7 +2,7 @@
 //!
 //! They are library code, so that a fuzz target is one line, and a test can run the committed
 //! corpus through the same code. Each body panics if one of the properties in its documentation
-//! does not hold. `docs/fuzzing.md` has the commands. The private feature `__fuzzing` enables this
+//! does not hold. `docs/ci.md` has the commands. The private feature `__fuzzing` enables this
 //! module, which is not part of the public interface.
 
 mod calls;

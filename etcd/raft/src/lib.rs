@@ -16,7 +16,7 @@
 //! ```
 //!
 //! With the same inputs, it sends the same messages as `go.etcd.io/raft` 3.7, and so it can share a
-//! group with etcd's members. `docs/raft.md` lists the few differences. Messages and entries are
+//! group with etcd's members. `docs/conformance.md` lists the few differences. Messages and entries are
 //! those of [`raftwire::raftpb`]. So the payload of an entry is shared from the socket to the log and
 //! to the followers.
 //!

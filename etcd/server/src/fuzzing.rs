@@ -1,6 +1,6 @@
 //! The fuzz targets for what a member reads from its clients and its operator.
 //!
-//! Each body panics if one of the properties in its documentation does not hold. `docs/fuzzing.md` has the commands.
+//! Each body panics if one of the properties in its documentation does not hold. `docs/ci.md` has the commands.
 //! The private feature `__fuzzing` enables this module, which is not part of the public interface.
 
 use crate::client::{Encoding, JsonWriter, Scanner, from_json, one_request, unpacked_bytes};
