@@ -1,4 +1,4 @@
-//! Compares the CPU time of a put with that of etcd 3.5. docs/http.md has the command.
+//! Compares the CPU time of a put with that of etcd 3.5. docs/results.md has the command.
 
 use super::start;
 use crate::support::site::{Program, Site};
