@@ -99,7 +99,7 @@ impl RaftLogStorage<Types> for Store {
 
     async fn purge(&mut self, last: LogId) -> Result<()> {
         // openraft 0.9 does not wait until the leader's snapshot is saved. After a crash, the node would have neither
-        // that nor its log. `install_snapshot` holds the lock until it has saved. The wait has an end, because
+        // that nor its log. `install_snapshot` holds the lock until it has saved. The wait ends after a time, because
         // openraft's tests of a store purge without a snapshot.
         for _ in 0..1000 {
             let applied = self.applied.lock().await.0.last_log_id;

@@ -4,7 +4,9 @@ use raftwire::transport::PeerUrl;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
 
-/// A member, in a membership change, in the database, and in the list that members tell each other.
+/// etcd's form of a member.
+///
+/// Membership changes, the database and `GET /members` all have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberJson {
     pub id: u64,
@@ -22,7 +24,7 @@ pub struct MemberJson {
 }
 
 impl MemberJson {
-    /// A member publishes its addresses for clients before it serves them.
+    /// Returns whether the member has published its addresses for clients.
     #[must_use]
     pub fn has_started(&self) -> bool {
         !self.client_urls.is_empty()
@@ -35,7 +37,9 @@ impl MemberJson {
     }
 }
 
-/// Returns the JSON that Go writes, which escapes more characters than it must. JSON must be able to hold `value`.
+/// Returns the JSON that Go writes, which escapes more characters than it must.
+///
+/// The text is empty if JSON cannot hold the value.
 pub fn go_json(value: &impl Serialize) -> String {
     let text = serde_json::to_string(value).unwrap_or_default();
     let escape = |text: String, it: char| text.replace(it, &format!("\\u{:04x}", u32::from(it)));

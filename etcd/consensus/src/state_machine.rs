@@ -184,6 +184,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Applies an entry to the volatile state only, because the files have it already.
     ///
     /// A restarted member calls it for the entries from its snapshot up to [`durable_index`](Self::durable_index).
+    /// The call may come from the iterator of [`apply`](Self::apply), so it must not need a lock that `apply` holds.
     fn replay(&self, entry: Committed<'_>) {
         let _ = entry;
     }

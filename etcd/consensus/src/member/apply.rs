@@ -1,6 +1,6 @@
 //! Applies committed entries: requests to the state machine, membership changes to raft.
 
-use super::job::{AppliedBatch, Batch, JobKind, Progress, apply, committed, is_slow};
+use super::job::{AppliedBatch, AppliedUpTo, Batch, JobKind, apply, committed, is_slow};
 use super::{Member, NodeError, PeerChange};
 use crate::change_rules::Referee;
 use crate::conf_change::CommittedChange;
@@ -50,15 +50,15 @@ impl<S: StateMachine> Member<S> {
         });
         let outcomes = &mut self.updates.applied;
         let answers = Answers { ids: &self.ids, replayed: self.replayed, outcomes };
-        if let Some(progress) = apply(machine, durable_index, requests.map(committed), answers)? {
-            self.recorder.applied(progress.last.index);
-            self.advance(progress);
+        if let Some(up_to) = apply(machine, durable_index, requests.map(committed), answers)? {
+            self.recorder.applied(up_to.last.index);
+            self.advance(up_to);
         }
         Ok(())
     }
 
     /// Takes note of entries that the state machine has applied.
-    fn advance(&mut self, Progress { last, bytes }: Progress) {
+    fn advance(&mut self, AppliedUpTo { last, bytes }: AppliedUpTo) {
         self.applied = last;
         self.snapshot_schedule.log_bytes += bytes;
         self.find_readable();
@@ -176,8 +176,8 @@ impl<S: StateMachine> Member<S> {
     pub(super) fn finish_apply_job(&mut self, mut batch: AppliedBatch<S::Outcome>) {
         self.is_applying = false;
         self.updates.applied.append(&mut batch.outcomes);
-        if let Some(progress) = batch.progress {
-            self.advance(progress);
+        if let Some(up_to) = batch.up_to {
+            self.advance(up_to);
         }
         self.report_applied();
         self.step_snapshot();

@@ -51,13 +51,13 @@ pub(super) struct Batch {
 
 /// The entries that a job has applied.
 pub(super) struct AppliedBatch<O> {
-    pub(super) progress: Option<Progress>,
+    pub(super) up_to: Option<AppliedUpTo>,
     pub(super) outcomes: Vec<(u64, O)>,
 }
 
 /// The last entry of a call of [`apply`], and the bytes of all its requests.
 #[derive(Clone, Copy)]
-pub(super) struct Progress {
+pub(super) struct AppliedUpTo {
     pub(super) last: Position,
     pub(super) bytes: u64,
 }
@@ -140,9 +140,9 @@ impl<S: StateMachine> Job<S> {
                 let mut outcomes = Vec::new();
                 let answers = Answers { ids: &ids, replayed, outcomes: &mut outcomes };
                 // A job gets no entry that the state has already.
-                let progress = apply(&*machine, 0, entries, answers)?;
-                progress.inspect(|it| recorder.applied(it.last.index));
-                JobResult::Applied(AppliedBatch { progress, outcomes })
+                let up_to = apply(&*machine, 0, entries, answers)?;
+                up_to.inspect(|it| recorder.applied(it.last.index));
+                JobResult::Applied(AppliedBatch { up_to, outcomes })
             }
             JobKind::Commit { machine } => {
                 machine.commit().map_err(NodeError::State)?;
@@ -206,15 +206,16 @@ fn load<S: StateMachine>(
     Ok(LoadedState { state, volatile, members, data, file })
 }
 
-/// Passes entries to the state machine, on the member's thread or in a job. Returns `None` if there were none.
+/// Passes entries to the state machine, on the member's thread or in a job.
 ///
 /// The state has the entries up to `durable_index` already, so these are only replayed.
+/// Returns `None` if there were no entries.
 pub(super) fn apply<'a, S: StateMachine>(
     machine: &S,
     durable_index: u64,
     entries: impl Iterator<Item = Committed<'a>>,
     mut answers: Answers<'_, S::Outcome>,
-) -> Result<Option<Progress>, NodeError> {
+) -> Result<Option<AppliedUpTo>, NodeError> {
     let (mut last, mut bytes) = (None, 0);
     let new = entries.filter(|entry| {
         last = Some(Position { index: entry.index, term: entry.term });
@@ -225,7 +226,7 @@ pub(super) fn apply<'a, S: StateMachine>(
         entry.index > durable_index
     });
     machine.apply(new, &mut answers).map_err(NodeError::State)?;
-    Ok(last.map(|last| Progress { last, bytes }))
+    Ok(last.map(|last| AppliedUpTo { last, bytes }))
 }
 
 /// Returns an entry as the state machine sees it.

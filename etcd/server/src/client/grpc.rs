@@ -2,7 +2,7 @@
 
 use super::gzip::{Encoding, unpacked_bytes_max};
 use crate::error::Error;
-use crate::service::{Encoded, Input, Metadata, PREFIX_BYTES, PartStream};
+use crate::service::{Encoded, Input, Metadata, PREFIX_BYTES, ResponseBytes};
 use bytes::{Buf, Bytes};
 use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use http_body_util::StreamBody;
@@ -185,7 +185,7 @@ fn trailers(error: Option<&Error>) -> Frame<Bytes> {
 }
 
 /// The body of a response with several messages. It is empty after the status.
-struct Messages(Option<PartStream>);
+struct Messages(Option<ResponseBytes>);
 
 impl hyper::body::Body for Messages {
     type Data = Bytes;

@@ -1,6 +1,7 @@
 //! The public form of an [`Outcome`]. No other file converts to it or back.
 //!
-//! [`Applied`] and its enums cannot get new fields or variants. So what they lack travels inside an I/O error.
+//! [`Applied`] and its enums cannot get new fields or variants. So this file wraps a refusal by the rules,
+//! and an answer of the v2 store, in an I/O error.
 
 use crate::error::Error;
 use crate::state::{Outcome, Refusal, Reply, Success};

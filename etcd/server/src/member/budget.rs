@@ -147,7 +147,7 @@ impl fmt::Display for Remote {
     }
 }
 
-/// A limit on bytes or items. A request for more than the whole budget takes the whole budget.
+/// A limit on bytes or items. A request for more than the whole allowance takes all of it.
 #[derive(Clone, Debug)]
 pub(crate) struct Allowance {
     pub(crate) size: u32,

@@ -17,7 +17,9 @@ const LARGE_BYTES: usize = 16 << 10;
 /// How long to wait before a dropped request is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Executes a request through the log. Returns the index of its entry, and what the entry has done.
+/// Executes a request through the log.
+///
+/// Returns the index of its entry, and what the entry has done.
 pub(crate) async fn propose(
     member: &Member,
     user: Option<&User>,

@@ -133,7 +133,9 @@ impl Server {
         self.submit(None, operation.into()).await
     }
 
-    /// Puts a request into the line that it belongs to, and waits until it is applied. Its entry may name a user.
+    /// Passes a request to consensus, and waits until it is applied.
+    ///
+    /// Its entry may name a user.
     pub(crate) async fn submit(
         &self,
         user: Option<&User>,

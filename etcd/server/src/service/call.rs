@@ -1,7 +1,7 @@
 //! The way of each request from a transport to its method: admission, the call, and the metrics.
 
 use super::decode::Input;
-use super::encode::{Encoded, PartStream};
+use super::encode::{Encoded, ResponseBytes};
 use super::health::Check;
 use super::scrape;
 use super::services::Services;
@@ -135,11 +135,11 @@ impl Dispatcher {
 /// Counts the responses of a stream, and keeps its permit. Ends the stream if it needs a leader, and the
 /// member has been without one for long.
 fn follow(
-    mut parts: PartStream,
+    mut parts: ResponseBytes,
     mut answering: Answering,
     permit: Option<Permit>,
     needs_leader: Option<Arc<Member>>,
-) -> PartStream {
+) -> ResponseBytes {
     let mut leaderless =
         needs_leader.map(|member| async move { member.leaderless.notified().await }.boxed());
     let mut has_ended = false;

@@ -17,16 +17,16 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 const PART_BYTES: usize = 32 << 10;
 
 /// The parts of a response, which are produced while it is sent. No part follows an error.
-pub(crate) type PartStream = BoxStream<'static, Result<Bytes, Error>>;
+pub(crate) type ResponseBytes = BoxStream<'static, Result<Bytes, Error>>;
 
 /// The responses to a call.
 pub(crate) enum Encoded {
     /// One message.
     Whole(Bytes),
     /// One long message that is sent in `parts`. If a part fails, the client gets an incomplete message.
-    Long { bytes: usize, parts: PartStream },
+    Long { bytes: usize, parts: ResponseBytes },
     /// Any number of messages. No message is split between two parts.
-    Stream(PartStream),
+    Stream(ResponseBytes),
 }
 
 /// The return type of a service function whose response is the protobuf message `A`.

@@ -38,6 +38,6 @@ mod watch;
 
 pub(crate) use call::{Dispatcher, Metadata};
 pub(crate) use decode::Input;
-pub(crate) use encode::{Encoded, PREFIX_BYTES, PartStream};
+pub(crate) use encode::{Encoded, PREFIX_BYTES, ResponseBytes};
 pub(crate) use health::Check;
 pub(crate) use table::{Kind, MethodId};

@@ -124,7 +124,7 @@ impl Cluster {
         self.decided_version().is_some_and(ClusterVersion::has_raft_state)
     }
 
-    /// Writes the members into the v2 store after they have changed.
+    /// Writes the members into the database after they have changed.
     pub(super) fn set_members(&mut self, store: &Store, members: &Members) {
         let mut old = mem::take(&mut self.members);
         for (MemberId(id), info) in members.iter() {

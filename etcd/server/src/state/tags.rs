@@ -29,7 +29,9 @@ pub(crate) const DOWNGRADE: u32 = 1302;
 /// The requests that change nothing: a range, reads of users and roles, and the test of downgrades.
 pub(crate) const READS: [u32; 7] = [3, 1013, 1102, 1106, 1107, 1202, 9900];
 
-/// Returns the tag of a field as this module has it. One that is too large becomes 0, which no field has.
+/// Converts a tag from the wire.
+///
+/// One that is too large becomes 0, which no field has.
 pub(super) fn narrow(tag: u64) -> u32 {
     tag.try_into().unwrap_or(0)
 }

@@ -8,7 +8,7 @@ use crate::client::body::{self, Chunks, drain};
 use crate::client::grpc::read_fields;
 use crate::error::Error;
 use crate::member::Permit;
-use crate::service::{Encoded, Input, Kind, MethodId, PartStream};
+use crate::service::{Encoded, Input, Kind, MethodId, ResponseBytes};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use hyper::header::AUTHORIZATION;
@@ -30,7 +30,7 @@ pub(super) struct Json {
 /// The responses of an open call.
 pub(super) struct Responses {
     session: Arc<Session>,
-    parts: PartStream,
+    parts: ResponseBytes,
     writer: JsonWriter,
     is_stream: bool,
     /// The permit of the session for the response that is being converted.
