@@ -1,7 +1,7 @@
 //! etcd's JSON, for the log and for the database of `raftwire-etcd`. It is not part of the API.
 
 use raftwire::transport::PeerUrl;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::ops::Not;
 
 /// etcd's form of a member.
@@ -14,9 +14,10 @@ pub struct MemberJson {
     pub peer_urls: Option<Vec<String>>,
     #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
     pub is_learner: bool,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default, deserialize_with = "or_null", skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(rename = "clientURLs", default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "clientURLs", default, deserialize_with = "or_null")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_urls: Vec<String>,
     /// Only a membership change has it.
     #[serde(rename = "isPromote", default, skip_serializing_if = "Not::not")]
@@ -37,6 +38,13 @@ impl MemberJson {
     }
 }
 
+/// Reads `null` as Go does. A committed change that cannot be read would end the member.
+fn or_null<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    from: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}
+
 /// Returns the JSON that Go writes, which escapes more characters than it must.
 ///
 /// The text is empty if JSON cannot hold the value.
@@ -44,4 +52,16 @@ pub fn go_json(value: &impl Serialize) -> String {
     let text = serde_json::to_string(value).unwrap_or_default();
     let escape = |text: String, it: char| text.replace(it, &format!("\\u{:04x}", u32::from(it)));
     ['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(text, escape)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_null_as_empty() {
+        let text = r#"{"id":5,"peerURLs":null,"name":null,"clientURLs":null}"#;
+        let member: MemberJson = serde_json::from_str(text).unwrap();
+        assert_eq!(member, MemberJson { id: 5, ..MemberJson::default() });
+    }
 }

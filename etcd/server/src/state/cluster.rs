@@ -134,7 +134,8 @@ impl Cluster {
                 members.context(MemberId(id)).and_then(|it| serde_json::from_slice(it).ok());
             let (is_learner, known) =
                 (info.is_learner, old.remove(&id).or(added).unwrap_or_default());
-            self.set_member(store, MemberJson { id, peer_urls, is_learner, ..known });
+            let member = MemberJson { id, peer_urls, is_learner, is_promote: false, ..known };
+            self.set_member(store, member);
         }
         for gone in old.into_keys() {
             store.set_value(MEMBERS, key(MemberId(gone)), None);
