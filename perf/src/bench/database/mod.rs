@@ -91,6 +91,13 @@ pub(super) fn measure(
         [] => Vec::new(),
         _ => server::contenders(settings, &mut report.notes)?,
     };
+    // Pages may be half full, and a commit copies each page that it changes.
+    let file_bytes = |step: &Step| 3 * step.load.count as u64 * step.load.value_bytes as u64;
+    expect_room_for_data(
+        &folder,
+        0,
+        processes.iter().flatten().map(file_bytes).max().unwrap_or(0),
+    )?;
     let progress = Progress::new(processes.len() + members.len() * servers.len());
     for steps in &processes {
         progress.show(format!("{} {}", steps[0].operation, steps[0].input));
@@ -204,9 +211,6 @@ fn compete(
     contenders: &[Contender],
     plan: &Plan,
 ) -> Result<Vec<Row>, BenchError> {
-    // Pages may be half full, and a commit copies each page that it changes.
-    let file_bytes = |step: &Step| 3 * step.load.count as u64 * step.load.value_bytes as u64;
-    expect_room_for_data(folder, 1, steps.iter().map(file_bytes).max().unwrap_or(0))?;
     let mut bytes = vec![None; steps.len()];
     let turns = take_turns(contenders.len(), plan.repetitions, |at| {
         let name = &contenders[at].about.contender;
