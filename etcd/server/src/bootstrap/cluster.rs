@@ -50,7 +50,8 @@ pub(super) enum ClusterError {
     Founders(#[from] FoundersError),
     #[error(
         "no member of --initial-cluster answers: {0}. With --initial-cluster-state existing, the list \
-        needs a member that runs. To found a cluster, write --initial-cluster-state new"
+        needs a member that runs: copy the one that `etcdctl member add` has printed. Only to found a \
+        new cluster, write --initial-cluster-state new"
     )]
     NoAnswer(String),
     #[error(
@@ -102,9 +103,11 @@ pub(super) async fn find(
 ) -> Result<NodeConfig, ClusterError> {
     let owner = wal::owner(&OsDisk::default(), &wal_dir(config))?;
     let (id, cluster, members) = match (owner, config.initial_cluster_state) {
-        (Some(Metadata { member, cluster }), _) => {
-            let is_current =
-                stop_mark::take(&config.data_dir()) || config.founding.force_new_cluster;
+        (Some(Metadata { member, cluster }), state) => {
+            // An operator who tells the only voter to join has just added it to another cluster.
+            let has_just_stopped =
+                stop_mark::take(&config.data_dir()) && state == ClusterState::New;
+            let is_current = has_just_stopped || config.founding.force_new_cluster;
             if is_alone && !is_current && callers::are_possible(config) {
                 only_voter::check_log(config, ports, ClusterId(cluster)).await?;
             }

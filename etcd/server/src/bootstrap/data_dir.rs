@@ -224,7 +224,7 @@ impl DataDir {
         let (usual, wal) = (self.dir.join("member/wal"), self.wal.display());
         if wal::exists(&self.disk, &usual)? {
             return Err(refusal(format!(
-                "--wal-dir names {wal}, but the log is in {}. Move that folder there, or remove \
+                "--wal-dir names {wal}, but the log is in {}. Move its files there, or remove \
                 the setting",
                 usual.display()
             )));

@@ -42,7 +42,8 @@ pub(super) enum FoundersError {
     Duplicate { url: PeerUrl, names: String },
     #[error(
         "no member of --initial-cluster answers: it has only this one. With --initial-cluster-state \
-        existing, the list needs a member that runs. To found a cluster, write --initial-cluster-state new"
+        existing, the list needs a member that runs: copy the one that `etcdctl member add` has printed. \
+        Only to found a new cluster, write --initial-cluster-state new"
     )]
     NobodyToJoin,
     #[error("cannot compare the addresses of this member: {0}")]

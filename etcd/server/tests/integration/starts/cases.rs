@@ -6,7 +6,9 @@ use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
 use crate::support::site::Program::Raftwire;
 use crate::support::site::{Site, initial_cluster, lead};
 use crate::support::until;
-use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse, MemberIdRequest};
+use raftwire_etcd::messages::{
+    MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest, MembersResponse,
+};
 use rustix::process::Signal;
 use std::fs;
 
@@ -51,6 +53,36 @@ fn a_member_that_has_founded_again_ends_when_its_cluster_returns() {
         others: Others::Down,
     };
     assert_eq!(Scene::new(cell, Raftwire, Raftwire).play(false), Outcome::ServesOld);
+}
+
+#[test]
+fn a_removed_founder_that_has_founded_again_cannot_join_with_that_directory() {
+    let (mut a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
+    join(&mut b, Raftwire, &[&a]);
+    join(&mut c, Raftwire, &[&a, &b]);
+    let id = a.status().header.unwrap().member_id;
+    lose_directory(&mut a);
+    let peer_urls = vec![a.peer_url()];
+    let has_a = |site: &Site| {
+        let list = MemberListRequest { linearizable: true };
+        let members = site.ask::<MembersResponse>("Cluster/MemberList", &list).members;
+        members.iter().any(|member| member.peer_urls == peer_urls)
+    };
+    until("a is removed", || {
+        let _ = b.call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
+        (!has_a(&b) && !has_a(&c)).then_some(())
+    });
+    a.start(Raftwire);
+    put(&a, "stray");
+    let add = MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: true };
+    until("a is added", || {
+        let _ = b.call::<()>("Cluster/MemberAdd", add.clone());
+        (has_a(&b) && has_a(&c)).then_some(())
+    });
+    a.end(Signal::TERM);
+    a.flags.push("--initial-cluster-state=existing".into());
+    a.start(Raftwire);
+    assert!(ending(&mut a).contains("has gone on without that log"));
 }
 
 #[test]
