@@ -21,7 +21,8 @@
 //! | `etcd-2` | `codec::msgapp`, and its stream in `transport`: for members of etcd 2.0 to 2.2 |
 //! | `prost` | `raftpb::plain`: the messages as prost generates them |
 //!
-//! Only `transport` opens sockets, reads the clock and starts threads.
+//! Only `transport` and `tls` do I/O, read the clock and start threads. The other modules have no
+//! channel, and no lock except in the pools of [`buf`].
 //!
 //! To connect a raft, start with `transport`. To send frames over sockets of your own, start with
 //! [`codec`].
@@ -74,6 +75,8 @@
 #![warn(clippy::exhaustive_enums)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[cfg(test)]
+mod boundary;
 pub mod buf;
 pub mod codec;
 mod dialect;
