@@ -39,6 +39,8 @@ pub struct SnapshotReader {
     pub(super) piece: BytesMut,
     /// How many bytes of the database may still be read.
     pub(super) bytes_left_max: u64,
+    /// Whether a read has failed at that limit. The error cannot tell, because a handler may wrap or replace it.
+    pub(super) is_too_large: bool,
     /// Whether the socket wakes the reader only for large reads.
     pub(super) reads_are_large: bool,
     pub(super) counters: Arc<SnapshotCounters>,
@@ -98,6 +100,7 @@ impl SnapshotReader {
         let mut body = BodyReader { socket, unparsed, body, timeout };
         while piece.len() as u64 <= bytes_max {
             if piece.len() as u64 > self.bytes_left_max {
+                self.is_too_large = true;
                 return Err(too_large());
             }
             let Some(next) = body.next().await.map_err(io_error)? else {
@@ -155,6 +158,7 @@ impl BufRead for SnapshotReader {
             self.piece = next.map_err(io_error)?.unwrap_or_default();
         }
         if self.piece.len() as u64 > self.bytes_left_max {
+            self.is_too_large = true;
             return Err(too_large());
         }
         Ok(&self.piece)
@@ -175,15 +179,8 @@ impl Read for SnapshotReader {
     }
 }
 
-const TOO_LARGE: &str = "the database is larger than this member allows";
-
 fn too_large() -> io::Error {
-    io::Error::new(io::ErrorKind::FileTooLarge, TOO_LARGE)
-}
-
-/// Whether the cause is `database_bytes_max`. A file system may return the same kind of error.
-pub(super) fn is_too_large(error: &io::Error) -> bool {
-    error.to_string().contains(TOO_LARGE)
+    io::Error::new(io::ErrorKind::FileTooLarge, "the database is larger than this member allows")
 }
 
 fn io_error(error: ConnectionError) -> io::Error {

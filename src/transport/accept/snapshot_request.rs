@@ -6,7 +6,7 @@ use super::body::{BodyReader, BodyTimeout};
 use super::message_request::MessageReceiver;
 use super::posted::{CODEC_LIMITS, Origin, explain_undecodable};
 use super::response::HttpResponse;
-use super::snapshot_reader::{SnapshotReader, is_too_large};
+use super::snapshot_reader::SnapshotReader;
 use crate::MemberId;
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::http::{Body, BodyError, BodyErrorKind};
@@ -172,6 +172,7 @@ async fn save_database<M: TransportMessage>(
         body: std::mem::replace(body, Body::until_close()),
         piece,
         bytes_left_max: limits.database_bytes_max,
+        is_too_large: false,
         reads_are_large: false,
         counters: counters.clone(),
         timeout: BodyTimeout::new(timeout),
@@ -199,7 +200,7 @@ async fn save_database<M: TransportMessage>(
         false => saving(),
     };
     (*socket, *unparsed, *body) = (reader.socket, reader.unparsed, reader.body);
-    saved.map_err(|error| match is_too_large(&error) {
+    saved.map_err(|error| match reader.is_too_large {
         true => {
             let max = limits.database_bytes_max;
             let cause = format!("the limit is {max} bytes (SnapshotLimits::database_bytes_max)");
