@@ -8,6 +8,28 @@
 //! its fields ([`Head::is_link_heartbeat`](crate::raftpb::Head::is_link_heartbeat)), because its
 //! length differs between releases.
 //!
+//! ```
+//! use raftwire::MemberId;
+//! use raftwire::buf::WriteQueue;
+//! use raftwire::codec::{CodecConfig, message::Encoder};
+//! use raftwire::raftpb::{Dialect, Message, MessageType};
+//! # use bytes::Buf;
+//!
+//! let heartbeat = Message {
+//!     message_type: MessageType::HEARTBEAT,
+//!     to: MemberId(2), from: MemberId(1), term: 2, commit: 15,
+//!     ..Message::default()
+//! };
+//! let (mut config, mut queue) = (CodecConfig::default(), WriteQueue::new());
+//! config.dialect = Dialect::V3_7;
+//! Encoder::new(config).encode(&heartbeat, &mut queue)?;
+//! let frame = queue.copy_to_bytes(queue.remaining());
+//! assert_eq!(frame[..8], [0, 0, 0, 0, 0, 0, 0, 10]);
+//! //                      type     to       from     term     commit
+//! assert_eq!(frame[8..], [0x08, 8, 0x10, 2, 0x18, 1, 0x20, 2, 0x40, 15]);
+//! # Ok::<(), raftwire::error::EncodeError>(())
+//! ```
+//!
 //! Source: etcd 3.4 to 3.7, `server/etcdserver/api/rafthttp/message_codec.go`.
 
 use super::whole_message::{self, LENGTH_BYTES, check_length, peek_length};

@@ -5,6 +5,21 @@
 //! |--- Framing -----| |-Payload-| |-Framing--| |Payload-| |------------ Framing ------------| End
 //! ```
 //!
+//! ```
+//! use raftwire::http::{Body, Step};
+//!
+//! let mut raw = &b"1a;name=value\r\nabcdefghijklmnopqrstuvwxyz\r\n5\r\nhello\r\n0\r\nTrailer: value\r\n\r\n"[..];
+//! let (mut body, mut steps) = (Body::chunked(), Vec::new());
+//! while let Some(step @ (Step::Framing(count) | Step::Payload(count))) = body.step(raw)? {
+//!     steps.push(step);
+//!     raw = &raw[count..];
+//! }
+//! use Step::{Framing, Payload};
+//! assert_eq!(steps, [Framing(15), Payload(26), Framing(5), Payload(5), Framing(23)]);
+//! assert_eq!(body.step(raw)?, Some(Step::End));
+//! # Ok::<(), raftwire::http::BodyError>(())
+//! ```
+//!
 //! Framing is consumed as it arrives, so a [`Body`] holds only a few numbers. Chunk extensions and
 //! trailers are validated, limited in size, and dropped.
 

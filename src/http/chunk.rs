@@ -1,8 +1,17 @@
 //! Writes the framing of chunks.
 //!
 //! ```text
-//! 5   3   5  CR  LF   <53 bytes>   CR  LF   ...   0  CR  LF  CR  LF
-//! |- chunk_head ---|               CHUNK_END      LAST_CHUNK
+//! 3   5   CR  LF   <53 bytes>   CR  LF   ...   0  CR  LF  CR  LF
+//! | chunk_head |                CHUNK_END      LAST_CHUNK
+//! ```
+//!
+//! ```
+//! use raftwire::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX, LAST_CHUNK, chunk_head};
+//!
+//! let (mut room, payload) = ([0; CHUNK_HEAD_BYTES_MAX], "x".repeat(53));
+//! let start = chunk_head(53, &mut room);
+//! let body = [&room[start..], payload.as_bytes(), CHUNK_END, LAST_CHUNK].concat();
+//! assert_eq!(body, format!("35\r\n{payload}\r\n0\r\n\r\n").into_bytes());
 //! ```
 //!
 //! A chunk holds as many frames as there are to write. `body.rs` reads chunks.

@@ -80,3 +80,25 @@ impl Head {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the frame of call 7 with a body of 5 bytes, up to its piece.
+    fn hex(head: &Head) -> String {
+        let mut out = Vec::new();
+        head.write(7, 5, &mut out);
+        const_hex::encode(out)
+    }
+
+    #[test]
+    fn writes_the_layout_of_the_module_documentation() {
+        let request = Head::Request { group: GroupId(9), name: "put".into() };
+        let fields = "01 0000000000000007 00000005 0000000000000009 03 707574";
+        assert_eq!(hex(&request), fields.replace(' ', ""));
+
+        let fields = "02 0000000000000007 00000005 01";
+        assert_eq!(hex(&Head::Answer(Status::Failed)), fields.replace(' ', ""));
+    }
+}
