@@ -30,7 +30,7 @@
 //! # Ok::<(), raftwire::error::EncodeError>(())
 //! ```
 //!
-//! Source: etcd 3.4 to 3.7, `server/etcdserver/api/rafthttp/message_codec.go`.
+//! Source: etcd 3.7.4, `server/etcdserver/api/rafthttp/msg_codec.go:34-70`. The frame is the same since 3.4.
 
 use super::whole_message::{self, LENGTH_BYTES, check_length, peek_length};
 use super::{CodecConfig, Deviations, Frame, FrameKind};

@@ -32,7 +32,7 @@
 //! # Ok::<(), raftwire::error::EncodeError>(())
 //! ```
 //!
-//! Source: etcd 2.2, `rafthttp/msgapp.go`.
+//! Source: etcd 2.2.5, `rafthttp/msgapp.go:37-98`.
 
 use super::msgappv2::{self, PartialFrame, State};
 use super::whole_message::{LENGTH_BYTES, check_entries, check_length, peek_length};

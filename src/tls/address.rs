@@ -11,7 +11,7 @@ use tokio_rustls::rustls::crypto::SecureRandom;
 
 /// Checks that the certificate contains the address or one of its host names.
 ///
-/// Source: etcd `client/pkg/transport/listener_tls.go` (`checkCertSAN`).
+/// Source: etcd 3.7.4, `client/pkg/transport/listener_tls.go:223-252` (`checkCertSAN`).
 pub(super) async fn check_address(
     names: &AltNames,
     address: IpAddr,

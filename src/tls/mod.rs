@@ -36,8 +36,8 @@
 //! Each connection is checked in full. Sessions are never resumed, so a revoked certificate opens no new
 //! connection. Connections that are open stay open.
 //!
-//! Source: etcd 3.4 to 3.7, `client/pkg/transport/{listener,listener_tls}.go`. `docs/security.md` in the
-//! repository lists the differences.
+//! Source: etcd 3.7.4, `client/pkg/transport/listener.go:368-613` and `listener_tls.go:54-298`.
+//! `docs/security.md` in the repository lists the differences.
 
 mod address;
 mod certificate;

@@ -158,7 +158,8 @@ impl Peer {
 
     /// Queues a message on its stream, or on the pipeline while the stream is closed.
     ///
-    /// Source: etcd `rafthttp/peer.go` (`pick`). Two things differ. Appends and large proposals do not take the
+    /// Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
+    /// Two things differ. Appends and large proposals do not take the
     /// `message` stream, where they would delay heartbeats. And if messages change to another way, the first one
     /// waits there until earlier ones have left.
     #[inline]

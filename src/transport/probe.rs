@@ -1,6 +1,8 @@
 //! The prober: asks a peer for its time, to measure the round trip and the difference between the clocks.
 //!
-//! Source: etcd `rafthttp/probing_status.go`. Differences: the round trip is measured on a connection that stays
+//! Source: etcd 3.7.4, `rafthttp/probing_status.go:33-98`.
+//!
+//! Differences: the round trip is measured on a connection that stays
 //! open, so it includes no dialing. The average starts with the first measurement, not with 0. A clock that is
 //! behind is reported too.
 

@@ -164,7 +164,7 @@ impl FromStr for PeerUrl {
 
 /// Chooses the address at which a peer is dialed. Both streams from the peer use the same picker.
 ///
-/// Source: etcd `rafthttp/urlpick.go`.
+/// Source: etcd 3.7.4, `rafthttp/urlpick.go:24-57`.
 #[derive(Debug)]
 pub(crate) struct UrlPicker {
     urls: Vec<PeerUrl>,

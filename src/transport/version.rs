@@ -1,7 +1,7 @@
 //! The versions that members report to each other, and which of them are compatible.
 //!
-//! Source: etcd `server/etcdserver/api/rafthttp/util.go` (`checkVersionCompatibility`) and
-//! `stream.go` (`supportedStream`). Only major and minor count.
+//! Source: etcd 3.7.4, `rafthttp/util.go:169-183` (`checkVersionCompatibility`) and
+//! `stream.go:52-65` (`supportedStream`). Only major and minor count.
 
 use std::fmt;
 use std::str::FromStr;

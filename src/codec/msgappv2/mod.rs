@@ -37,7 +37,8 @@
 //! # Ok::<(), raftwire::error::EncodeError>(())
 //! ```
 //!
-//! Source: etcd 3.4 to 3.7, `server/etcdserver/api/rafthttp/msgappv2_codec.go`.
+//! Source: etcd 3.7.4, `server/etcdserver/api/rafthttp/msgappv2_codec.go:87-155` (`encode`) and
+//! `179-254` (`decode`). The frames are the same since 3.4.
 
 mod decoder;
 mod encoder;

@@ -1,6 +1,7 @@
 //! Checks the head of a request, and finds the endpoint that it asks for. Sans-IO.
 //!
-//! The checks and their order, status codes and texts are those of etcd 3.4 to 3.7, in `rafthttp/http.go`.
+//! The checks and their order, status codes and texts are those of etcd 3.4 to 3.7.
+//! Source: etcd 3.7.4, `rafthttp/http.go:103-526` (each `ServeHTTP`, and `checkClusterCompatibilityFromHeader`).
 //! `testdata/vectors/http-transcripts.txt` has the responses of 3.4.23.
 //!
 //! Differences from etcd: an invalid version header is answered with 400, where etcd closes the connection

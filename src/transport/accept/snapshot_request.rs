@@ -1,6 +1,6 @@
 //! Receives a `MsgSnap` and its database, which are the body of a request.
 //!
-//! Source: etcd 3.4 to 3.7, `rafthttp/http.go` (`snapshotHandler`).
+//! Source: etcd 3.7.4, `rafthttp/http.go:208-334` (`snapshotHandler`).
 
 use super::body::{BodyReader, BodyTimeout};
 use super::message_request::MessageReceiver;

@@ -1,7 +1,9 @@
 //! The heads of requests, and the meaning of the responses. Sans-IO.
 //!
-//! Source: etcd 3.4 to 3.7, `rafthttp/{stream,pipeline,util}.go` (`streamReader.dial`, `createPostRequest`,
-//! `checkPostResponse`). Differences: an invalid version header is an error, where etcd panics. There is no
+//! Source: etcd 3.7.4, `rafthttp/stream.go:568-678` (`streamReader.dial`), `pipeline.go:134-176` (`post`) and
+//! `util.go:64-117` (`createPostRequest`, `checkPostResponse`).
+//!
+//! Differences: an invalid version header is an error, where etcd panics. There is no
 //! `Accept-Encoding`, because this crate does not decompress.
 
 use crate::http::ResponseHead;

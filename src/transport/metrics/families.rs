@@ -1,6 +1,7 @@
 //! The names, types and labels of the metrics, and where their values come from.
 //!
-//! Source: etcd `rafthttp/metrics.go` and `membership/metrics.go`. The help texts of etcd's metrics are etcd's.
+//! Source: etcd 3.7.4, `rafthttp/metrics.go:19-181` and `membership/metrics.go:19-44`.
+//! The help texts of etcd's metrics are etcd's.
 
 use super::{Family, Rows, Source, Value};
 use crate::transport::peer::Peer;

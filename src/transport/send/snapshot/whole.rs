@@ -7,7 +7,7 @@
 //! last chunk              only if the body was complete
 //! ```
 //!
-//! Source: etcd 3.4 to 3.7, `rafthttp/snapshot_sender.go`. etcd sends the database in chunks of 32 KiB.
+//! Source: etcd 3.7.4, `rafthttp/snapshot_sender.go:67-199`. etcd sends the database in chunks of 32 KiB.
 
 use super::pieces::{Pieces, Unread};
 use super::{Pacer, Target};
