@@ -4,6 +4,8 @@
 //! `BytesMut`, even if it is empty, keeps the allocation. Its reference count is 1 again when the
 //! last slice was dropped, on whatever thread. So the pool finds free blocks by checking them, and
 //! dropping a payload runs no code of the pool.
+//!
+//! `receive.rs` decides when a stream needs another block. `vec_pool.rs` reuses lists of entries.
 
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;

@@ -1,4 +1,6 @@
 //! The write queue of a stream. Short bytes lie in one buffer, and large payloads are references.
+//!
+//! The queue does no I/O and has no limit. `transport/send/queue.rs` limits what waits for a peer.
 
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;

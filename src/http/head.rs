@@ -3,6 +3,8 @@
 //!
 //! httparse does the parsing. It accepts lines that end with LF alone, and empty lines before a
 //! head. So the input is cut in front of the first of these, and httparse never sees them.
+//!
+//! `headers.rs` looks up single headers, and `body.rs` reads what follows the head.
 
 use super::headers::{name_end, value_end};
 use super::{Body, HeadError, HeadErrorKind, HeadLimits, Headers};

@@ -5,6 +5,8 @@
 //!
 //! The decoders do not copy payloads. A [`PayloadSource`] returns each payload, and decides whether
 //! to share the input or to copy.
+//!
+//! `proto_reader.rs` reads the fields and checks their bounds. The frames around a message are in `codec`.
 
 use super::proto_reader::ProtoReader;
 use super::{

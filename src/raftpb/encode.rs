@@ -3,6 +3,8 @@
 //! An entry consists of a *prefix* (the fields before the bytes of its data), its data, and the
 //! [`EntryExtras`] of raft-rs. [`EntryForm`] writes the prefix separately, so that a stream can
 //! queue the data by reference.
+//!
+//! The frames around a message are in `codec`.
 
 use super::decode::NO_SNAPSHOT;
 use super::varint::{VARINT_BYTES_MAX, put_long_varint, put_varint, varint_len};

@@ -1,4 +1,7 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
+//!
+//! The work happens elsewhere: `peer.rs` chooses the way of a message, `send` writes it, `receive` dials and
+//! reads streams, and `accept` answers requests.
 
 use super::accept::{Listener, accept_connections};
 use super::calls::Handlers;

@@ -1,4 +1,6 @@
 //! The settings of a transport.
+//!
+//! The settings of the pool are in `buf`, and those of TLS in `tls`.
 
 use super::{Cleartext, Dial, HttpHandler, PeerUrl, SocketOptions, TransportError, Version};
 use crate::buf::Pool;

@@ -1,4 +1,6 @@
 //! Another member of the cluster, and the choice of a way for each message to it.
+//!
+//! `peers.rs` has the set of all peers. The queues and their writers are in `send`.
 
 use super::calls::PeerCalls;
 use super::drops::Drops;

@@ -1,3 +1,5 @@
+//! Compares the `msgapp` codec with bytes that etcd 2.0.5 wrote, and tests its limits.
+
 use super::*;
 use crate::MemberId;
 use crate::buf::{Pool, PoolConfig};

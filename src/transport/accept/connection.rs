@@ -1,5 +1,7 @@
 //! Serves an accepted connection: answers its requests until one of them opens a stream, and then writes
 //! that stream. A request may also hand the connection over to calls.
+//!
+//! `http_server.rs` parses the requests, and `route.rs` checks them. Neither does I/O.
 
 use super::body::{BodyReader, BodyTimeout};
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};

@@ -1,4 +1,6 @@
 //! Reads an open stream and passes its messages to the handler.
+//!
+//! `reader.rs` dials and reconnects. `decoder.rs` turns the bytes into messages.
 
 use super::busy_poll::BusyPoll;
 use super::connect::Connected;

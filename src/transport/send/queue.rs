@@ -10,6 +10,8 @@
 //! Each connection has its own encoder, and `msgappv2` frames depend on the frames before them. So a queued
 //! frame cannot be written to another connection. When a connection ends, its queued frames are dropped and
 //! their messages are counted as lost.
+//!
+//! The queue does no I/O. `writer.rs` writes its batches to the socket.
 
 use super::batch::{After, BATCH_BYTES_MAX, BULK_BYTES_MAX, Batch, BatchFormat};
 use super::encoder::Encoder;

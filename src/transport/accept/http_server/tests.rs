@@ -1,3 +1,7 @@
+//! Compares the responses of `HttpServer` and `route` with those of etcd, without sockets.
+//!
+//! `tests/integration/transport/accepting.rs` tests whole connections.
+
 use super::*;
 use crate::ClusterId;
 use crate::http::ResponseHead;

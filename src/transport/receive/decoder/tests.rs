@@ -1,3 +1,7 @@
+//! Feeds the golden vectors to `StreamDecoder` as HTTP bodies, split in many ways.
+//!
+//! `tests/integration/conformance.rs` tests the same frames without HTTP.
+
 use super::*;
 use crate::MemberId;
 use crate::buf::{Need, Pool, PoolConfig};

@@ -1,3 +1,7 @@
+//! Tests the memory of a `SendQueue`, and that a refused message leaves it unchanged.
+//!
+//! `tests/integration/transport/writer_*.rs` test the queue together with its writer.
+
 use super::*;
 use crate::codec::CodecConfig;
 use crate::raftpb::Entry;
