@@ -39,6 +39,9 @@ impl Default for PoolConfig {
     fn default() -> Self {
         Self {
             block_bytes: 256 << 10,
+            // etcd's largest message has 512 MiB. It needs a block of that size, and the previous,
+            // smaller block while its bytes are copied over: 512 + 512 MiB. All streams share the
+            // budget, so it has room for one such message at a time.
             budget_bytes: 1 << 30,
             free_bytes_max: 64 << 20,
             wait_max: Duration::from_secs(5),
