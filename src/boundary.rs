@@ -16,7 +16,7 @@ const RULES: [(&str, &str, &[&str]); 6] = [
     ("a clock", "Instant_now SystemTime elapsed jiff", &[]),
     ("a lock", "Mutex RwLock Once OnceLock LazyLock crossbeam_queue thread_local", POOLS),
     ("a channel or a wait", "mpsc Condvar Barrier thread tokio", &[]),
-    ("the operating system", "env fs net os process nix socket2 fastrand", &[]),
+    ("the operating system", "env fs net os Command exit abort nix socket2 fastrand", &[]),
     ("a terminal or a log", "stdin stdout stderr print println eprint eprintln tracing", &[]),
     ("a module that does I/O", "transport tls", &[]),
 ];
