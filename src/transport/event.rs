@@ -110,6 +110,17 @@ pub enum Event<'a> {
         /// Why it was not opened.
         error: &'a ConnectionError,
     },
+    /// The process of a peer seems to have ended: a stream from it ended, and its address refuses a new one.
+    ///
+    /// If the peer leads, a raft with pre-vote need not wait for its election timeout. The evidence may be false,
+    /// because a firewall or a proxy may refuse too. A host that hangs or vanishes causes no event.
+    ///
+    /// The event comes once for each of the two streams, after the last message of that stream.
+    #[non_exhaustive]
+    Gone {
+        /// The peer that was dialed.
+        peer: MemberId,
+    },
     /// Messages or a snapshot could not be sent as requests of their own.
     ///
     /// [`Lost`](Self::Lost) or [`SnapshotLost`](Self::SnapshotLost) follows for them.
@@ -275,6 +286,7 @@ impl fmt::Display for Event<'_> {
             Self::Failed { peer, kind, error } => {
                 write!(f, "cannot open {kind} stream from {peer}: {error}")
             }
+            Self::Gone { peer } => write!(f, "the process of {peer} seems to have ended"),
             Self::NotPosted { peer, error } => write!(f, "cannot post messages to {peer}: {error}"),
             Self::Lost { peer, class, messages } => {
                 write!(f, "lost {messages} {class} messages to {peer}")

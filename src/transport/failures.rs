@@ -22,6 +22,20 @@ fn kind(error: &ConnectionError) -> Kind {
     (discriminant(error), cause)
 }
 
+/// Returns whether a dial has failed as it does where no process listens.
+///
+/// The kernel may close the listener of a dying process last. It then accepts the connection and resets it. A proxy
+/// without a backend does the same.
+pub(crate) fn is_refusal(error: &ConnectionError) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+    match error {
+        ConnectionError::Dial(cause) | ConnectionError::Io(cause) => {
+            matches!(cause.kind(), ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof)
+        }
+        other => matches!(other, ConnectionError::HeadTruncated),
+    }
+}
+
 impl Failures {
     /// Records a failure. Returns `false` if the last one at this address was of the same kind.
     pub(crate) fn is_new(&mut self, url: Option<PeerUrl>, error: &ConnectionError) -> bool {

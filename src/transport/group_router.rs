@@ -15,7 +15,7 @@ type Handler<M> = Arc<dyn MessageHandler<M>>;
 /// | a group's handler | gets |
 /// |---|---|
 /// | `message`, `save_snapshot` | the messages and snapshots of the group |
-/// | `event` | the outcomes of the group's snapshots, and each [`Event::Lost`], which names no group |
+/// | `event` | the outcomes of the group's snapshots, and each [`Event::Lost`] and [`Event::Gone`], which name no group |
 /// | `poll_ready`, `poll_append_ready`, `poll_proposal_ready` | asked for appends and proposals only, as [`poll_group_ready`](MessageHandler::poll_group_ready) describes |
 ///
 /// ```
@@ -111,7 +111,7 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
             Event::SnapshotWritten { group, .. } | Event::SnapshotLost { group, .. } => {
                 self.find(*group).into_iter().collect()
             }
-            Event::Lost { .. } => self.read().values().cloned().collect(),
+            Event::Lost { .. } | Event::Gone { .. } => self.read().values().cloned().collect(),
             _ => Vec::new(),
         };
         handlers.iter().chain(&self.fallback).for_each(|handler| handler.event(event));

@@ -43,7 +43,7 @@ impl EventLog {
             Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
             Event::Cleartext { .. } => self.refusals.allow(),
             // These are at the level `debug`, which is usually off. They must not use up the limit.
-            Event::Lost { .. } | Event::Dropped { .. } => true,
+            Event::Lost { .. } | Event::Dropped { .. } | Event::Gone { .. } => true,
             _ => self.others.allow(),
         };
         match failure(event) {
@@ -95,6 +95,7 @@ fn write(event: &Event<'_>) {
             let direction = Direction::Incoming;
             warn!(%peer, stream = %kind, %direction, %error, "cannot open a stream");
         }
+        Event::Gone { peer } => debug!(%peer, "a peer seems to be gone"),
         Event::NotPosted { peer, error } => {
             warn!(%peer, %error, "cannot send messages as requests")
         }

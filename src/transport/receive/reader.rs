@@ -7,7 +7,7 @@ use super::delivery::Delivery;
 #[cfg(feature = "etcd-2")]
 use super::etcd_2::{self, connect};
 use crate::transport::context::{OpenStream, TaskContext};
-use crate::transport::failures::Failures;
+use crate::transport::failures::{Failures, is_refusal};
 use crate::transport::peer::Peer;
 use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
 use rustc_hash::FxBuildHasher;
@@ -31,6 +31,8 @@ impl<M: TransportMessage> StreamReader<M> {
         let mut failures = Failures::default();
         // Whether the last failure was reported without a warning.
         let mut owes_warning = false;
+        // The address of the last stream, until the peer is reported as gone.
+        let mut last_url = None;
         let codec = self.context.identity.codec(self.kind);
         let seed = (self.context.config.id, self.peer.id, self.kind);
         let mut jitter = fastrand::Rng::with_seed(FxBuildHasher.hash_one(seed));
@@ -51,12 +53,16 @@ impl<M: TransportMessage> StreamReader<M> {
                     if start.elapsed() >= redial.wait_max || self.peer.has_left(url.as_slice()) {
                         wait = Duration::ZERO;
                     }
+                    last_url = url;
                 }
                 Err(ConnectionError::Moved) => wait = Duration::ZERO,
                 Err(error) => {
                     self.peer.failed(&error);
                     if let Some(url) = &url {
                         self.peer.urls().failed(url);
+                    }
+                    if is_refusal(&error) && last_url == url && last_url.take().is_some() {
+                        self.context.emit(&Event::Gone { peer: self.peer.id });
                     }
                     let event =
                         Event::Failed { peer: self.peer.id, kind: self.kind, error: &error };

@@ -76,6 +76,35 @@ async fn reconnects_at_once_after_a_long_lived_stream() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reports_a_peer_as_gone_if_its_stream_ends_and_its_address_refuses() {
+    let responds = |text: &str, time| Endpoint::Responds(text.as_bytes().to_vec(), Some(ms(time)));
+    for (afterwards, events) in [
+        (Endpoint::Refuses, 2),
+        // The listener accepts and closes.
+        (responds("", 0), 2),
+        (Endpoint::NeverConnects, 0),
+        (Endpoint::Silent, 0),
+        (responds("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n", 0), 0),
+        (responds(STREAM_HEAD, 1500), 0),
+    ] {
+        let network = Network::default();
+        let member = Member::start(1, &network);
+        // A peer that has not started yet is not gone.
+        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        settle().await;
+        network.set(&url("two"), responds(STREAM_HEAD, 1500));
+        sleep(ms(1000)).await;
+        network.set(&url("two"), afterwards);
+        sleep(Duration::from_secs(20)).await;
+        let gone = member.recorder.timed_events("2 is gone");
+        assert_eq!(gone.len(), events, "{:?}", member.recorder.events(""));
+        for ((gone, _), (ended, _)) in gone.iter().zip(member.recorder.timed_events("ended")) {
+            assert!((ended..=ended + ms(2)).contains(gone));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn backs_off_after_short_lived_streams() {
     let network = Network::default();
     let answer = STREAM_HEAD.as_bytes().to_vec();

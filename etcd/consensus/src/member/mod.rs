@@ -17,6 +17,7 @@ mod restart;
 mod snapshot;
 mod snapshot_dir;
 mod status;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -47,6 +48,7 @@ use raftwire_storage::wal::Wal;
 use reads::Reads;
 use snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use std::sync::Arc;
+use succession::Succession;
 
 /// Sends a message to a peer.
 pub type SendTo<'a> = dyn FnMut(&Message) + 'a;
@@ -113,6 +115,7 @@ pub struct Member<S: StateMachine> {
     notices: CommitNotices,
     acks: Acks,
     reads: Reads,
+    succession: Succession,
 
     snapshot_dir: SnapshotDir,
     /// The newest snapshot on disk.
@@ -188,7 +191,7 @@ impl<S: StateMachine> Member<S> {
             || raft.has_reads()
             || raft.must_write()
             || self.can_apply_here()
-            || self.logged_leader != (raft.leader(), raft.role())
+            || self.logged_leader != self.standing()
             || self.reads.are_due(self)
     }
 
@@ -210,6 +213,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Tells the member that a tick has passed.
     pub fn tick(&mut self) {
+        self.tick_succession();
         self.raft.tick();
         self.reads.tick();
         self.tick_snapshots();

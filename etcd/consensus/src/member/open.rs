@@ -17,6 +17,7 @@ use super::reads::Reads;
 use super::restart::{catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
+use super::succession::Succession;
 use super::{Member, NodeError, Updates};
 use crate::change_rules::Referee;
 use crate::config::{NodeConfig, StartOptions};
@@ -159,6 +160,7 @@ impl<S: StateMachine> Member<S> {
             notices: CommitNotices::default(),
             acks: Acks::default(),
             reads: Reads::default(),
+            succession: Succession::default(),
             snapshot_dir,
             snapshot,
             snapshot_schedule: SnapshotSchedule::default(),

@@ -9,7 +9,7 @@
 //!
 //! The context is a request id, which is unique in the cluster. etcd's raft up to 3.6 identifies
 //! reads by it, and raft 3.7 expects eight bytes. If the leader has not confirmed a read after 500
-//! ms, the member asks again, as in etcd. Messages may get lost, and the leader may change.
+//! ms, the member asks again, as in etcd, because messages may get lost. It asks a new leader at once.
 
 use super::Member;
 use crate::state_machine::StateMachine;
@@ -24,6 +24,8 @@ const RETRY_TICKS: u32 = 5;
 pub(super) struct Reads {
     new: Vec<PendingRead>,
     asked: VecDeque<AskedReads>,
+    /// The term whose leader has got the reads in `asked`.
+    asked_term: u64,
     confirmed: Vec<ConfirmedReads>,
     pub(super) now_ticks: u64,
 }
@@ -71,9 +73,10 @@ impl Reads {
         self.confirmed.retain(|confirmed| confirmed.reads.iter().any(is_awaited));
     }
 
-    /// Returns whether there are new reads, and a leader that can confirm them.
+    /// Returns whether there is a leader that can confirm reads, and reads that it has not got.
     pub(super) fn are_due(&self, member: &Member<impl StateMachine>) -> bool {
-        !self.new.is_empty() && member.raft.leader().is_some() && member.can_read()
+        let has_lost = !self.asked.is_empty() && self.asked_term != member.raft.term();
+        (!self.new.is_empty() || has_lost) && member.raft.leader().is_some() && member.can_read()
     }
 
     fn confirm(&mut self, context: &[u8], index: u64) {
@@ -104,7 +107,10 @@ impl<S: StateMachine> Member<S> {
             return;
         }
         let context = self.ids.next();
-        let reads = std::mem::take(&mut self.reads.new);
+        let mut reads = std::mem::take(&mut self.reads.new);
+        if std::mem::replace(&mut self.reads.asked_term, self.raft.term()) != self.raft.term() {
+            reads.extend(self.reads.asked.drain(..).flat_map(|asked| asked.reads));
+        }
         self.reads.asked.push_back(AskedReads { context, reads, ticks: 0 });
         // There is a leader. If the read gets lost, the member asks again.
         let _ = self.raft.read_index(Bytes::copy_from_slice(&context.to_be_bytes()));

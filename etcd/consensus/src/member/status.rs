@@ -49,8 +49,7 @@ impl<S: StateMachine> Member<S> {
     pub fn update_status(&self, status: &mut Status) {
         let raft = &self.raft;
         status.id = self.config.id;
-        status.role = raft.role();
-        status.leader = raft.leader();
+        (status.leader, status.role) = self.standing();
         status.term = raft.term();
         status.commit = raft.log().committed();
         status.applied = self.applied.index;

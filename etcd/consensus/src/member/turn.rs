@@ -122,7 +122,7 @@ impl<S: StateMachine> Member<S> {
     }
 
     fn log_leader(&mut self) {
-        let (leader, role) = (self.raft.leader(), self.raft.role());
+        let (leader, role) = self.standing();
         if self.logged_leader == (leader, role) {
             return;
         }

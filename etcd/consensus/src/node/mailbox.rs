@@ -60,6 +60,8 @@ pub(super) enum Input<S: StateMachine> {
         state: ReceivedState,
     },
     Unreachable(MemberId),
+    /// The process of a peer seems to have ended.
+    Gone(MemberId),
     /// The transfer of a snapshot to a peer has ended.
     SnapshotSent {
         peer: MemberId,

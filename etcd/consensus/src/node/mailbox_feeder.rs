@@ -73,6 +73,7 @@ impl<S: StateMachine> MessageHandler<Message> for MailboxFeeder<S> {
                 self.mailbox.open_streams.fetch_sub(1, Ordering::Relaxed);
             }
             Event::Lost { peer, .. } => self.report(Input::Unreachable(*peer)),
+            Event::Gone { peer, .. } => self.report(Input::Gone(*peer)),
             Event::SnapshotWritten { peer, .. } => {
                 self.report(Input::SnapshotSent { peer: *peer, is_received: true });
             }

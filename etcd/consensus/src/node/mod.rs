@@ -18,6 +18,7 @@ mod mailbox;
 mod mailbox_feeder;
 mod panic;
 mod run;
+mod slot_timer;
 mod snapshot_rate;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use super::apply_thread::{ApplyThread, BATCH_ENTRIES_MIN};
 use super::mailbox::{ClientRequest, Input, Mailbox, QueuedRequest, Queues};
 use super::panic::catch_panic;
+use super::slot_timer::SlotTimer;
 use super::snapshot_rate::SnapshotRate;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
@@ -120,6 +121,7 @@ impl<S: StateMachine> NodeLoop<S> {
         // The first turns apply the log, and with it the changes of members.
         self.make_turns(&mut ticks).await?;
         self.member.campaign_if_alone();
+        let mut slots = SlotTimer::default();
         loop {
             self.make_turns(&mut ticks).await?;
             if self.is_stopping {
@@ -129,6 +131,7 @@ impl<S: StateMachine> NodeLoop<S> {
             tokio::select! {
                 biased;
                 _ = ticks.tick() => self.tick()?,
+                () = slots.end_of(self.member.slot()) => self.member.end_slot(),
                 () = mailbox.woken() => {}
             }
         }
@@ -152,7 +155,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
                 yield_once().await;
-            } else if self.mailbox.is_empty(self.waiters.lock().room()) {
+            } else if self.mailbox.is_empty(self.room()) {
                 self.send_commit_notices();
                 return Ok(());
             }
@@ -162,8 +165,7 @@ impl<S: StateMachine> NodeLoop<S> {
     /// Gives the member everything that arrived since the last turn.
     fn take_queues(&mut self) -> Result<(), NodeError> {
         let mut queues = std::mem::take(&mut self.queues);
-        let room = self.waiters.lock().room();
-        self.mailbox.swap(&mut queues, room);
+        self.mailbox.swap(&mut queues, self.room());
         for input in queues.inputs.drain(..) {
             self.take_input(input)?;
         }
@@ -176,6 +178,11 @@ impl<S: StateMachine> NodeLoop<S> {
         }
         self.queues = queues;
         Ok(())
+    }
+
+    /// Returns how many proposals the member can take. They wait in the mailbox while it suspects its leader.
+    fn room(&self) -> usize {
+        if self.member.suspects_leader() { 0 } else { self.waiters.lock().room() }
     }
 
     /// Proposes all waiting requests in one message.
@@ -296,6 +303,7 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             Input::Snapshot { message, state } => self.member.receive_snapshot(message, state)?,
             Input::Unreachable(peer) => self.member.report_unreachable(peer),
+            Input::Gone(peer) => self.member.report_gone(peer),
             Input::SnapshotSent { peer, is_received } => {
                 self.member.report_snapshot(peer, is_received);
             }

@@ -26,7 +26,8 @@ pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 /// leads before it is revoked.
 ///
 /// A leader that was paused or cut off does not know that it was replaced. So it answers only if a
-/// quorum has confirmed it within the last tick. No election is that fast.
+/// quorum has confirmed it within the last tick. An election may be faster, but the next leader adds an election
+/// timeout to each lease. So no lease ends before the time that this answer names.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
     let ttls = renew_confirmed(member, term, ids).await?;

@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use super::network::LaneKind;
-use super::process::Process;
+use super::process::{Input, Process};
 use super::world::World;
 use std::io::ErrorKind;
 
@@ -54,6 +54,10 @@ impl World {
             let until = step + self.random.u64(0..30);
             let lost = self.network.cut((from, to), lane, true, until, &mut self.random);
             self.tell_lost(from, to, lost);
+            // False evidence: a firewall refuses the next dial.
+            if self.random.bool() {
+                self.push(to, Input::Gone(from));
+            }
         }
         if self.chance(self.plan.delays)
             && let Some((from, to)) = self.pair()
@@ -99,6 +103,9 @@ impl World {
             for lane in LaneKind::ALL {
                 let lost = self.network.cut((from, to), lane, false, until, &mut self.random);
                 self.tell_lost(from, to, lost);
+            }
+            if self.random.bool() {
+                self.push(to, Input::Gone(from));
             }
         }
     }

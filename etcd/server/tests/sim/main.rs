@@ -14,6 +14,7 @@
 //!   world.rs     the cluster, and one step of it
 //!   members.rs   starts and ends the members' processes
 //!   faults.rs    crashes, disk errors, pauses and network faults
+//!   failover.rs  tests of how fast a leader is replaced, each with one kind of fault
 //!   clients.rs   requests of clients
 //!   recovery.rs  the end of a run: the cluster must recover
 //!   plan.rs      the kinds of faults in a run
@@ -31,6 +32,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod clients;
+mod failover;
 mod faults;
 mod judge;
 mod ledger;

@@ -149,6 +149,10 @@ impl World {
                 let lost = self.network.cut((other, id), lane, false, step, &mut self.random);
                 self.tell_lost(other, id, lost);
             }
+            // True evidence. A machine that has lost its power gives none.
+            if !self.is_healed && self.random.u32(..4) > 0 {
+                self.push(other, Input::Gone(id));
+            }
         }
     }
 

@@ -61,6 +61,8 @@ pub(crate) struct Running {
     /// The log on disk has all committed entries up to this index.
     pub(crate) logged: u64,
     next_tick: u64,
+    /// The step at which the current slot of a succession ends. A slot takes one step.
+    slot_end: Option<u64>,
     removed_ticks: u64,
     /// The step at which the disk is done, during a turn.
     sync_done: Option<u64>,
@@ -76,6 +78,8 @@ pub(crate) enum Input {
     Message(Message),
     Snapshot(Message, ReceivedState),
     Unreachable(u64),
+    /// The process of a peer seems to have ended.
+    Gone(u64),
     SnapshotSent {
         peer: u64,
         is_received: bool,
@@ -158,6 +162,7 @@ impl Process {
             logged: 0,
             removed_ticks: 0,
             next_tick: step + random.u64(1..=TICK_STEPS),
+            slot_end: None,
             sync_done: None,
             inputs: VecDeque::new(),
             jobs: Vec::new(),
@@ -324,6 +329,11 @@ impl Running {
             self.take(input, outputs)?;
             any = true;
         }
+        if self.slot_end.take_if(|at| *at <= step).is_some() {
+            self.member.end_slot();
+            any = true;
+        }
+        self.slot_end = self.member.slot().map(|_| step + 1);
         Ok(any)
     }
 
@@ -335,6 +345,7 @@ impl Running {
                 member.receive_snapshot(message, state).map_err(End::Error)?;
             }
             Input::Unreachable(peer) => member.report_unreachable(MemberId(peer)),
+            Input::Gone(peer) => member.report_gone(MemberId(peer)),
             Input::SnapshotSent { peer, is_received } => {
                 member.report_snapshot(MemberId(peer), is_received);
             }

@@ -57,7 +57,15 @@ impl World {
         is_verbose: bool,
     ) -> Self {
         let mut random = Rng::with_seed(seed);
-        let plan = Plan::of(&mut random, ignore_syncs);
+        Self::with_plan(Plan::of(&mut random, ignore_syncs), random, step, is_verbose)
+    }
+
+    pub(super) fn with_plan(
+        plan: Plan,
+        random: Rng,
+        step: Arc<AtomicU64>,
+        is_verbose: bool,
+    ) -> Self {
         if is_verbose {
             eprintln!("{plan:?}");
         }

@@ -178,6 +178,7 @@ impl MessageHandler<Message> for Recorder {
             Event::Refused { status, reason, .. } => format!("refused {status:?}: {reason}"),
             Event::NotPosted { peer, error, .. } => format!("post to {peer} failed: {error:?}"),
             Event::Unhealthy { peer, error, .. } => format!("{peer} is unhealthy: {error:?}"),
+            Event::Gone { peer, .. } => format!("{peer} is gone"),
             Event::Healthy { peer, .. } => format!("{peer} is healthy"),
             Event::ClocksDiffer { peer, ahead_us, .. } => {
                 format!("clock of {peer} is {} s ahead", ahead_us / 1_000_000)

@@ -1,0 +1,146 @@
+//! Replaces a leader sooner than random election timeouts do.
+//!
+//! If the transport reports that the leader's process is gone, a follower *suspects* the leader. It votes for others
+//! at once, and asks for pre-votes in its slots. The voters take the slots in the order of their ids.
+//!
+//! ```text
+//! slot       0   1   2   3   4   5   6   7     then once in each tick, until the suspicion ends
+//! voter 1    ●       ●       ●       ●
+//! voter 3        ●       ●       ●       ●
+//! ```
+//!
+//! A false suspicion does no harm. Members that hear the leader ignore the pre-votes, and its next message ends the
+//! suspicion. Time only decides when a member asks. Raft's rules for votes stay as they are.
+
+use super::Member;
+use crate::state_machine::StateMachine;
+use raftwire::MemberId;
+use raftwire::raftpb::{Message, MessageType};
+use raftwire_raft::Role;
+use std::cmp::Reverse;
+use std::time::Duration;
+use tracing::info;
+
+/// A tick should be at least a round trip, and usually is much more. With ticks of 100 ms a slot is 20 ms.
+const SLOTS_PER_TICK: u32 = 5;
+/// How many slots each voter gets. After them the others are members of etcd, or they still hear the leader.
+const ROUNDS: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Succession {
+    suspicion: Option<Suspicion>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Suspicion {
+    leader: MemberId,
+    term: u64,
+    /// The ticks and the slots that have ended since the evidence.
+    ticks: u32,
+    slots: usize,
+    /// Whether a better candidate has asked for a pre-vote.
+    has_given_way: bool,
+}
+
+impl<S: StateMachine> Member<S> {
+    /// Tells the member that the process of `peer` seems to have ended. The evidence may be false.
+    #[doc(hidden)]
+    pub fn report_gone(&mut self, peer: MemberId) {
+        // Without these two, one member with false evidence could depose the leader.
+        let is_harmless = self.config.pre_vote && self.config.check_quorum;
+        if !is_harmless || (self.raft.role(), self.raft.leader()) != (Role::Follower, Some(peer)) {
+            return;
+        }
+        info!(leader = %peer, "the leader seems to be gone");
+        self.raft.forget_leader();
+        let term = self.raft.term();
+        self.succession.suspicion =
+            Some(Suspicion { leader: peer, term, ticks: 0, slots: 0, has_given_way: false });
+        self.stand_in_slot();
+    }
+
+    /// Returns the suspicion, unless a leader or an election has ended it.
+    fn suspicion(&self) -> Option<Suspicion> {
+        let is_open = |it: &Suspicion| it.term == self.raft.term() && self.raft.leader().is_none();
+        self.succession.suspicion.filter(is_open)
+    }
+
+    /// Returns whether the member suspects its leader. It drops proposals meanwhile.
+    pub(crate) fn suspects_leader(&self) -> bool {
+        self.suspicion().is_some()
+    }
+
+    /// Returns the leader and the role that clients and operators see.
+    ///
+    /// They do not see a suspicion. Otherwise a false one would fail health checks, and calls that need a leader.
+    pub(super) fn standing(&self) -> (Option<MemberId>, Role) {
+        match self.suspicion() {
+            Some(suspicion) => (Some(suspicion.leader), Role::Follower),
+            None => (self.raft.leader(), self.raft.role()),
+        }
+    }
+
+    /// Returns the length of the current slot, if there is one. Call [`end_slot`](Self::end_slot) after this time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn slot(&self) -> Option<Duration> {
+        let Suspicion { leader, slots, .. } = self.suspicion()?;
+        let has_slots = slots < ROUNDS * self.successors(leader).count();
+        has_slots.then(|| self.config.tick / SLOTS_PER_TICK)
+    }
+
+    /// Tells the member that a slot has passed.
+    #[doc(hidden)]
+    pub fn end_slot(&mut self) {
+        if let Some(suspicion) = &mut self.succession.suspicion {
+            suspicion.slots += 1;
+        }
+        self.stand_in_slot();
+    }
+
+    fn stand_in_slot(&mut self) {
+        if let Some(Suspicion { leader, slots, has_given_way: false, .. }) = self.suspicion()
+            && self.slot().is_some()
+            && slots % self.successors(leader).count() == self.rank(leader)
+        {
+            self.raft.campaign();
+        }
+    }
+
+    /// Returns the voters without `leader`.
+    fn successors(&self, leader: MemberId) -> impl Iterator<Item = MemberId> {
+        let voters = self.raft.members().iter().filter(|member| !member.is_learner);
+        voters.map(|member| member.id).filter(move |id| *id != leader)
+    }
+
+    /// Returns how many successors of `leader` come before this member.
+    fn rank(&self, leader: MemberId) -> usize {
+        self.successors(leader).filter(|id| *id < self.config.id).count()
+    }
+
+    /// Call it before each tick of raft.
+    pub(super) fn tick_succession(&mut self) {
+        // A member of etcd protects its leader for an election timeout. So a suspicion lasts a little longer.
+        let ticks_max = self.config.election_ticks + 1;
+        let older = self.suspicion().map(|it| Suspicion { ticks: it.ticks + 1, ..it });
+        self.succession.suspicion = older.filter(|it| it.ticks <= ticks_max);
+        if self.succession.suspicion.is_some_and(|it| !it.has_given_way) && self.slot().is_none() {
+            self.raft.campaign();
+        }
+    }
+
+    /// Stops asking for pre-votes if a better candidate asks too. Otherwise both could win them, and split the votes.
+    pub(super) fn give_way_to(&mut self, request: &Message) {
+        if request.message_type != MessageType::PRE_VOTE || request.term <= self.raft.term() {
+            return;
+        }
+        let last = self.raft.log().last();
+        let own = (last.term, last.index, Reverse(self.config.id));
+        if (request.log_term, request.index, Reverse(request.from)) > own {
+            self.raft.end_pre_election();
+            if let Some(suspicion) = &mut self.succession.suspicion {
+                suspicion.has_given_way = true;
+            }
+        }
+    }
+}

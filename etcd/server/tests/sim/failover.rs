@@ -1,0 +1,138 @@
+//! How fast a cluster replaces its leader, and that it does so only when it must.
+//!
+//! Each test causes one kind of fault in a cluster that has no others.
+
+use super::plan::Plan;
+use super::process::{Input, Process, TICK_STEPS};
+use super::world::World;
+use fastrand::Rng;
+use raftwire_consensus::{Role, Status};
+use std::sync::Arc;
+
+const SEEDS: u64 = 20;
+/// The election timeout of the members.
+const ELECTION_STEPS: u64 = 10 * TICK_STEPS;
+
+/// Returns a cluster with clients and a leader. A message takes up to two steps, and a sync up to one.
+fn start(seed: u64, adjust: impl FnOnce(&mut Plan)) -> World {
+    let mut random = Rng::with_seed(seed);
+    let mut plan = Plan::of(&mut random, false);
+    (plan.pre_vote, plan.check_quorum) = (true, true);
+    (plan.changes, plan.elections) = (0, 0);
+    (plan.sync_steps_max, plan.snapshot_steps_max) = (seed % 2, 0);
+    (plan.catch_up_entries, plan.catch_up_bytes) = (1000, 64 << 20);
+    adjust(&mut plan);
+    let mut world = World::with_plan(plan, random, Arc::default(), false);
+    // This turns off the faults that a start or a snapshot provokes.
+    world.is_healed = true;
+    world.steps_until(|world| world.agreed_leader().is_some());
+    world.serve(ELECTION_STEPS + seed);
+    world
+}
+
+impl World {
+    fn statuses(&mut self) -> impl Iterator<Item = &Status> {
+        let step = self.now();
+        let running = self.processes.values_mut().filter_map(Process::running);
+        running.filter(move |it| it.paused_until <= step).map(|it| &it.status)
+    }
+
+    /// Returns the leader, if all members that run follow it.
+    fn agreed_leader(&mut self) -> Option<u64> {
+        let leader = self.statuses().find(|status| status.role == Role::Leader)?.id;
+        self.statuses().all(|status| status.leader == Some(leader)).then_some(leader.0)
+    }
+
+    fn serve(&mut self, steps: u64) {
+        for _ in 0..steps {
+            self.ask();
+            self.run_step().unwrap();
+        }
+    }
+
+    /// Serves clients until a condition holds, and returns how long that took.
+    fn steps_until(&mut self, holds: impl Fn(&mut Self) -> bool) -> u64 {
+        let begin = self.now();
+        while !holds(self) {
+            assert!(self.now() - begin < 20 * ELECTION_STEPS, "{}", self.describe());
+            self.serve(1);
+        }
+        self.now() - begin
+    }
+
+    /// Kills the leader for good. Each other member gets the evidence after the last message of the leader.
+    fn kill_leader(&mut self) {
+        let leader = self.agreed_leader().unwrap();
+        self.audit(leader).unwrap();
+        self.processes.get_mut(&leader).unwrap().crash(u64::MAX);
+        self.after_end(leader);
+        self.serve(2);
+        for id in self.running() {
+            self.push(id, Input::Gone(leader));
+            let steps = self.random.u64(0..=1);
+            self.serve(steps);
+        }
+    }
+}
+
+#[test]
+fn one_election_replaces_a_killed_leader_before_any_timeout() {
+    for seed in 0..SEEDS {
+        let mut world = start(seed, |_| {});
+        let term = world.statuses().next().unwrap().term;
+        world.kill_leader();
+        let steps = world.steps_until(|world| world.agreed_leader().is_some());
+        assert!(steps < ELECTION_STEPS / 2, "seed {seed}: {steps} steps");
+        assert!(world.statuses().all(|status| status.term == term + 1), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_read_does_not_wait_for_its_retry_at_a_new_leader() {
+    for seed in 0..SEEDS {
+        let mut world = start(seed, |plan| (plan.reads, plan.sync_steps_max) = (0, 0));
+        let (leader, ids) = (world.agreed_leader().unwrap(), world.running());
+        let follower = ids.into_iter().find(|id| *id != leader).unwrap();
+        world.ask_read(follower);
+        world.kill_leader();
+        world.steps_until(|world| world.agreed_leader().is_some());
+        // The new leader needs a round trip to commit, and the read needs two.
+        let steps = world.steps_until(|world| world.judge.counts.read == 1);
+        assert!(steps <= 12, "seed {seed}: {steps} steps");
+    }
+}
+
+#[test]
+fn false_evidence_at_one_member_disturbs_nobody() {
+    for seed in 0..SEEDS / 2 {
+        // Without these two settings, a member must ignore the evidence.
+        let mut world = start(seed, |plan| {
+            (plan.pre_vote, plan.check_quorum) = (seed != 0, seed != 1);
+        });
+        let (leader, ids) = (world.agreed_leader().unwrap(), world.running());
+        let elections = world.judge.counts.elections;
+        for id in ids.into_iter().filter(|id| *id != leader) {
+            for _ in 0..5 {
+                // The member hears nothing for a while, as with a link that is being reopened.
+                let silence = world.random.u64(..ELECTION_STEPS / 2);
+                world.network.block(leader, id, world.now() + silence);
+                world.push(id, Input::Gone(leader));
+                for _ in 0..silence + 3 * TICK_STEPS {
+                    world.serve(1);
+                    assert_eq!(world.agreed_leader(), Some(leader), "seed {seed}");
+                }
+            }
+        }
+        assert_eq!(world.judge.counts.elections, elections, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_without_a_quorum_admits_that_it_has_no_leader() {
+    let mut world = start(0, |plan| plan.founders = 3);
+    let leader = world.agreed_leader().unwrap();
+    world.processes.get_mut(&(leader % 3 + 1)).unwrap().crash(u64::MAX);
+    world.kill_leader();
+    let steps = world.steps_until(|world| world.statuses().all(|it| it.leader.is_none()));
+    assert!(steps < 2 * ELECTION_STEPS, "{steps} steps");
+}
