@@ -125,6 +125,12 @@ pub struct StartOptions {
     ///
     /// If it was killed before it had written the first entry of its log, it writes that entry now.
     pub is_only_founder: bool,
+    /// Whether the state machine answers each request that a client waits for. The default is false.
+    ///
+    /// The member can then prove that a request was lost with its leader, and answers
+    /// [`Dropped`](crate::ProposeError::Dropped). A request without an answer could otherwise be applied twice.
+    #[doc(hidden)]
+    pub answers_each_request: bool,
 }
 
 impl Default for StartOptions {
@@ -137,6 +143,7 @@ impl Default for StartOptions {
             founder_names: BTreeMap::new(),
             state_may_be_ahead: false,
             is_only_founder: false,
+            answers_each_request: false,
         }
     }
 }

@@ -65,6 +65,8 @@ pub struct Raft {
     pub(crate) leader: MemberId,
     pub(crate) log: Log,
     pub(crate) membership: Membership,
+    /// Whether the proposals of this member have a term when it forwards them.
+    binds_proposals: bool,
 
     // Election
     /// The votes that this candidate has received.
@@ -139,6 +141,7 @@ impl Raft {
             leader: NO_MEMBER,
             log,
             membership,
+            binds_proposals: false,
             votes: Vec::new(),
             election_elapsed: 0,
             election_timeout: 0,
@@ -266,14 +269,24 @@ impl Raft {
         let mut list = Message::vec_pool().take(entries.size_hint().0);
         list.extend(entries);
         let (from, entries) = (self.id(), list.into());
-        let message = Message { message_type, from, entries, ..Message::default() };
+        let term = if self.binds_proposals { self.term } else { 0 };
+        let message = Message { message_type, from, term, entries, ..Message::default() };
         check(&message)?;
         self.handle(message)
     }
 
+    /// Lets each later proposal of this member enter the log only in the term in which it was proposed.
+    ///
+    /// A follower then writes its term into the message, which etcd's raft does not do. That raft panics if it
+    /// forwards such a message. But the receiver has led in this term, so it has no leader to forward to.
+    #[doc(hidden)]
+    pub fn bind_proposals_to_terms(&mut self) {
+        self.binds_proposals = true;
+    }
+
     /// Handles a valid message of another member, or of this one.
     pub(crate) fn handle(&mut self, message: Message) -> Result<(), StepError> {
-        // Forwarded messages have no term.
+        // Forwarded messages may have no term.
         if message.term > self.term {
             if !self.accept_term(&message) {
                 return Ok(());
@@ -347,6 +360,10 @@ impl Raft {
             MessageType::PROP if self.leader == NO_MEMBER || !self.config.forward_proposals => {
                 return Err(StepError::Dropped);
             }
+            // Only the member that has made a proposal may send it with a term, and only to the leader of that term.
+            MessageType::PROP if message.term != 0 && message.from != self.id() => {
+                return Err(StepError::Dropped);
+            }
             MessageType::PROP | MessageType::TRANSFER_LEADER | MessageType::READ_INDEX => {
                 self.forward(message);
             }
@@ -380,8 +397,11 @@ impl Raft {
         if self.leader != NO_MEMBER {
             let from = if message.from == NO_MEMBER { self.id() } else { message.from };
             // A request to transfer the leadership has a term. Others may be older than the leader.
-            let is_transfer = message.message_type == MessageType::TRANSFER_LEADER;
-            let term = if is_transfer { self.term } else { 0 };
+            let term = match message.message_type {
+                MessageType::TRANSFER_LEADER => self.term,
+                MessageType::PROP => message.term,
+                _ => 0,
+            };
             self.messages.push(Message { to: self.leader, from, term, ..message });
         }
     }
@@ -533,6 +553,24 @@ mod tests {
             let refused = start(StoredState { compacted, ..founding() });
             assert_eq!(refused.unwrap_err(), StartError::Number);
         }
+    }
+
+    #[test]
+    fn a_bound_proposal_goes_only_to_the_leader_of_its_term() {
+        let mut raft = start(founding()).unwrap();
+        raft.bind_proposals_to_terms();
+        let message = |message_type, from, term| {
+            let entries = vec![Entry::default()].into();
+            Message { message_type, from: MemberId(from), term, entries, ..Message::default() }
+        };
+        raft.step(message(MessageType::HEARTBEAT, 2, 5)).unwrap();
+        raft.propose([Entry::default()]).unwrap();
+        for term in [0, 4, 5] {
+            let _ = raft.step(message(MessageType::PROP, 3, term));
+        }
+        let sent = raft.messages.iter().filter(|it| it.message_type == MessageType::PROP);
+        let sent: Vec<_> = sent.map(|it| (it.from.0, it.to.0, it.term)).collect();
+        assert_eq!(sent, [(1, 2, 5), (3, 2, 0)]);
     }
 
     #[test]

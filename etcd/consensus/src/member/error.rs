@@ -100,7 +100,7 @@ pub enum NodeError {
 /// Why a request has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// There is no leader. The request has no effect. Try again after an election.
+    /// There is no leader, or the request was lost with its leader. The request has no effect. Try again after an election.
     #[error("not proposed: there is no leader")]
     Dropped,
     /// Waiting requests take too much memory. The request has no effect. Try again later.

@@ -9,6 +9,7 @@ mod force;
 mod found;
 mod job;
 mod kept_entries;
+mod losses;
 mod open;
 mod propose;
 mod reads;
@@ -26,6 +27,7 @@ mod turn;
 pub use divergence::OtherVoter;
 pub use error::{NodeError, ProposeError, ReadError};
 pub use job::{FinishedJob, Job};
+pub use losses::{ClosedTerms, Ticket};
 pub(crate) use snapshot_dir::SnapshotDir;
 pub use status::Status;
 
@@ -39,6 +41,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
+use losses::Losses;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::PeerUrl;
@@ -116,6 +119,7 @@ pub struct Member<S: StateMachine> {
     acks: Acks,
     reads: Reads,
     succession: Succession,
+    losses: Losses,
 
     snapshot_dir: SnapshotDir,
     /// The newest snapshot on disk.

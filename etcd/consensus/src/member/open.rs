@@ -13,6 +13,7 @@ use super::commit_notices::CommitNotices;
 use super::force::force_new_cluster;
 use super::found::{found, found_again};
 use super::job::committed;
+use super::losses::Losses;
 use super::reads::Reads;
 use super::restart::{catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
@@ -122,6 +123,9 @@ impl<S: StateMachine> Member<S> {
         // Until now the witness has shown an accepted loss. A forced start that fails must leave it so.
         wal.keep_witness()?;
         let mut raft = Raft::new(raft_config(&config), stored)?;
+        if options.answers_each_request {
+            raft.bind_proposals_to_terms();
+        }
         // The state may not know the term of its last entry. That term is at least the last term in the log.
         let last = raft.log().last();
         let lower_bound = (durable_index > last.index).then_some(last.term);
@@ -161,6 +165,7 @@ impl<S: StateMachine> Member<S> {
             acks: Acks::default(),
             reads: Reads::default(),
             succession: Succession::default(),
+            losses: Losses::new(options.answers_each_request),
             snapshot_dir,
             snapshot,
             snapshot_schedule: SnapshotSchedule::default(),

@@ -398,7 +398,7 @@ impl<S: StateMachine> Member<S> {
         self.machine.review(&loaded.members, &loaded.data, std::iter::empty());
         info!(index, "installed a snapshot");
         self.set_members(loaded.members);
-        self.applied = self.snapshot;
+        (self.applied, self.losses.installed) = (self.snapshot, self.snapshot);
         // The old state may have been ahead of the snapshot.
         (self.durable_index, self.unconfirmed_term) = (self.durable_index.min(index), None);
         self.find_readable();

@@ -192,10 +192,10 @@ impl<S: StateMachine> NodeLoop<S> {
         let requests = proposals.iter_mut().map(|proposal| std::mem::take(&mut proposal.data));
         let proposed = member.propose(requests);
         let mut waiters = self.waiters.lock();
-        let now_ticks = waiters.now_ticks();
+        let now = waiters.now(self.member.ticket());
         for QueuedRequest { request, answer, .. } in proposals.drain(..) {
             match proposed {
-                Ok(()) => waiters.proposals.add(request, now_ticks, answer),
+                Ok(()) => waiters.proposals.add(request, now, answer),
                 Err(error) => {
                     self.member.metrics.failed_proposals.inc();
                     let _ = answer.send(Err(error));
@@ -255,6 +255,12 @@ impl<S: StateMachine> NodeLoop<S> {
         self.member.metrics.pending_proposals.set(waiters.proposals.len());
         waiters.send_answers();
         self.member.recycle(updates);
+        if let Some(closed) = self.member.closed_terms().filter(|it| !waiters.has_closed(*it)) {
+            drop(waiters);
+            // The clients of lost proposals look for the new leader in the status.
+            self.publish_status();
+            self.member.metrics.failed_proposals.inc_by(self.waiters.lock().close(closed));
+        }
     }
 
     fn update_peer(&self, change: PeerChange) {
@@ -321,17 +327,17 @@ impl<S: StateMachine> NodeLoop<S> {
 
     fn take_request(&mut self, request: ClientRequest) {
         let mut waiters = self.waiters.lock();
-        let now_ticks = waiters.now_ticks();
+        let now = waiters.now(self.member.ticket());
         match request {
             ClientRequest::Read { answer } => {
                 let id = self.mailbox.next_id();
-                waiters.reads.add(id, now_ticks, answer);
+                waiters.reads.add(id, now, answer);
                 self.member.read(id);
             }
             ClientRequest::Change { change, answer } => {
                 let id = self.mailbox.next_id();
                 match self.member.change(id, &change) {
-                    Ok(()) => waiters.changes.add(id, now_ticks, answer),
+                    Ok(()) => waiters.changes.add(id, now, answer),
                     Err(error) => {
                         let _ = answer.send(Err(error));
                     }

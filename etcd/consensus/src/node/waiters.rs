@@ -3,7 +3,7 @@
 //! Waking a task of another thread takes a system call. So the loop collects the answers of a turn, and
 //! wakes one task on the clients' runtime, which passes them on.
 
-use crate::member::{ProposeError, ReadError};
+use crate::member::{ClosedTerms, ProposeError, ReadError, Ticket};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle;
@@ -43,6 +43,8 @@ pub(super) struct Waiters<O> {
     has_answered: bool,
     /// How many waiting proposals do not count against [`OPEN_PROPOSALS_MAX`], because they may be lost.
     overdue: usize,
+    /// The terms whose proposals have all been answered.
+    closed: ClosedTerms,
     pub(super) proposals: WaiterMap<Result<O, ProposeError>>,
     pub(super) changes: WaiterMap<Result<(), ProposeError>>,
     pub(super) reads: WaiterMap<Result<(), ReadError>>,
@@ -51,9 +53,15 @@ pub(super) struct Waiters<O> {
 }
 
 pub(super) struct WaiterMap<T> {
-    /// Each waiter has the tick at which it began to wait.
-    waiting: HashMap<u64, (u64, Answer<T>)>,
+    waiting: HashMap<u64, (Since, Answer<T>)>,
     answered: Answered<T>,
+}
+
+/// When a client began to wait.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Since {
+    ticks: u64,
+    ticket: Ticket,
 }
 
 /// Answers that are not sent yet.
@@ -97,6 +105,7 @@ impl<O: Send + 'static> Waiters<O> {
             now_ticks: 0,
             has_answered,
             overdue,
+            closed: ClosedTerms::default(),
             proposals,
             changes,
             reads,
@@ -127,8 +136,23 @@ impl<O: Send + 'static> Waiters<O> {
         }
     }
 
-    pub(super) fn now_ticks(&self) -> u64 {
-        self.now_ticks
+    /// Returns the moment for a client that begins to wait now.
+    pub(super) fn now(&self, ticket: Ticket) -> Since {
+        Since { ticks: self.now_ticks, ticket }
+    }
+
+    /// Returns whether [`close`](Self::close) has seen these terms.
+    pub(super) fn has_closed(&self, closed: ClosedTerms) -> bool {
+        self.closed == closed
+    }
+
+    /// Answers the proposals of closed terms. Returns how many requests may have taken effect or not.
+    pub(super) fn close(&mut self, closed: ClosedTerms) -> u64 {
+        self.closed = closed;
+        self.changes.close(closed);
+        let unproven = self.proposals.close(closed);
+        self.send_answers();
+        unproven
     }
 
     /// Adds a tick, and answers the clients that have waited too long. Returns how many proposals did.
@@ -155,8 +179,8 @@ impl<O: Send + 'static> Waiters<O> {
 }
 
 impl<T> WaiterMap<T> {
-    pub(super) fn add(&mut self, request: u64, now_ticks: u64, answer: Answer<T>) {
-        self.waiting.insert(request, (now_ticks, answer));
+    pub(super) fn add(&mut self, request: u64, since: Since, answer: Answer<T>) {
+        self.waiting.insert(request, (since, answer));
     }
 
     /// Answers the client of `request`, if it still waits. See [`Waiters::send_answers`].
@@ -172,9 +196,26 @@ impl<T> WaiterMap<T> {
     }
 
     fn answer_before(&mut self, ticks: u64, value: impl Fn() -> T) {
-        for (_, (_, answer)) in self.waiting.extract_if(|_, (since, _)| *since < ticks) {
+        for (_, (_, answer)) in self.waiting.extract_if(|_, (since, _)| since.ticks < ticks) {
             let _ = answer.send(value());
         }
+    }
+}
+
+impl<T> WaiterMap<Result<T, ProposeError>> {
+    fn close(&mut self, closed: ClosedTerms) -> u64 {
+        let verdicts = self.waiting.iter();
+        let verdicts =
+            verdicts.filter_map(|(id, (since, _))| Some((*id, closed.verdict(since.ticket)?)));
+        let mut verdicts: Vec<_> = verdicts.collect();
+        // The oldest request is proposed again first.
+        verdicts.sort_unstable_by_key(|(request, _)| *request);
+        let mut unproven = 0;
+        for (request, verdict) in verdicts {
+            unproven += u64::from(verdict != ProposeError::Dropped);
+            self.answer(request, Err(verdict));
+        }
+        unproven
     }
 }
 
@@ -199,7 +240,7 @@ mod tests {
     fn lost_proposals_take_the_room_of_others_only_for_two_ticks() {
         let mut waiters = Waiters::<()>::new(70, None);
         for request in 0..OPEN_PROPOSALS_MAX as u64 {
-            waiters.proposals.add(request, 0, oneshot::channel().0);
+            waiters.proposals.add(request, Since::default(), oneshot::channel().0);
         }
         assert_eq!(waiters.room(), 0);
         waiters.proposals.answer(0, Ok(()));

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The size from which a request waits for its turn.
 const LARGE_BYTES: usize = 16 << 10;
 
-/// How long to wait before a dropped request is proposed again.
+/// How long to wait before a request is proposed again that was dropped twice.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Executes a request through the log.
@@ -92,7 +92,9 @@ async fn wait_in_line<T>(
     }
 }
 
-/// Calls `propose` until raft takes the request. Raft drops it during an election or a handover.
+/// Calls `propose` again as long as the request provably has no effect.
+///
+/// Raft drops it during an election or a handover, and a leader may take it along when it fails.
 pub(super) async fn with_leader<T, F>(
     server: &Server,
     propose: impl Fn() -> F,
@@ -100,12 +102,16 @@ pub(super) async fn with_leader<T, F>(
 where
     F: Future<Output = Result<T, ProposeError>>,
 {
+    let mut is_first = true;
     loop {
         match propose().await {
             Err(ProposeError::Dropped) => {}
             answer => return answer,
         }
-        sleep(RETRY_PAUSE).await;
+        // The loss of a request shows only when the next leader is ready.
+        if !std::mem::take(&mut is_first) {
+            sleep(RETRY_PAUSE).await;
+        }
         server.node.wait_for(|status| status.leader.is_some()).await;
     }
 }

@@ -62,7 +62,8 @@ impl Server {
             prepare(&config, state);
             Ok(applier)
         };
-        let options = for_files_of_etcd(&config, options);
+        let mut options = for_files_of_etcd(&config, options);
+        options.answers_each_request = true;
         let adjust = |transport: &mut TransportConfig| {
             // A full queue drops the message after a large entry. Raft would then send that entry again.
             let kept_bytes = usize::try_from(config.catch_up_bytes).unwrap_or(usize::MAX);

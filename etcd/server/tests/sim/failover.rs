@@ -88,6 +88,27 @@ fn one_election_replaces_a_killed_leader_before_any_timeout() {
 }
 
 #[test]
+fn each_write_of_a_killed_leaders_term_is_answered_or_proven_lost() {
+    let mut lost = 0;
+    for seed in 0..SEEDS {
+        let mut world = start(seed, |plan| plan.load = 400_000);
+        world.kill_leader();
+        let waiting = |world: &mut World| -> Vec<u64> {
+            let running = world.processes.values_mut().filter_map(Process::running);
+            running.flat_map(|running| running.waiting.ids()).collect()
+        };
+        let open = waiting(&mut world);
+        let steps = world.steps_until(|world| waiting(world).iter().all(|id| !open.contains(id)));
+        assert!(steps < ELECTION_STEPS, "seed {seed}: {steps} steps");
+        assert_eq!(world.judge.counts.unproven, 0, "seed {seed}");
+        lost += world.judge.counts.lost;
+        world.serve(ELECTION_STEPS);
+        world.running().into_iter().for_each(|id| world.audit(id).unwrap());
+    }
+    assert!(lost > 0);
+}
+
+#[test]
 fn a_read_does_not_wait_for_its_retry_at_a_new_leader() {
     for seed in 0..SEEDS {
         let mut world = start(seed, |plan| (plan.reads, plan.sync_steps_max) = (0, 0));

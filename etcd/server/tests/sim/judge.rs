@@ -7,6 +7,7 @@
 //!   its request. A member answers a read only after it has applied all of these. There is only one
 //!   log (`ledger.rs`), so this makes the operations linearizable.
 //! - The term, commit index and applied index of a running member never decrease.
+//! - A proposal with a term goes only to the leader of that term. A follower of etcd would panic at it.
 //! - All members agree on the result of a membership change.
 
 use super::Verdict;
@@ -16,7 +17,7 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType, RaftMessage};
 use raftwire_consensus::{ChangeRefused, Role, Status, Updates};
 use raftwire_etcd::kv::Applied;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Judge {
@@ -27,6 +28,8 @@ pub(crate) struct Judge {
     writes: BTreeMap<u64, PendingRequest>,
     reads: BTreeMap<u64, PendingRequest>,
     changes: BTreeMap<u64, Result<(), ChangeRefused>>,
+    /// The proposals that were proven lost.
+    lost: BTreeSet<u64>,
     progress: BTreeMap<u64, Progress>,
     /// The highest index that any client got in an answer. Later requests must see it.
     pub(crate) floor: u64,
@@ -40,6 +43,9 @@ pub(crate) struct Counts {
     pub(crate) read: u64,
     pub(crate) changed: u64,
     pub(crate) elections: u64,
+    /// Proposals that were proven lost, and those for which a snapshot prevented that.
+    pub(crate) lost: u64,
+    pub(crate) unproven: u64,
     pub(crate) snapshots_sent: u64,
     pub(crate) restarts: u64,
     pub(crate) crashes: u64,
@@ -49,9 +55,9 @@ pub(crate) struct Counts {
 impl Counts {
     /// Asserts that every kind of event happened. Otherwise the runs would not test all of them.
     pub(crate) fn check_that_all_happened(&self) {
-        let Self { acknowledged, read, changed, elections, .. } = *self;
+        let Self { acknowledged, read, changed, elections, lost, unproven, .. } = *self;
         let Self { snapshots_sent, restarts, crashes, disk_errors, .. } = *self;
-        for count in [acknowledged, read, changed, elections, snapshots_sent] {
+        for count in [acknowledged, read, changed, elections, lost, unproven, snapshots_sent] {
             assert!(count > 0, "{self:?}");
         }
         for count in [restarts, crashes, disk_errors] {
@@ -64,6 +70,8 @@ impl Counts {
         self.read += other.read;
         self.changed += other.changed;
         self.elections += other.elections;
+        self.lost += other.lost;
+        self.unproven += other.unproven;
         self.snapshots_sent += other.snapshots_sent;
         self.restarts += other.restarts;
         self.crashes += other.crashes;
@@ -106,6 +114,20 @@ impl Judge {
         self.reads.insert(id, PendingRequest { member, floor: self.floor });
     }
 
+    /// Records that a request or a membership change must never take effect.
+    pub(crate) fn lost(&mut self, id: u64) -> Verdict {
+        self.lost.insert(id);
+        self.check_change(id)?;
+        self.ledger.drop_request(id)
+    }
+
+    fn check_change(&self, id: u64) -> Verdict {
+        match self.lost.contains(&id) && self.changes.contains_key(&id) {
+            true => Err(format!("change {id:x} was dropped, and is committed")),
+            false => Ok(()),
+        }
+    }
+
     /// Checks a message that a member sends.
     pub(crate) fn sent(&mut self, member: u64, message: &Message) -> Verdict {
         let head = message.head();
@@ -113,7 +135,12 @@ impl Judge {
         match head.message_type {
             // Pre-votes have a term that has not begun.
             MessageType::PRE_VOTE | MessageType::PRE_VOTE_RESP => return Ok(()),
-            // These messages have no term, and followers may forward them.
+            MessageType::PROP
+                if self.leaders.get(&head.term).is_some_and(|it| *it != head.to.0) =>
+            {
+                return Err(format!("member {member} sends a proposal to a follower: {head:?}"));
+            }
+            // These messages promise nothing, and followers may forward them.
             MessageType::PROP | MessageType::READ_INDEX | MessageType::TRANSFER_LEADER => {
                 return Ok(());
             }
@@ -261,6 +288,7 @@ impl Judge {
                 self.counts.changed += 1;
                 result
             });
+            self.check_change(id)?;
             if first != result && id != 0 {
                 return Err(format!(
                     "change {id:x} ends as {result:?} on member {member}, and as {first:?} on \

@@ -24,6 +24,7 @@
 //!   request.rs   the encoding of requests
 //!   judge.rs     invariants of raft and of client operations
 //!   ledger.rs    the committed log of the cluster, and its state
+//!   losses.rs    proposals that a member declares lost
 //!   log_view.rs  reads a member's log from its disk
 //! ```
 //!
@@ -37,6 +38,7 @@ mod faults;
 mod judge;
 mod ledger;
 mod log_view;
+mod losses;
 mod members;
 mod network;
 mod operator;

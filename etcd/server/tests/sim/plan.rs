@@ -2,6 +2,15 @@
 
 use fastrand::Rng;
 
+/// A part of the proof that a proposal is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Guard {
+    /// A forwarded proposal has a term.
+    Term,
+    /// A snapshot prevents the proof.
+    Snapshots,
+}
+
 /// The settings of a run. All `u32` fields are probabilities per step, in millionths.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -17,6 +26,8 @@ pub(crate) struct Plan {
     pub(crate) kept_segments: usize,
     /// Whether disks ignore syncs.
     pub(crate) ignore_syncs: bool,
+    /// The guard that this run takes out.
+    pub(crate) without: Option<Guard>,
     pub(crate) sync_steps_max: u64,
     pub(crate) snapshot_steps_max: u64,
     pub(crate) load: u32,
@@ -59,6 +70,7 @@ impl Plan {
             segment_bytes: one_of(&[4 << 10, 16 << 10, 64 << 10]),
             kept_segments: usize::try_from(one_of(&[1, 1, 5])).unwrap(),
             ignore_syncs,
+            without: None,
             sync_steps_max: one_of(&[0, 1, 4]),
             snapshot_steps_max: one_of(&[0, 20, 100]),
             load: u32::try_from(one_of(&[50_000, 150_000, 400_000])).unwrap(),

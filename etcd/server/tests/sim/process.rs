@@ -4,11 +4,13 @@
 //! steps later, as on another thread.
 
 use super::Verdict;
+use super::losses::Waiting;
 use fastrand::Rng;
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
 use raftwire_consensus::{
-    FinishedJob, Job, Member, MemberChange, NodeConfig, NodeError, ProposeError, Status, Updates,
+    FinishedJob, Job, Member, MemberChange, NodeConfig, NodeError, ProposeError, StartOptions,
+    Status, Updates,
 };
 use raftwire_etcd::kv::{Applied, Applier};
 use raftwire_storage::disk::Disk;
@@ -67,6 +69,7 @@ pub(crate) struct Running {
     /// The step at which the disk is done, during a turn.
     sync_done: Option<u64>,
     inputs: VecDeque<Input>,
+    pub(crate) waiting: Waiting,
     /// The jobs, with the step at which each runs.
     jobs: Vec<(Job<Applier>, u64)>,
     /// The results of jobs, with the step at which the member gets each.
@@ -100,6 +103,8 @@ pub(crate) enum Output {
     /// The updates, with the applied index.
     Updates(Updates<Applied>, u64),
     Dropped(u64),
+    /// The term of a proposal has ended without its outcome.
+    Unanswered(u64, ProposeError),
     /// The member begins to write a snapshot, and will drop the log before it.
     SavesSnapshot,
     Change(u64, Result<(), ProposeError>),
@@ -146,7 +151,9 @@ impl Process {
         self.config.election_seed = Some(random.u64(..));
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let open = |dir: &Path| Applier::open(disk.clone(), dir, Default::default());
-        let mut member = Member::open(self.config.clone(), open, &disk, self.lives)?;
+        let mut options = StartOptions::default();
+        options.answers_each_request = true;
+        let mut member = Member::open_with(self.config.clone(), &options, open, &disk, self.lives)?;
         // In every second life, jobs apply the batches of requests.
         if (self.lives + self.config.id.0).is_multiple_of(2) {
             member.apply_batches_from(3);
@@ -165,6 +172,7 @@ impl Process {
             slot_end: None,
             sync_done: None,
             inputs: VecDeque::new(),
+            waiting: Waiting::default(),
             jobs: Vec::new(),
             finished: Vec::new(),
         });
@@ -297,7 +305,10 @@ impl Running {
 
     fn take_updates(&mut self, outputs: &mut Vec<Output>) {
         self.member.update_status(&mut self.status);
-        outputs.push(Output::Updates(self.member.take_updates(), self.status.applied));
+        let updates = self.member.take_updates();
+        let verdicts = self.waiting.answer(&updates, &self.member);
+        outputs.push(Output::Updates(updates, self.status.applied));
+        outputs.extend(verdicts);
     }
 
     fn take_inputs(
@@ -351,13 +362,17 @@ impl Running {
             }
             Input::Propose(requests) => {
                 let (ids, data): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
-                if member.propose(data).is_err() {
-                    outputs.extend(ids.into_iter().map(Output::Dropped));
+                match member.propose(data) {
+                    Ok(()) => ids.into_iter().for_each(|id| self.waiting.add(id, member)),
+                    Err(_) => outputs.extend(ids.into_iter().map(Output::Dropped)),
                 }
             }
             Input::Read(id) => member.read(id),
             Input::Change(id, change) => {
                 let result = member.change(id, &change);
+                if result.is_ok() {
+                    self.waiting.add(id, member);
+                }
                 outputs.push(Output::Change(id, result));
             }
             Input::Campaign => member.campaign(),

@@ -13,7 +13,7 @@ use super::judge::{Counts, Judge};
 use super::log_view::LogView;
 use super::network::{Arrived, Lost, Network};
 use super::operator::Operator;
-use super::plan::Plan;
+use super::plan::{Guard, Plan};
 use super::process::{End, Input, Output, Process, State};
 use fastrand::Rng;
 use raftwire::raftpb::{Message, MessageType, RaftMessage};
@@ -205,7 +205,15 @@ impl World {
 
     pub(super) fn take(&mut self, id: u64, output: Output) -> Verdict {
         match output {
-            Output::Sent(message) => self.send(id, &message),
+            Output::Sent(mut message) => {
+                if self.plan.without == Some(Guard::Term)
+                    && message.message_type == MessageType::PROP
+                {
+                    message.term = 0;
+                }
+                self.send(id, &message)
+            }
+            Output::Unanswered(request, verdict) => self.take_verdict(request, verdict),
             Output::Dropped(request) => self.judge.ledger.drop_request(request),
             Output::Change(request, result) => {
                 if result.is_err() {

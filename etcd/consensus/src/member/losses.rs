@@ -1,0 +1,95 @@
+//! Proves that a proposal was lost with its leader, so that the client can make it again.
+//!
+//! 1. A proposal of term T enters the log in T, or never. A leader appends its own at once. A follower writes T into
+//!    the message, and raft ignores messages of other terms than its own.
+//! 2. The terms in a log never decrease. So a member that has applied an entry of a later term has applied all
+//!    entries of T that will ever be committed.
+//! 3. If none of them has answered the proposal, it is lost for good.
+//!
+//! A snapshot breaks the third step, because its entries answer nobody. No step depends on a clock.
+//!
+//! `docs/design.md` says why a member of etcd cannot panic at such a message.
+
+use super::{Member, ProposeError};
+use crate::state_machine::StateMachine;
+use raftwire_raft::Position;
+
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    /// See [`StartOptions::answers_each_request`](crate::StartOptions::answers_each_request).
+    are_provable: bool,
+    /// The last snapshot of a leader that this member has installed since its start.
+    pub(super) installed: Position,
+}
+
+impl Losses {
+    pub(super) fn new(are_provable: bool) -> Self {
+        Self { are_provable, ..Self::default() }
+    }
+}
+
+/// When a proposal was made. See [`Member::ticket`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ticket {
+    term: u64,
+    installed_index: u64,
+}
+
+/// The terms whose proposals get no more outcomes. See [`Member::closed_terms`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClosedTerms {
+    /// The term of the last applied entry. All earlier ones are closed.
+    first_open: u64,
+    installed: Position,
+}
+
+impl ClosedTerms {
+    /// Returns the answer for a proposal that has got no outcome, unless one may still come.
+    ///
+    /// [`ProposeError::Dropped`] means that it never takes effect. After [`ProposeError::Timeout`] it may have.
+    #[must_use]
+    pub fn verdict(&self, ticket: Ticket) -> Option<ProposeError> {
+        let may_be_in_snapshot =
+            self.installed.index != ticket.installed_index && self.installed.term >= ticket.term;
+        let error = if may_be_in_snapshot { ProposeError::Timeout } else { ProposeError::Dropped };
+        (ticket.term < self.first_open).then_some(error)
+    }
+}
+
+impl<S: StateMachine> Member<S> {
+    /// Returns the ticket for the requests and membership changes that are proposed now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ticket(&self) -> Ticket {
+        Ticket { term: self.raft.term(), installed_index: self.losses.installed.index }
+    }
+
+    /// Returns the terms whose outcomes the caller has taken, if the state machine answers each request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn closed_terms(&self) -> Option<ClosedTerms> {
+        let Losses { are_provable, installed } = self.losses;
+        let has_outcomes = !self.updates.applied.is_empty() || !self.updates.changed.is_empty();
+        (are_provable && !has_outcomes)
+            .then_some(ClosedTerms { first_open: self.applied.term, installed })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_snapshot_that_may_have_the_proposal_prevents_the_proof() {
+        let ticket = Ticket { term: 5, installed_index: 100 };
+        let verdict = |first_open, index, term| {
+            ClosedTerms { first_open, installed: Position { index, term } }.verdict(ticket)
+        };
+        assert_eq!([verdict(5, 100, 5), verdict(5, 200, 5)], [None; 2]);
+        // The snapshot was installed before the proposal, or ends before its term.
+        assert_eq!([verdict(6, 100, 5), verdict(6, 200, 4)], [Some(ProposeError::Dropped); 2]);
+        assert_eq!([verdict(6, 200, 5), verdict(6, 200, 6)], [Some(ProposeError::Timeout); 2]);
+    }
+}
