@@ -62,23 +62,16 @@ struct JointJson {
 
 /// Returns the entry that proposes `change` for the client's `request`.
 pub(crate) fn propose(request: u64, change: &MemberChange) -> Result<Entry, ChangeError> {
-    propose_with(request, change, Described::default())
+    propose_with(request, change, MemberJson::default())
 }
 
-/// What an entry says about a member, beside the change itself.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Described<'a> {
-    /// etcd names only its founders.
-    pub(crate) name: &'a str,
-    /// Old releases of etcd take the role from an update too. Without this, they forget that the member is a learner.
-    pub(crate) is_learner: bool,
-}
-
-/// Returns an entry like [`propose`], which also has the name and the role of the member.
+/// Returns an entry like [`propose`], which also has the name and the role of the `known` member.
+///
+/// etcd names only its founders. Old releases take the role from an update too, and would forget a learner without it.
 pub(crate) fn propose_with(
     request: u64,
     change: &MemberChange,
-    Described { name, is_learner }: Described<'_>,
+    known: MemberJson,
 ) -> Result<Entry, ChangeError> {
     let (entry_type, data) = match change {
         MemberChange::Joint(_) | MemberChange::LeaveJoint => {
@@ -86,15 +79,10 @@ pub(crate) fn propose_with(
         }
         _ => {
             let (single, member) = single(change)?;
-            let context = match change {
-                MemberChange::Remove { .. } => None,
-                _ => {
-                    let is_learner = is_learner || member.is_learner;
-                    Some(
-                        go_json(&MemberJson { name: name.to_owned(), is_learner, ..member }).into(),
-                    )
-                }
-            };
+            let is_learner = known.is_learner || member.is_learner;
+            let member = MemberJson { name: known.name, is_learner, ..member };
+            let has_context = !matches!(change, MemberChange::Remove { .. });
+            let context = has_context.then(|| go_json(&member).into());
             let ConfChangeSingle { change_type, node_id } = single;
             let change = ConfChange { id: request, change_type, node_id, context };
             (EntryType::CONF_CHANGE, change.encode(Dialect::V3_6))
@@ -179,7 +167,7 @@ fn single(change: &MemberChange) -> Result<(ConfChangeSingle, MemberJson), Chang
         is_promote: matches!(change, MemberChange::Promote { .. }),
         ..MemberJson::default()
     };
-    Ok((ConfChangeSingle { change_type, node_id: MemberId(id.0) }, member))
+    Ok((ConfChangeSingle { change_type, node_id: *id }, member))
 }
 
 fn joint(request: u64, change: &MemberChange) -> Result<ConfChangeV2, ChangeError> {
@@ -281,7 +269,7 @@ mod tests {
     #[test]
     fn names_a_founder_as_etcd_does() {
         let change = MemberChange::AddVoter { id: MemberId(5), urls: urls() };
-        let named = Described { name: "a&b", ..Described::default() };
+        let named = MemberJson { name: "a&b".into(), ..MemberJson::default() };
         let committed = CommittedChange::read(&propose_with(0, &change, named).unwrap()).unwrap();
         let context = r#"{"id":5,"peerURLs":["http://127.0.0.1:2380"],"name":"a\u0026b"}"#;
         assert_eq!(committed.addition(), Some((MemberId(5), context.into())));

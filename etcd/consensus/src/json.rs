@@ -1,5 +1,7 @@
 //! etcd's JSON, for the log and for the database of `raftwire-etcd`. It is not part of the API.
 
+use crate::membership::MemberInfo;
+use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::ops::Not;
@@ -25,6 +27,12 @@ pub struct MemberJson {
 }
 
 impl MemberJson {
+    /// Returns a voter that has not started yet.
+    #[must_use]
+    pub fn new(id: MemberId, urls: &[PeerUrl]) -> Self {
+        Self { id: id.0, peer_urls: Some(texts(urls)), ..Self::default() }
+    }
+
     /// Returns whether the member has published its addresses for clients.
     #[must_use]
     pub fn has_started(&self) -> bool {
@@ -36,6 +44,39 @@ impl MemberJson {
     pub fn urls(&self) -> Vec<PeerUrl> {
         self.peer_urls.iter().flatten().filter_map(|url| url.parse().ok()).collect()
     }
+}
+
+/// The value of `/0/members/ID/raftAttributes` in a snapshot.
+#[derive(Serialize, Deserialize)]
+struct RaftAttributes {
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+    #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
+    is_learner: bool,
+    /// etcd has no joint changes, and ignores this.
+    #[serde(rename = "isLeaving", default, skip_serializing_if = "Not::not")]
+    is_leaving: bool,
+}
+
+/// Returns the `raftAttributes` of a member.
+#[must_use]
+pub fn raft_attributes(&MemberInfo { ref urls, is_learner, is_leaving }: &MemberInfo) -> String {
+    go_json(&RaftAttributes { peer_urls: texts(urls), is_learner, is_leaving })
+}
+
+/// Reads the `raftAttributes` of a member.
+///
+/// # Errors
+///
+/// If the value has another form.
+pub fn read_raft_attributes(value: &[u8]) -> serde_json::Result<MemberInfo> {
+    let RaftAttributes { peer_urls, is_learner, is_leaving } = serde_json::from_slice(value)?;
+    let urls = peer_urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
+    Ok(MemberInfo { urls, is_learner, is_leaving })
+}
+
+fn texts(urls: &[PeerUrl]) -> Vec<String> {
+    urls.iter().map(PeerUrl::to_string).collect()
 }
 
 /// Reads `null` as Go does. A committed change that cannot be read would end the member.

@@ -1,17 +1,17 @@
 //! The default format of the members in a snapshot: a tree in JSON.
 //!
 //! ```text
-//! /0/members/ID/raftAttributes   {"peerURLs":["http://10.0.0.1:2380"],"isLearner":false,"isLeaving":false}
+//! /0/members/ID/raftAttributes   {"peerURLs":["http://10.0.0.1:2380"],"isLearner":true}
 //! /0/removed_members/ID
 //! ```
 //!
 //! The shape cannot change, because members of release 0.1.0 read it, and their files have it.
 
-use crate::membership::{MemberInfo, Members};
+use crate::json::{raft_attributes, read_raft_attributes};
+use crate::membership::Members;
 use bytes::Bytes;
 use raftwire::MemberId;
-use raftwire::transport::PeerUrl;
-use serde_json::{Map, Value, from_value, json};
+use serde_json::{Map, Value, json};
 use std::io;
 
 pub(crate) fn encode(members: &Members) -> Bytes {
@@ -25,10 +25,8 @@ pub(crate) fn encode(members: &Members) -> Bytes {
         }
         node["Value"] = value.into();
     };
-    for (id, MemberInfo { urls, is_learner, is_leaving }) in members.iter() {
-        let urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
-        let info = json!({ "peerURLs": urls, "isLearner": is_learner, "isLeaving": is_leaving });
-        set(format!("0/members/{id}/raftAttributes"), info.to_string());
+    for (id, info) in members.iter() {
+        set(format!("0/members/{id}/raftAttributes"), raft_attributes(info));
     }
     members.removed().for_each(|id| set(format!("0/removed_members/{id}"), String::new()));
     json!({ "Root": root }).to_string().into()
@@ -45,11 +43,7 @@ pub(crate) fn decode(data: &[u8]) -> io::Result<Members> {
     let mut members = Vec::new();
     for (id, node) in ids("members") {
         let Some(info) = node["Children"]["raftAttributes"]["Value"].as_str() else { continue };
-        let info: Value = serde_json::from_str(info)?;
-        let urls: Vec<String> = from_value(info["peerURLs"].clone())?;
-        let urls = urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
-        let (is_learner, is_leaving) = (info["isLearner"] == true, info["isLeaving"] == true);
-        members.push((id, MemberInfo { urls, is_learner, is_leaving }));
+        members.push((id, read_raft_attributes(info.as_bytes())?));
     }
     Ok(Members::new(members, ids("removed_members").map(|(id, _)| id)))
 }
@@ -57,6 +51,8 @@ pub(crate) fn decode(data: &[u8]) -> io::Result<Members> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::MemberInfo;
+    use raftwire::transport::PeerUrl;
 
     fn members() -> Members {
         let urls = vec![PeerUrl::verbatim("http://a:1")];

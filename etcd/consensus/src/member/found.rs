@@ -2,8 +2,9 @@
 
 use super::NodeError;
 use super::open::InitialState;
-use crate::conf_change::{self, Described};
+use crate::conf_change;
 use crate::config::{Founder, NodeConfig, StartOptions};
+use crate::json::MemberJson;
 use crate::membership::{MemberChange, Members};
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -62,8 +63,9 @@ fn founding_state(founders: &[Founder], options: &StartOptions) -> Result<Stored
             false => MemberChange::AddVoter { id, urls },
             true => MemberChange::AddLearner { id, urls },
         };
-        let name = options.founder_names.get(&id.0).map_or("", String::as_str);
-        let entry = conf_change::propose_with(0, &change, Described { name, is_learner: false });
+        let name = options.founder_names.get(&id.0).cloned().unwrap_or_default();
+        let entry =
+            conf_change::propose_with(0, &change, MemberJson { name, ..Default::default() });
         let entry = entry.map_err(|error| NodeError::Change { index, error })?;
         Ok(Entry { index, term: 1, ..entry })
     };

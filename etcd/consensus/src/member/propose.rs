@@ -1,7 +1,8 @@
 //! Proposals of clients: requests, membership changes and reads.
 
 use super::{Member, ProposeError};
-use crate::conf_change::{self, Described};
+use crate::conf_change;
+use crate::json::MemberJson;
 use crate::membership::{ChangeRefused, MemberChange};
 use crate::state_machine::StateMachine;
 use bytes::Bytes;
@@ -50,8 +51,8 @@ impl<S: StateMachine> Member<S> {
     pub fn change(&mut self, request: u64, change: &MemberChange) -> Result<(), ProposeError> {
         let is_learner = matches!(change, MemberChange::Update { id, .. }
             if self.members.get(*id).is_some_and(|member| member.is_learner));
-        let described = Described { name: "", is_learner };
-        let entry = match conf_change::propose_with(request, change, described) {
+        let known = MemberJson { is_learner, ..MemberJson::default() };
+        let entry = match conf_change::propose_with(request, change, known) {
             Ok(entry) if !change.changes_no_vote() => entry,
             _ => return Err(ProposeError::Refused(ChangeRefused::Impossible)),
         };

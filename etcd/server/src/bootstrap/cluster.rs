@@ -24,11 +24,10 @@ use crate::tasks::Reminder;
 use futures_util::future::join_all;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
-use raftwire_consensus::json::MemberJson;
+use raftwire_consensus::json::{MemberJson, go_json};
 use raftwire_consensus::{Founder, NodeConfig};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, WalError};
-use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
@@ -237,9 +236,8 @@ fn check_not_started<'a>(
 
 /// Answers other founders that wait, with a list of all founders. Stops when the result is dropped.
 fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Result<Callers> {
-    let urls = |founder: &Founder| founder.urls.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let members = founders.iter().map(|it| json!({ "id": it.id.0, "peerURLs": urls(it) }));
-    Callers::answer(ports, cluster, Some(members.collect::<serde_json::Value>().to_string()))
+    let members: Vec<_> = founders.iter().map(|it| MemberJson::new(it.id, &it.urls)).collect();
+    Callers::answer(ports, cluster, Some(go_json(&members)))
 }
 
 async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterError> {

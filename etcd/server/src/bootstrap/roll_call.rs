@@ -115,8 +115,8 @@ mod tests {
             is_learner: false,
         });
         for applied in 0..=3 {
-            let listed = |id| serde_json::json!({ "id": id, "peerURLs": [url(id)] });
-            let members = serde_json::from_value((1..=applied).map(listed).collect()).unwrap();
+            let listed = |id| MemberJson::new(MemberId(id), &[url(id).parse().unwrap()]);
+            let members = (1..=applied).map(listed).collect();
             let answer = Answer { cluster: cluster_id([1, 2, 3].map(MemberId)), members };
             assert_eq!(answer.is_complete(), applied == 3);
             let cause = if applied == 3 { "another token" } else { "not list all" };

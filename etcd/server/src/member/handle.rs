@@ -65,7 +65,7 @@ impl Member {
     }
 
     pub(crate) fn state(&self) -> &State {
-        &self.server.node.machine().state
+        self.server.state()
     }
 
     pub(crate) fn cluster(&self) -> Arc<Cluster> {

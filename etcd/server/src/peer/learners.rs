@@ -4,23 +4,20 @@
 //! vote. They refuse its promotion later. If other members applied it, the quorums would differ.
 
 use super::leader::LeaderClient;
-use super::others::{ANSWER_TIME_MAX, Others};
-use super::protocol::MEMBERS;
+use super::others::Others;
 use crate::error::Error;
 use crate::member::membership;
 use crate::state::ClusterVersion;
-use bytes::Bytes;
-use hyper::{Request, Response};
 use raftwire::MemberId;
 use raftwire_consensus::Role;
-use serde_json::Value;
+use raftwire_consensus::json::MemberJson;
 use tracing::warn;
 
 impl LeaderClient {
     /// Fails unless this member leads, a learner has caught up, and no other member would refuse its promotion.
     pub(super) async fn check_promotion(&self, id: MemberId) -> Result<(), Error> {
         if self.member.status().role == Role::Leader && self.is_at_risk(id) {
-            let lists = self.lists_of_others().await;
+            let lists = Others::new(self.member.clone(), self.client.clone()).lists().await;
             if let Some((other, _)) = lists.iter().find(|(_, list)| lists_as_voter(list, id)) {
                 warn!(
                     learner = %id, member = %other,
@@ -39,19 +36,10 @@ impl LeaderClient {
             self.member.cluster().version.is_none_or(ClusterVersion::may_forget_learners);
         may_forget && self.member.status().learners.contains(&id.0)
     }
-
-    /// Returns the list of members that each other member has, or null if it does not answer.
-    async fn lists_of_others(&self) -> Vec<(MemberId, Value)> {
-        let others = Others::new(self.member.clone(), self.client.clone());
-        let answers = others.ask(Request::get(MEMBERS).body(Bytes::new()), ANSWER_TIME_MAX).await;
-        let json = |answer: Response<Bytes>| serde_json::from_slice(answer.body()).ok();
-        answers.into_iter().map(|(id, it)| (id, it.and_then(json).unwrap_or_default())).collect()
-    }
 }
 
-fn lists_as_voter(members: &Value, id: MemberId) -> bool {
-    let mut members = members.as_array().into_iter().flatten();
-    members.any(|member| member["id"] == id.0 && member["isLearner"] != true)
+fn lists_as_voter(members: &[MemberJson], id: MemberId) -> bool {
+    members.iter().any(|member| member.id == id.0 && !member.is_learner)
 }
 
 #[cfg(test)]
@@ -62,6 +50,7 @@ mod tests {
     #[test]
     fn finds_a_forgotten_learner() {
         let members = json!([{ "id": u64::MAX }, { "id": 2, "isLearner": true }]);
+        let members: Vec<MemberJson> = serde_json::from_value(members).unwrap();
         let listed = [u64::MAX, 2, 3].map(|id| lists_as_voter(&members, MemberId(id)));
         assert_eq!(listed, [true, false, false]);
     }

@@ -1,11 +1,13 @@
 //! Sends a request to all other members.
 
 use super::client::PeerClient;
+use super::protocol::MEMBERS;
 use crate::member::Member;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::{Request, Response, http};
 use raftwire::MemberId;
+use raftwire_consensus::json::MemberJson;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -40,5 +42,12 @@ impl Others {
             }
         };
         join_all(ids.filter(|id| *id != self.member.id).map(ask)).await
+    }
+
+    /// Returns the list of members that each answering member has. An answer in another form lists nobody.
+    pub(super) async fn lists(&self) -> Vec<(MemberId, Vec<MemberJson>)> {
+        let answers = self.ask(Request::get(MEMBERS).body(Bytes::new()), ANSWER_TIME_MAX).await;
+        let list = |it: Response<Bytes>| serde_json::from_slice(it.body()).unwrap_or_default();
+        answers.into_iter().filter_map(|(id, answer)| Some((id, list(answer?)))).collect()
     }
 }

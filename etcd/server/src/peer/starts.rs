@@ -13,9 +13,8 @@ use super::{Others, PeerHandler};
 use crate::member::Member;
 use crate::state::{MemberAttributes, go_json};
 use bytes::Bytes;
-use hyper::Request;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
-use serde_json::{Value, json};
+use raftwire_consensus::json::MemberJson;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -87,13 +86,11 @@ impl HttpHandler for ListingHandler {
 
 /// Adds the attributes that a list of members lacks. Returns `None` if it lacks none.
 fn complete(list: &[u8], started: &BTreeMap<u64, MemberAttributes>) -> Option<Bytes> {
-    let mut members: Vec<Value> = serde_json::from_slice(list).ok()?;
+    let mut members: Vec<MemberJson> = serde_json::from_slice(list).ok()?;
     let mut has_changed = false;
-    for member in members.iter_mut().filter_map(Value::as_object_mut) {
-        let known = member.get("id").and_then(Value::as_u64).and_then(|id| started.get(&id));
-        if let Some(known) = known.filter(|_| !member.contains_key("clientURLs")) {
-            member.insert("name".to_owned(), json!(known.name));
-            member.insert("clientURLs".to_owned(), json!(known.client_urls));
+    for member in members.iter_mut().filter(|member| !member.has_started()) {
+        if let Some(MemberAttributes { name, client_urls }) = started.get(&member.id).cloned() {
+            (member.name, member.client_urls) = (name, client_urls);
             has_changed = true;
         }
     }
@@ -103,17 +100,9 @@ fn complete(list: &[u8], started: &BTreeMap<u64, MemberAttributes>) -> Option<By
 impl Others {
     /// Waits until each member that answers lists this one as started, but only for a moment.
     pub(crate) async fn await_listed(&self) {
-        let is_this = |it: &Value| it["id"] == self.member.id.0 && it["clientURLs"].is_array();
-        let lists_this = |list: &[u8]| {
-            serde_json::from_slice::<Vec<Value>>(list).is_ok_and(|all| all.iter().any(is_this))
-        };
+        let is_this = |it: &MemberJson| it.id == self.member.id.0 && it.has_started();
         let listed = async {
-            loop {
-                let request = Request::get(MEMBERS).body(Bytes::new());
-                let answers = self.ask(request, LISTING_TIME_MAX).await;
-                if answers.iter().flat_map(|(_, answer)| answer).all(|it| lists_this(it.body())) {
-                    return;
-                }
+            while !self.lists().await.iter().all(|(_, list)| list.iter().any(is_this)) {
                 sleep(PAUSE).await;
             }
         };

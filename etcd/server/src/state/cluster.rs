@@ -91,8 +91,7 @@ impl Cluster {
 
     /// Returns the addresses at which a member accepts the others.
     pub(crate) fn peer_urls(&self, id: MemberId) -> Vec<PeerUrl> {
-        let urls = self.members.get(&id.0).and_then(|member| member.peer_urls.as_ref());
-        urls.into_iter().flatten().filter_map(|url| url.parse().ok()).collect()
+        self.members.get(&id.0).map(MemberJson::urls).unwrap_or_default()
     }
 
     /// Returns the members as a JSON array, as etcd's members tell each other.

@@ -11,15 +11,12 @@
 //! Each change here takes an index of the store, so it must be the same as in etcd.
 
 use super::cluster_version::ClusterVersion;
-use super::go_json;
 use super::request::MemberAttributes;
 use raftwire::MemberId;
-use raftwire::transport::PeerUrl;
+use raftwire_consensus::json::{go_json, raft_attributes, read_raft_attributes};
 use raftwire_consensus::{MemberInfo, Members};
 use raftwire_v2::{Dump, Method, Request, Store};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::ops::Not;
 
 pub(super) const VERSION: &str = "/0/version";
 pub(super) const MEMBERS: &str = "/0/members";
@@ -33,17 +30,6 @@ pub(crate) struct Published {
     /// The names and the addresses for clients, by the id of the member.
     pub(super) attributes: BTreeMap<u64, MemberAttributes>,
     pub(super) version: Option<ClusterVersion>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct RaftAttributes {
-    #[serde(rename = "peerURLs")]
-    peer_urls: Vec<String>,
-    #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
-    is_learner: bool,
-    /// etcd has no joint changes, and ignores this.
-    #[serde(rename = "isLeaving", default, skip_serializing_if = "Not::not")]
-    is_leaving: bool,
 }
 
 pub(super) fn member_path(id: MemberId, name: &str) -> String {
@@ -119,23 +105,13 @@ fn ids(store: &Store, dir: &str) -> impl Iterator<Item = MemberId> {
 }
 
 fn member(store: &Store, id: MemberId) -> Option<serde_json::Result<MemberInfo>> {
-    let value = store.value(member_path(id, RAFT_ATTRIBUTES).as_bytes())?;
-    Some(serde_json::from_slice(value).map(
-        |RaftAttributes { peer_urls, is_learner, is_leaving }| {
-            let urls = peer_urls.iter().map(|url| PeerUrl::verbatim(url)).collect();
-            MemberInfo { urls, is_learner, is_leaving }
-        },
-    ))
-}
-
-fn raft_attributes(&MemberInfo { ref urls, is_learner, is_leaving }: &MemberInfo) -> String {
-    let peer_urls = urls.iter().map(ToString::to_string).collect();
-    go_json(&RaftAttributes { peer_urls, is_learner, is_leaving })
+    store.value(member_path(id, RAFT_ATTRIBUTES).as_bytes()).map(read_raft_attributes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftwire::transport::PeerUrl;
 
     fn decode(dump: &[u8]) -> Result<Members, Box<dyn std::error::Error>> {
         Ok(members(&Store::load(dump)?)?)

@@ -11,7 +11,7 @@ use raftwire::transport::MemberState;
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize)]
-struct MemberJson {
+struct V2Member {
     id: String,
     name: String,
     #[serde(rename = "peerURLs")]
@@ -20,7 +20,7 @@ struct MemberJson {
     client_urls: Vec<String>,
 }
 
-impl From<ClusterMember> for MemberJson {
+impl From<ClusterMember> for V2Member {
     fn from(ClusterMember { id, name, peer_urls, client_urls, .. }: ClusterMember) -> Self {
         Self { id: MemberId(id).to_string(), name, peer_urls, client_urls }
     }
@@ -28,14 +28,14 @@ impl From<ClusterMember> for MemberJson {
 
 impl V2 {
     pub(crate) fn members(&self) -> String {
-        let members = self.member.cluster().members().into_iter().map(MemberJson::from);
+        let members = self.member.cluster().members().into_iter().map(V2Member::from);
         format!(r#"{{"members":{}}}"#, go_json(&members.collect::<Vec<_>>()))
     }
 
     pub(crate) fn leader(&self) -> Result<String, Failure> {
         let leader = self.member.status().leader.and_then(|id| self.find_member(id));
         let leader = leader.ok_or_else(|| Failure::refused(503, "During election"))?;
-        Ok(go_json(&MemberJson::from(leader)))
+        Ok(go_json(&V2Member::from(leader)))
     }
 
     /// Returns the addresses for clients of all members.
@@ -51,7 +51,7 @@ impl V2 {
         let request = MemberAddRequest { peer_urls: peer_urls(body)?, is_learner: false };
         let added = self.cluster.add(&self.changer()?, request).await;
         let added = added.map_err(|error| refusal(error, MemberId(0)))?.member;
-        Ok(go_json(&MemberJson::from(added.ok_or(Error::MemberNotFound)?)))
+        Ok(go_json(&V2Member::from(added.ok_or(Error::MemberNotFound)?)))
     }
 
     pub(crate) async fn update_member(&self, id: MemberId, body: &[u8]) -> Result<(), Failure> {
