@@ -1,10 +1,10 @@
 //! etcd's API on three members in one process, over real sockets.
 
-use crate::support::servers::start_all;
+use crate::support::servers::{listen, start_all};
 use bytes::Bytes;
 use prost::Message;
 use raftwire_consensus::{NodeConfig, Role};
-use raftwire_etcd::api::{Api, PeerHandler, serve};
+use raftwire_etcd::api::{Api, PeerHandler};
 use raftwire_etcd::messages::{
     CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, HashKvRequest,
     HashKvResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse, LeaderRequest,
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tonic::{Code, Streaming};
 
 struct Cluster {
@@ -74,9 +74,7 @@ impl Cluster {
             handler.set(&api);
             apis.push(api.clone());
             tokio::spawn(lead(api.clone()));
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            clients.push(Client::new(&listener.local_addr().unwrap().to_string()));
-            tokio::spawn(serve(api, listener, None));
+            clients.push(Client::new(&listen(api).await));
         }
         Self { servers, apis, clients, _dirs: dirs }
     }

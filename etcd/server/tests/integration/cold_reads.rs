@@ -1,10 +1,10 @@
 //! A read that waits for the disk does not stop the other connections of its thread.
 
-use crate::support::servers::start_all;
+use crate::support::servers::{listen, start_all};
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_bolt::File as Database;
-use raftwire_etcd::api::{Api, serve};
+use raftwire_etcd::api::Api;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
@@ -21,7 +21,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tonic::Streaming;
 
 /// A disk that has nothing of the database in the page cache.
@@ -114,9 +113,7 @@ impl Drop for Closed {
 async fn start() -> (Arc<ColdDisk>, [Client; 2], TempDir) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), Arc::new(ColdDisk::default()));
     let server = start_all(&[dir.path()], |_| {}, |_| disk.clone()).remove(0);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(serve(Arc::new(Api::new(server.clone())), listener, None));
+    let address = listen(Api::new(server.clone())).await;
     let (client, other) = (Client::new(&address), Client::new(&address));
     until(|| server.node.status().leader).await;
     for key in ["a", "b", "c", "d", "e", "f", "g", "h"] {

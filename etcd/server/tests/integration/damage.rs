@@ -12,8 +12,6 @@ use raftwire_etcd::messages::{
 use raftwire_memberkit::client::Client;
 use raftwire_testkit::process;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use tonic::{Code, Streaming};
@@ -86,11 +84,7 @@ pub(crate) fn await_line(cluster: &Cluster, number: u64, text: &str) {
 }
 
 fn is_healthy(cluster: &Cluster, number: u64, path: &str) -> bool {
-    let address = cluster.process(number).unwrap().client_address().unwrap();
-    let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
-    write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    socket.read_to_string(&mut response).unwrap();
-    response.starts_with("HTTP/1.1 200")
+    cluster.process(number).unwrap().http_get(path).starts_with("HTTP/1.1 200")
 }
 
 /// Asks the leader to let member 1 lead. The answer does not matter, because it may hand back at once.

@@ -3,12 +3,13 @@
 mod busy_store;
 
 use crate::support::local::LocalCluster;
+use crate::support::servers::listen;
 use crate::support::until;
 use bytes::Bytes;
 use prost::Message;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire_consensus::{NodeConfig, Role};
-use raftwire_etcd::api::{Api, PeerHandler, serve};
+use raftwire_etcd::api::{Api, PeerHandler};
 use raftwire_etcd::kv::Operation;
 use raftwire_etcd::lead;
 use raftwire_etcd::messages::{
@@ -96,11 +97,8 @@ impl Cluster {
             self.port.handler.set(&api);
         }
         self.local.wait(async {
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let client = Client::new(&listener.local_addr().unwrap().to_string());
             tokio::spawn(lead(api.clone()));
-            tokio::spawn(serve(api, listener, None));
-            client
+            Client::new(&listen(api).await)
         })
     }
 

@@ -1,5 +1,6 @@
 //! The kinds of addresses that a member listens on.
 
+use crate::support::launched::Launched;
 use crate::support::process::wait;
 use crate::support::until;
 use raftwire::tls::Tls;
@@ -11,10 +12,6 @@ use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
-use rustix::process::{Pid, Signal, kill_process};
-use std::fs::File;
-use std::path::PathBuf;
-use std::process::Child;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -23,52 +20,14 @@ const CERTIFICATE: &str = "--cert-file=member.crt --key-file=member.key --truste
 const PEER_CERTIFICATE: &str =
     "--peer-cert-file=member.crt --peer-key-file=member.key --peer-trusted-ca-file=ca.crt";
 
-/// A member that runs in the folder of an authority. Dropping it kills the process.
-struct Member(Child, PathBuf);
-
-impl Member {
-    fn start(authority: &Authority, name: &str, flags: &str) -> Self {
-        let log = authority.path(&format!("{name}.log"));
-        let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-        command.current_dir(authority.folder.path()).stderr(File::create(&log).unwrap());
-        command.args(["--name", name, "--heartbeat-interval=30", "--election-timeout=300"]);
-        command.args([
-            "--listen-peer-urls=http://127.0.0.1:0",
-            "--listen-client-urls=http://127.0.0.1:0",
-        ]);
-        Self(command.args(flags.split_whitespace()).spawn().unwrap(), log)
-    }
-
-    fn log(&self) -> String {
-        std::fs::read_to_string(&self.1).unwrap()
-    }
-
-    /// Waits for a line with this message. Returns its address.
-    #[track_caller]
-    fn address(&self, message: &str) -> String {
-        until(message, || {
-            let log = self.log();
-            let mut lines = log.lines().flat_map(serde_json::from_str::<serde_json::Value>);
-            Some(lines.find(|line| line["msg"] == message)?["address"].as_str()?.to_owned())
-        })
-    }
-
-    /// Waits until the member serves, which needs a quorum.
-    #[track_caller]
-    fn serving(&self) -> String {
-        self.address("serving client traffic")
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.0.kill();
-        self.0.wait().unwrap();
-        if std::thread::panicking() {
-            eprintln!("{}", self.log());
-        }
-    }
+/// Starts a member in the folder of an authority.
+fn member(authority: &Authority, name: &str, flags: &str) -> Launched {
+    let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    command.current_dir(authority.folder.path());
+    command.args(["--name", name, "--heartbeat-interval=30", "--election-timeout=300"]);
+    command
+        .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
+    Launched::new(command.args(flags.split_whitespace()))
 }
 
 /// Returns the status of a GET, or `None` if there is no answer.
@@ -102,7 +61,7 @@ fn members_clients_and_probes_use_unix_sockets() {
             --listen-peer-urls={peer} --listen-client-urls=unixs://{name}.client \
             --listen-metrics-urls=unix://{name}.metrics {CERTIFICATE} {PEER_CERTIFICATE}"
         );
-        Member::start(&authority, name, &flags)
+        member(&authority, name, &flags)
     };
     let url = |scheme, file| format!("{scheme}://{}", authority.path(file).display());
     let probe = |path| get(&url("unix", "a.metrics"), None, path);
@@ -112,19 +71,18 @@ fn members_clients_and_probes_use_unix_sockets() {
     assert_eq!(until("the probe answers", || probe("/livez")), 200);
     assert_eq!(probe("/readyz"), Some(503));
     let b = start("b", "unixs://./b.sock");
-    assert_eq!([a.serving(), b.serving()], ["a.client", "b.client"]);
+    assert_eq!([a.address(), b.address()], ["a.client", "b.client"]);
     assert_eq!(get(&url("unixs", "a.client"), Some(&tls), "/version"), Some(200));
     assert_eq!(get(&url("unix", "a.client"), None, "/version"), None);
     assert_eq!(get(&url("unix", "b.sock"), None, "/members"), None);
 
     // A killed member leaves its files. Without a quorum it serves only metrics and probes.
     drop((a, b));
-    let mut a = start("a", "unix://a:1");
-    a.address("serving metrics");
+    let a = start("a", "unix://a:1");
+    a.address_of("serving metrics");
     assert_eq!(probe("/metrics"), Some(200));
     assert!(!a.log().contains("serving client traffic"));
-    kill_process(Pid::from_child(&a.0), Signal::TERM).unwrap();
-    assert!(a.0.wait().unwrap().success());
+    a.stop();
     assert!(["a:1", "a.client", "a.metrics"].iter().all(|file| !authority.path(file).exists()));
 }
 
@@ -136,8 +94,8 @@ fn one_port_serves_clients_with_and_without_tls() {
         --listen-metrics-urls=https://127.0.0.1:0 --raft-read-timeout=1s --raft-write-timeout=1m \
         --cipher-suites=TLS_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_GCM_SHA256"
     );
-    let member = Member::start(&authority, "a", &flags);
-    let (clients, metrics) = (member.serving(), member.address("serving metrics"));
+    let member = member(&authority, "a", &flags);
+    let (clients, metrics) = (member.address(), member.address_of("serving metrics"));
     let stranger = Authority::new();
     let mut foreign = stranger.issue("foreign", &[]);
     foreign.check_servers = false;
@@ -167,21 +125,21 @@ fn members_move_from_http_to_https_one_by_one() {
             "--initial-cluster=0={a},1={b} --initial-advertise-peer-urls={own} \
             --listen-peer-urls={own} {PEER_CERTIFICATE}"
         );
-        Member::start(&authority, &at.to_string(), &flags)
+        member(&authority, &at.to_string(), &flags)
     };
     let mut members = vec![start("http", 0), start("http", 1)];
     for at in 0..2 {
         let id = member_id(&[url("http", at).parse().unwrap()], "etcd-cluster").0;
         // The member has both URLs for a while, because two members have no quorum without it.
         let peer_urls = vec![url("http", at), url("https", at)];
-        let (update, other) = (MemberUpdateRequest { id, peer_urls }, members[1 - at].serving());
+        let (update, other) = (MemberUpdateRequest { id, peer_urls }, members[1 - at].address());
         until("the other member knows the new URL", || {
             let path = "/etcdserverpb.Cluster/MemberUpdate";
             wait(async { Client::new(&other).call::<_, ()>(path, update.clone()).await }).ok()
         });
         drop(members.remove(at));
         members.insert(at, start("https", at));
-        members[at].serving();
+        members[at].address();
         assert_eq!(get(&url("http", at), None, "/members"), None);
     }
 }
@@ -190,9 +148,9 @@ fn members_move_from_http_to_https_one_by_one() {
 fn http_does_not_open_a_port_that_is_advertised_only_with_tls() {
     let (authority, tls) = authority();
     let flags = format!("--initial-advertise-peer-urls=https://127.0.0.1:1 {PEER_CERTIFICATE}");
-    let member = Member::start(&authority, "a", &flags);
-    member.serving();
-    let address = member.address("accepting members");
+    let member = member(&authority, "a", &flags);
+    member.address();
+    let address = member.address_of("accepting members");
     assert_eq!(get(&format!("http://{address}"), None, "/members"), None);
     assert_eq!(get(&format!("https://{address}"), Some(&tls), "/members"), Some(200));
     until("the log has the rejection", || {

@@ -2,63 +2,45 @@
 
 #![cfg(unix)]
 
+use crate::support::launched::Launched;
+use crate::support::process::http_get;
 use crate::support::until;
 use raftwire_testkit::port::ReservedPort;
-use raftwire_testkit::process::{self, Killed};
-use rustix::process::{Pid, Signal, kill_process};
+use raftwire_testkit::process;
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// Returns a single member that has the data directory `dir`.
 fn member(dir: &Path) -> Command {
     let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
     command.arg("--data-dir").arg(dir).arg("--listen-peer-urls=http://127.0.0.1:0");
-    command.env("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:0").stderr(Stdio::piped());
+    command.env("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:0");
     // An empty variable counts as none.
     command.env("ETCD_SNAPSHOT_COUNT", "");
     command
 }
 
-/// Reads the log until the member serves clients. Returns its address.
-fn address(log: &mut impl BufRead) -> String {
-    for line in log.lines() {
-        let line: Value = serde_json::from_str(&line.unwrap()).unwrap();
-        assert_ne!(line["level"], "error", "{line}");
-        if line["msg"] == "serving client traffic" {
-            return line["address"].as_str().unwrap().to_owned();
-        }
+/// Waits until the member serves clients, and asserts that it has logged no error. Returns its address.
+fn address(member: &Launched) -> String {
+    let address = member.address();
+    for line in member.log().lines().take_while(|line| !line.contains("serving client traffic")) {
+        assert_ne!(serde_json::from_str::<Value>(line).unwrap()["level"], "error");
     }
-    panic!("the member has ended");
-}
-
-fn get(address: &str, path: &str) -> String {
-    let mut socket = TcpStream::connect(address).unwrap();
-    write!(socket, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).unwrap();
-    answer
-}
-
-fn stop(mut child: Killed) {
-    kill_process(Pid::from_child(&child.0), Signal::TERM).unwrap();
-    assert_eq!(until("the member ends", || child.0.try_wait().unwrap()).code(), Some(0));
+    address
 }
 
 #[test]
 fn serves_http_and_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
-        let mut child = Killed(member(dir.path()).spawn().unwrap());
-        let mut log = BufReader::new(child.0.stderr.take().unwrap());
-        let address = address(&mut log);
+        let running = Launched::new(&mut member(dir.path()));
+        let address = address(&running);
         // The member may not lead yet, so the request for the health waits.
-        let health = get(&address, "/health");
+        let health = http_get(&address, "/health");
         assert!(health.ends_with(r#"{"health":"true","reason":""}"#), "{health}");
-        assert!(get(&address, "/version").contains(r#""etcdserver":"3.7."#));
-        let metrics = get(&address, "/metrics");
+        assert!(http_get(&address, "/version").contains(r#""etcdserver":"3.7."#));
+        let metrics = http_get(&address, "/metrics");
         for metric in [
             "etcd_server_has_leader 1",
             "etcd_server_is_learner 0",
@@ -70,8 +52,8 @@ fn serves_http_and_continues_after_a_restart() {
         ] {
             assert!(metrics.contains(metric), "{metric}: {metrics}");
         }
-        assert!(get(&address, "/wings").starts_with("HTTP/1.1 404"));
-        stop(child);
+        assert!(http_get(&address, "/wings").starts_with("HTTP/1.1 404"));
+        running.stop();
     }
 }
 
@@ -86,35 +68,22 @@ fn a_member_without_its_log_does_not_found_the_cluster_again() {
         let mut command = member(&dir.path().join(names[at]));
         command.args(["--name", names[at], "--initial-cluster", &cluster]);
         command.args(["--listen-peer-urls", &url(at), "--initial-advertise-peer-urls", &url(at)]);
-        Killed(command.spawn().unwrap())
+        Launched::new(&mut command)
     };
-    let founders = [0, 1, 2].map(|at| {
-        let mut child = start(at);
-        let log = BufReader::new(child.0.stderr.take().unwrap());
-        (child, log)
-    });
-    let founders = founders.map(|(child, mut log)| {
-        address(&mut log);
-        (child, log)
-    });
+    let founders = [0, 1, 2].map(start);
+    founders.iter().for_each(|founder| drop(address(founder)));
     // The first member must know that all have started.
     let peer = ports[0].address().to_string();
     until("all have published their URLs", || {
-        (get(&peer, "/members").matches("clientURLs").count() == 3).then_some(())
+        (http_get(&peer, "/members").matches("clientURLs").count() == 3).then_some(())
     });
-    for (child, _log) in founders {
-        stop(child);
-    }
+    founders.into_iter().for_each(Launched::stop);
     let first = start(0);
     for lost in ["c/member/wal", "c"] {
         std::fs::remove_dir_all(dir.path().join(lost)).unwrap();
-        let mut third = start(2);
-        let status = until("the member refuses to start", || third.0.try_wait().unwrap());
-        let log = std::io::read_to_string(third.0.stderr.take().unwrap()).unwrap();
-        assert!(status.code() == Some(1), "{log}");
-        assert!(log.contains("has already been bootstrapped"), "{log}");
+        start(2).fails("has already been bootstrapped");
     }
-    stop(first);
+    first.stop();
 }
 
 #[test]

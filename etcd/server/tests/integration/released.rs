@@ -2,10 +2,11 @@
 
 use crate::gateway::web::Web;
 use crate::support::process::{Process, wait};
+use crate::support::servers::listen;
 use crate::support::until;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, MemberChange, NodeConfig};
-use raftwire_etcd::api::{Api, PeerHandler, serve};
+use raftwire_etcd::api::{Api, PeerHandler};
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raftwire_etcd::{Server, lead};
 use raftwire_memberkit::client::Client;
@@ -60,11 +61,8 @@ fn check_three_members(sample: &str) {
     let clients = apis.clone().map(|api| {
         until("a read", || wait(api.server.node.read()).ok());
         wait(async {
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let client = Client::new(&listener.local_addr().unwrap().to_string());
             tokio::spawn(lead(api.clone()));
-            tokio::spawn(serve(api, listener, None));
-            client
+            Client::new(&listen(api).await)
         })
     });
     check(sample, &clients);

@@ -2,6 +2,7 @@
 
 #![cfg(target_os = "linux")]
 
+use crate::support::process::http_get;
 use crate::support::site::Program::{Etcd, Raftwire};
 use crate::support::site::{Program, Site, call, lead};
 use crate::support::until;
@@ -13,8 +14,6 @@ use raftwire_etcd::messages::{
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use rustix::process::Signal;
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 fn start<const N: usize>(programs: [Program; N], release: &str, flags: &[&str]) -> [Site; N] {
     let mut sites = Site::founders(std::array::from_fn(|at| ["a", "b", "c"][at]), flags);
@@ -55,9 +54,7 @@ fn wait_for_log(site: &Site, text: &str) {
 
 /// Returns what a member of raftwire tells a leader that decides the version.
 fn claim(site: &Site) -> (Value, Value) {
-    let (mut socket, mut text) = (TcpStream::connect(&site.peer_address).unwrap(), String::new());
-    socket.write_all(b"GET /version HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
-    socket.read_to_string(&mut text).unwrap();
+    let text = http_get(&site.peer_address, "/version");
     let answer: Value = serde_json::from_str(text.split_once("\r\n\r\n").unwrap().1).unwrap();
     (answer["etcdserver"].clone(), answer["raftwire"].clone())
 }

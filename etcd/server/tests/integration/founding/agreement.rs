@@ -1,6 +1,6 @@
 //! `check` and a start give the same answer.
 
-use super::{Host, Running, wait};
+use super::{Host, Launched, wait};
 use crate::support::until;
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest};
@@ -50,9 +50,9 @@ impl Case {
     }
 
     #[track_caller]
-    fn starts(&self, flags: &str) -> Running {
+    fn starts(&self, flags: &str) -> Launched {
         self.check(flags, 0, "result: the member can start\n");
-        Running::new(&mut self.command(&[], flags)).ready()
+        Launched::new(&mut self.command(&[], flags)).ready()
     }
 
     /// Asserts that a member starts, and keeps a key over a restart.
@@ -68,7 +68,7 @@ impl Case {
     #[track_caller]
     fn refuses(&self, flags: &str, reason: &str) -> String {
         self.check(flags, 1, reason);
-        Running::new(&mut self.command(&[], flags)).fails(reason)
+        Launched::new(&mut self.command(&[], flags)).fails(reason)
     }
 }
 
@@ -207,6 +207,6 @@ fn a_member_that_knows_of_its_removal_does_not_pass() {
     // The member may end before it answers.
     let _ =
         wait(client.call::<_, ()>("/etcdserverpb.Cluster/MemberRemove", MemberIdRequest { id }));
-    until("the removed member ends", || first.child.try_wait().unwrap());
+    until("the removed member ends", || first.status());
     a.check("--name=a", 1, "removed");
 }

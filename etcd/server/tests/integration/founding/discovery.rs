@@ -1,6 +1,6 @@
 //! Founders find each other in the DNS, or at another cluster.
 
-use super::{Host, Running, member_id};
+use super::{Host, Launched, member_id};
 use raftwire_etcd::messages::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
@@ -60,9 +60,9 @@ fn founders_find_each_other_in_srv_records() {
     let (server, _tasks) = super::wait(name_server("_etcd-server-blue._tcp.etcd.test", ports));
     let start = |host: &Host| {
         let mut command = host.command(&["--discovery-srv=etcd.test", "--discovery-srv-name=blue"]);
-        Running::new(command.env("RAFTWIRE_DNS_SERVERS", server.to_string()))
+        Launched::new(command.env("RAFTWIRE_DNS_SERVERS", server.to_string()))
     };
-    let _members = hosts.each_ref().map(start).map(Running::ready);
+    let _members = hosts.each_ref().map(start).map(Launched::ready);
     let urls: Vec<_> = hosts[0].members().into_iter().flat_map(|member| member.peer_urls).collect();
     let is_listed = |host: &Host| urls.contains(&host.url().replace("127.0.0.1", "localhost"));
     assert!(urls.len() == 2 && hosts.iter().all(is_listed), "{urls:?}");
@@ -79,11 +79,11 @@ fn the_first_members_that_register_found_the_cluster() {
     let mut command = service.command(&[]);
     command.arg("--cert-file").arg(files.certificate).arg("--key-file").arg(files.key);
     command.arg(format!("--listen-client-urls=http://{plain},{secure}"));
-    let _service = Running::new(&mut command).ready();
+    let _service = Launched::new(&mut command).ready();
     let start = |host: &Host, endpoints: &str, more: &[&str]| {
         let mut command =
             host.command(&["--discovery-token=t0ken", "--discovery-endpoints", endpoints]);
-        Running::new(command.args(more))
+        Launched::new(command.args(more))
     };
     let [a, b, late] = [Host::new(), Host::new(), Host::new()];
     start(&a, &plain, &[]).fails("size key not found");
@@ -124,7 +124,7 @@ fn logs_in_at_the_discovery_service_and_logs_no_password() {
     let start = |flags: &[&str]| {
         let mut command = host.command(&["--discovery-token=t", "--log-level=debug"]);
         command.arg(format!("--discovery-endpoints={}", service.client.address()));
-        Running::new(command.args(flags))
+        Launched::new(command.args(flags))
     };
     for log in [
         start(&[]).fails("user name is empty"),

@@ -8,6 +8,7 @@ mod discovery;
 mod files;
 mod warnings;
 
+use crate::support::launched::Launched;
 use crate::support::process::wait;
 use crate::support::until;
 use raftwire_etcd::messages::{
@@ -18,16 +19,15 @@ use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
-use rustix::process::{Pid, Signal, kill_process};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::TempDir;
 
 /// The folder and the ports of a member.
 struct Host {
@@ -69,15 +69,15 @@ impl Host {
     }
 
     /// Starts a member, and waits until it serves.
-    fn start(&self, flags: &[&str]) -> Running {
-        Running::new(&mut self.command(flags)).ready()
+    fn start(&self, flags: &[&str]) -> Launched {
+        Launched::new(&mut self.command(flags)).ready()
     }
 
     /// Starts the member, and asserts that it exits, logs `reason`, and changes no file. Returns the log.
     #[track_caller]
     fn refuses(&self, flags: &[&str], reason: &str) -> String {
         let before = self.hashes();
-        let log = Running::new(&mut self.command(flags)).fails(reason);
+        let log = Launched::new(&mut self.command(flags)).fails(reason);
         assert_eq!(self.hashes(), before);
         log
     }
@@ -123,62 +123,6 @@ impl Host {
     }
 }
 
-/// The process of a member. Dropping it kills the process.
-struct Running {
-    child: Child,
-    log: NamedTempFile,
-}
-
-impl Running {
-    fn new(command: &mut Command) -> Self {
-        let log = NamedTempFile::new().unwrap();
-        Self { child: command.stderr(File::create(log.path()).unwrap()).spawn().unwrap(), log }
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(self.log.path()).unwrap()
-    }
-
-    /// Waits until the member logs `text`.
-    #[track_caller]
-    fn logs(mut self, text: &str) -> Self {
-        until(text, || {
-            let has_ended = self.child.try_wait().unwrap().is_some();
-            let log = self.log();
-            assert!(!has_ended || log.contains(text), "{log}");
-            log.contains(text).then_some(())
-        });
-        self
-    }
-
-    #[track_caller]
-    fn ready(self) -> Self {
-        self.logs("serving client traffic")
-    }
-
-    #[track_caller]
-    fn fails(mut self, reason: &str) -> String {
-        let status = until("the member ends", || self.child.try_wait().unwrap());
-        let log = self.log();
-        assert!(status.code() == Some(1) && log.contains(reason), "{status}, {reason}: {log}");
-        log
-    }
-
-    #[track_caller]
-    fn stop(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
-        assert!(self.child.wait().unwrap().success(), "{}", self.log());
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.child.kill();
-        self.child.wait().unwrap();
-    }
-}
-
 #[test]
 fn tells_systemd_when_it_serves_and_when_it_stops() {
     let host = Host::new();
@@ -194,7 +138,7 @@ fn tells_systemd_when_it_serves_and_when_it_stops() {
             let length = socket.recv(&mut text).unwrap();
             text[..length].to_vec()
         };
-        let member = Running::new(host.command(&[]).env("NOTIFY_SOCKET", variable));
+        let member = Launched::new(host.command(&[]).env("NOTIFY_SOCKET", variable));
         assert_eq!(next(), b"READY=1");
         assert!(!host.has("key"));
         member.stop();

@@ -1,6 +1,6 @@
 //! What a member says and publishes at its start.
 
-use super::{Host, Running};
+use super::{Host, Launched};
 use crate::support::site::call;
 use crate::support::until;
 use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse};
@@ -16,12 +16,12 @@ fn initial_cluster(hosts: &[Host]) -> String {
 }
 
 /// Starts a founder, and does not wait for it.
-fn founder(hosts: &[Host], at: usize, flags: &[&str]) -> Running {
+fn founder(hosts: &[Host], at: usize, flags: &[&str]) -> Launched {
     let mut command = hosts[at].command(&["--name", NAMES[at], &initial_cluster(hosts)]);
-    Running::new(command.args(flags))
+    Launched::new(command.args(flags))
 }
 
-fn warnings(member: &Running) -> Vec<Value> {
+fn warnings(member: &Launched) -> Vec<Value> {
     let log = member.log();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     lines.filter(|line| line["level"] != "info").collect()
@@ -29,7 +29,7 @@ fn warnings(member: &Running) -> Vec<Value> {
 
 /// Waits until `count` warnings have this message about the member `name`. Returns the last one.
 #[track_caller]
-fn warned(member: &Running, count: usize, message: &str, name: &str) -> Value {
+fn warned(member: &Launched, count: usize, message: &str, name: &str) -> Value {
     let fits = |line: &Value| {
         line["msg"].as_str().unwrap().contains(message)
             && (line["member-name"] == name || line["peer-name"] == name)
@@ -38,7 +38,7 @@ fn warned(member: &Running, count: usize, message: &str, name: &str) -> Value {
 }
 
 /// Waits until a founder says why `b` belongs to another cluster.
-fn difference(founder: &Running) -> String {
+fn difference(founder: &Launched) -> String {
     let lines = (1..).map(|count| warned(founder, count, "belongs to another cluster", "b"));
     let mut errors = lines.map(|line| line["error"].as_str().unwrap().to_owned());
     errors.find(|error| !error.contains("does not list all its members yet")).unwrap()
@@ -82,7 +82,7 @@ fn a_founder_with_another_token_says_so_and_writes_no_log() {
     let hosts = NAMES.map(|_| Host::new());
     let a = founder(&hosts, 0, &["--initial-cluster-token=typo"]);
     let a = a.logs("waiting until most members");
-    let [b, _c] = [1, 2].map(|at| founder(&hosts, at, &[])).map(Running::ready);
+    let [b, _c] = [1, 2].map(|at| founder(&hosts, at, &[])).map(Launched::ready);
     assert_has(&difference(&a), &[r#"--initial-cluster-token is "typo""#]);
     // This warning is one of the transport, which knows only ids.
     let line = warned(&b, 1, "cannot open a stream", "a");
@@ -107,7 +107,7 @@ fn a_member_that_is_not_in_the_list_says_what_to_write() {
         (format!("a={url},c={url}"), [r#"\"a\" and \"c\""#, &url]),
     ] {
         let mut command = host.command(&["--name=c", "--initial-cluster", &list]);
-        assert_has(&Running::new(&mut command).fails("the member ends"), &parts);
+        assert_has(&Launched::new(&mut command).fails("the member ends"), &parts);
     }
 }
 
@@ -117,7 +117,7 @@ fn three_equal_members_start_without_a_warning() {
     let (hosts, begin) = (NAMES.map(|_| Host::new()), Instant::now());
     let start = |at| founder(&hosts, at, &["--heartbeat-interval=100", "--election-timeout=1000"]);
     let (a, b) = (start(0), start(1).ready());
-    let members = [a, b, start(2)].map(Running::ready);
+    let members = [a, b, start(2)].map(Launched::ready);
     let warnings: Vec<_> = members.iter().flat_map(warnings).collect();
     // A busy machine may need so long that a warning is right.
     let is_late = begin.elapsed() >= Duration::from_secs(5);
@@ -132,7 +132,7 @@ fn urls_are_published_and_hashed_in_the_form_of_etcd() {
     let (host, second) = (Host::new(), "http://127.0.0.1:1");
     let typed = format!("{}/ , {second}", host.url().to_uppercase());
     let mut command = host.command(&["--advertise-client-urls=http://b:1/, HTTP://B:1,http://b:1"]);
-    let _member = Running::new(command.args(["--initial-advertise-peer-urls", &typed])).ready();
+    let _member = Launched::new(command.args(["--initial-advertise-peer-urls", &typed])).ready();
     let (member, urls) = (host.members().remove(0), [second.to_owned(), host.url()]);
     assert_eq!(member.client_urls, ["http://B:1", "http://b:1"]);
     assert_eq!(member.peer_urls, urls);
@@ -151,10 +151,10 @@ fn no_line_of_a_start_has_the_password_of_a_url() {
     let mut command = host.command(&["--log-level=debug", "--name", &with_password("http://a")]);
     command.args(["--listen-peer-urls", &with_password(&host.url())]);
     command.args(["--advertise-client-urls", &with_password("http://a:1")]);
-    let log = Running::new(&mut command).ready().log();
+    let log = Launched::new(&mut command).ready().log();
     assert!(!log.contains("SECRET"), "{log}");
     let mut command =
         host.command(&["--discovery-token=SECRET", "--discovery-endpoints=u:SECRET@a:1"]);
-    let log = Running::new(&mut command).fails("a user as --discovery-user");
+    let log = Launched::new(&mut command).fails("a user as --discovery-user");
     assert!(!log.contains("SECRET"), "{log}");
 }

@@ -1,5 +1,6 @@
 //! Hosts, web pages and users.
 
+use super::errors::add_root;
 use super::streams::{connect, exchange};
 use super::web::start;
 use crate::support::cluster::Options;
@@ -36,15 +37,8 @@ fn the_gateway_can_be_turned_off() {
 #[test]
 fn a_token_passes_in_each_of_its_places() {
     let (_cluster, webs) = start(Options::new().flag("bcrypt-cost", 4));
-    let (web, login) = (&webs[0], r#"{"name":"root","password":"open"}"#);
-    for (route, body) in [
-        ("user/add", login),
-        ("role/add", r#"{"name":"root"}"#),
-        ("user/grant", r#"{"user":"root","role":"root"}"#),
-        ("enable", ""),
-    ] {
-        assert_eq!(web.post(&format!("auth/{route}"), body).0, 200, "{route}");
-    }
+    let (web, login) = (&webs[0], r#"{"name":"root","password":"a"}"#);
+    add_root(web);
     let token = web.post("auth/authenticate", login).1["token"].as_str().unwrap().to_owned();
     let (bearer, range) = (format!("Bearer {token}"), r#"{"key":"YQ=="}"#);
     for web in &webs {

@@ -25,8 +25,8 @@ fn of_stream(web: &Web) -> (u16, Value) {
     (response.status().as_u16(), response.body().parse().unwrap())
 }
 
-/// Turns the authentication on, so that [`of_stream`] fails.
-fn add_root(web: &Web) {
+/// Turns the authentication on, so that [`of_stream`] fails. The password is `a`.
+pub(super) fn add_root(web: &Web) {
     for (route, body) in [
         ("user/add", r#"{"name":"root","password":"a"}"#),
         ("role/add", r#"{"name":"root"}"#),

@@ -13,11 +13,10 @@ mod kills;
 mod members;
 mod moments;
 
+use crate::support::cluster::all_pairs;
 use crate::support::site::{Site, call};
-use prost::Message;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use std::collections::BTreeMap;
 
 /// The names of three founders. Go escapes the last character in JSON.
@@ -25,10 +24,8 @@ const NAMES: [&str; 3] = ["a", "b", "c&"];
 
 /// Returns the revision of each key, once the member has all acknowledged writes.
 fn revisions(site: &Site) -> BTreeMap<String, i64> {
-    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-    let found: RangeResponse = site.ask("KV/Range", &all);
-    let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
-    pairs.map(|it| (String::from_utf8(it.key.into()).unwrap(), it.mod_revision)).collect()
+    let pairs = all_pairs(|all| site.ask("KV/Range", &all));
+    pairs.into_iter().map(|(key, pair)| (key, pair.mod_revision)).collect()
 }
 
 /// Puts a key. Returns the revision if the member acknowledges it.

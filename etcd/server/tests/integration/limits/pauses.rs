@@ -4,9 +4,9 @@
 
 use super::frames::{Answer, Connection, RANGE, prefixed};
 use crate::gateway::raw::Raw;
-use crate::support::servers::start_all;
+use crate::support::servers::{listen, start_all};
 use prost::Message;
-use raftwire_etcd::api::{Api, serve};
+use raftwire_etcd::api::Api;
 use raftwire_etcd::messages::RangeStreamResponse;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, SortOrder};
@@ -14,7 +14,6 @@ use raftwire_storage::disk::OsDisk;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{advance, pause, resume};
 use tonic::{Code, Streaming};
@@ -30,9 +29,7 @@ async fn start() -> (String, TempDir) {
         |config| config.request_timeout = Duration::from_secs(3600),
         |_| Arc::new(OsDisk::default()),
     );
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(serve(Arc::new(Api::new(server[0].clone())), listener, None));
+    let address = listen(Api::new(server[0].clone())).await;
     let client = Client::new(&address);
     for key in 0..KEYS {
         let (key, value) = (format!("k{key}").into(), vec![7; 1 << 20].into());

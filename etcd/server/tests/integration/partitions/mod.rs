@@ -9,18 +9,16 @@ mod clients;
 mod network;
 
 use crate::peer_port::mixed::{Mixed, OURS};
+use crate::support::cluster::all_pairs;
 use crate::support::process::wait;
 use crate::support::until;
 use clients::Clients;
 use futures_util::{StreamExt, stream};
 use network::{Network, in_private_network};
-use prost::Message;
 use raftwire_etcd::messages::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 };
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
 use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;
@@ -97,11 +95,9 @@ fn leases(cluster: &Mixed, member: usize) -> Vec<i64> {
 
 /// Returns the keys of a member, with the revisions that created them.
 fn keys(cluster: &Mixed, member: usize) -> BTreeMap<String, i64> {
-    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-    let found: RangeResponse =
-        until("the keys", || cluster.members[member].call("KV/Range", all.clone()).ok());
-    let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
-    pairs.map(|it| (String::from_utf8(it.key.into()).unwrap(), it.create_revision)).collect()
+    let member = &cluster.members[member];
+    let pairs = all_pairs(|all| until("the keys", || member.call("KV/Range", all.clone()).ok()));
+    pairs.into_iter().map(|(key, pair)| (key, pair.create_revision)).collect()
 }
 
 fn run(releases: [&'static str; 3]) {

@@ -1,6 +1,6 @@
 //! The last words of a member say what to do, and that does no harm.
 
-use super::{Started, member, refused};
+use super::{Launched, member, refused};
 use crate::support::cluster::{Cluster, Options};
 use crate::support::until;
 use raftwire_etcd::messages::{ClusterMember, MemberIdRequest, MemberListRequest, MembersResponse};
@@ -39,7 +39,7 @@ fn flip_log(dir: &Path) {
 #[test]
 fn says_that_the_directory_is_in_use() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Started::new(&mut member(dir.path()));
+    let first = Launched::settled(&mut member(dir.path()));
     let log = refused(&mut member(dir.path()), "is in use by another process");
     assert!(!log.contains("remove"), "{log}");
     first.stop();
@@ -49,7 +49,7 @@ fn says_that_the_directory_is_in_use() {
 fn the_only_member_needs_a_backup() {
     for damage in [cut_database, flip_log] {
         let dir = tempfile::tempdir().unwrap();
-        Started::new(&mut member(dir.path())).stop();
+        Launched::settled(&mut member(dir.path())).stop();
         damage(dir.path());
         let log = refused(&mut member(dir.path()), "restore a backup");
         assert!(!log.contains("remove"), "{log}");

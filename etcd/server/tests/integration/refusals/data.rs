@@ -1,6 +1,6 @@
 //! The member refuses a data directory that needs more of etcd, and changes no byte of it.
 
-use super::{Started, UNKNOWN, member, refused};
+use super::{Launched, UNKNOWN, member, refused};
 use raftwire::raftpb::{
     ConfState, Entry, HardState, Message, RaftMessage, Snapshot, SnapshotMetadata,
 };
@@ -133,13 +133,13 @@ fn the_folder_member_is_no_data_directory() {
 #[test]
 fn keeps_users_while_the_authentication_is_off() {
     let dir = tempfile::tempdir().unwrap();
-    Started::new(&mut member(dir.path())).stop();
+    Launched::settled(&mut member(dir.path())).stop();
     let open = || Database::open(&dir.path().join("member/snap/db"), &Default::default()).unwrap();
     let mut batch = Batch::new();
     batch.put("auth", "authEnabled", "\0");
     batch.put("authUsers", "root", "\x0a\x04root");
     open().commit(batch).unwrap();
-    Started::new(&mut member(dir.path())).stop();
+    Launched::settled(&mut member(dir.path())).stop();
     let users = open().snapshot().bucket(b"authUsers").unwrap().unwrap();
     assert!(users.get(b"root").unwrap().is_some());
 }

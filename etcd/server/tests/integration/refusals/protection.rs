@@ -1,6 +1,6 @@
 //! A flag that asks for protection takes effect, or stops the start.
 
-use super::{Started, member, refused};
+use super::{Launched, member, refused};
 use crate::support::process::wait;
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire_memberkit::client::Client;
@@ -49,8 +49,8 @@ fn without_a_ca_file_certificates_must_come_from_the_system() {
         (tempfile::tempdir().unwrap(), Authority::new(), Authority::new());
     let mut command = with_certificates(dir.path(), &stranger);
     command.args(["--client-cert-auth", "--peer-client-cert-auth"]);
-    let started = Started::new(command.env("SSL_CERT_FILE", system.path("ca.crt")));
-    for address in [started.address(), started.logged_address("accepting members").unwrap()] {
+    let started = Launched::settled(command.env("SSL_CERT_FILE", system.path("ca.crt")));
+    for address in [started.address(), started.address_of("accepting members")] {
         assert!(is_served(&address, system.issue("known", &["127.0.0.1"])));
         assert!(!is_served(&address, stranger.issue("unknown", &["127.0.0.1"])));
     }
@@ -62,7 +62,7 @@ fn a_client_needs_an_allowed_host_name() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let mut command = with_certificates(dir.path(), &authority);
     command.arg("--trusted-ca-file").arg(authority.path("ca.crt"));
-    let started = Started::new(command.env("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", "a"));
+    let started = Launched::settled(command.env("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", "a"));
     assert!(is_served(&started.address(), authority.issue("first", &["a"])));
     assert!(!is_served(&started.address(), authority.issue("second", &["b"])));
 }
@@ -75,7 +75,7 @@ fn every_ca_of_joined_files_counts() {
     let bundle = authorities[0].path("bundle");
     std::fs::write(&bundle, format!("\u{feff}{}\u{feff}{}{c}", a.replace('\n', "\r\n"), b.trim()))
         .unwrap();
-    let started = Started::new(
+    let started = Launched::settled(
         with_certificates(dir.path(), &authorities[0]).arg("--trusted-ca-file").arg(bundle),
     );
     for authority in &authorities {
@@ -122,7 +122,7 @@ fn with_client_cert_auth_an_entry_names_the_user_of_the_certificate() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = with_certificates(dir.path(), &authority);
         command.arg("--trusted-ca-file").arg(authority.path("ca.crt"));
-        let started = Started::new(command.arg(format!("--client-cert-auth={names_users}")));
+        let started = Launched::settled(command.arg(format!("--client-cert-auth={names_users}")));
         let mut config = authority.issue("margarete", &["a"]);
         config.handshake_timeout *= 10;
         let (tls, address) = (Tls::new(config).unwrap(), started.address());

@@ -157,11 +157,7 @@ impl Cluster {
     /// Reads all keys through a member.
     #[track_caller]
     pub(crate) fn pairs(&self, number: u64) -> BTreeMap<String, KeyValue> {
-        let (key, range_end) = ("\0".into(), "\0".into());
-        let all = RangeRequest { key, range_end, ..Default::default() };
-        let found: RangeResponse = self.ask(number, "/etcdserverpb.KV/Range", &all);
-        let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
-        pairs.map(|pair| (String::from_utf8(pair.key.to_vec()).unwrap(), pair)).collect()
+        all_pairs(|all| self.ask(number, "/etcdserverpb.KV/Range", &all))
     }
 
     /// Waits until one member leads and all running members follow it.
@@ -220,4 +216,14 @@ impl Drop for Cluster {
             }
         }
     }
+}
+
+/// Asks for all keys, and decodes the response.
+pub(crate) fn all_pairs(
+    ask: impl FnOnce(RangeRequest) -> RangeResponse,
+) -> BTreeMap<String, KeyValue> {
+    let found =
+        ask(RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() });
+    let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
+    pairs.map(|pair| (String::from_utf8(pair.key.to_vec()).unwrap(), pair)).collect()
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cluster.rs` | a cluster, with a process for each member |
 //! | `process.rs` | the process of one member |
+//! | `launched.rs` | the program with a test's own command line |
 //! | `site.rs` | a member at which raftwire and etcd take turns |
 //! | `local.rs` | a cluster in the process of the test |
 //! | `servers.rs` | starts members inside the test's process, for async tests |
@@ -18,6 +19,7 @@
 pub(crate) mod checks;
 pub(crate) mod cluster;
 pub(crate) mod faults;
+pub(crate) mod launched;
 pub(crate) mod links;
 pub(crate) mod load;
 pub(crate) mod local;

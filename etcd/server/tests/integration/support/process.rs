@@ -26,6 +26,14 @@ pub(crate) fn wait<T>(client: impl Future<Output = T>) -> T {
     CLIENTS.handle().block_on(client)
 }
 
+/// Returns the whole response to a GET.
+pub(crate) fn http_get(address: &str, path: &str) -> String {
+    let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+    write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+    socket.read_to_string(&mut response).unwrap();
+    response
+}
+
 /// Why there is no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -110,12 +118,7 @@ impl Process {
 
     /// Returns the whole response to a GET on the port for clients.
     pub(crate) fn http_get(&self, path: &str) -> String {
-        let address = until("the member serves clients", || self.client_address());
-        let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
-        write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-            .unwrap();
-        socket.read_to_string(&mut response).unwrap();
-        response
+        http_get(&until("the member serves clients", || self.client_address()), path)
     }
 
     /// Returns how much memory the process uses, without the files that it has mapped.
