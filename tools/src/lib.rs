@@ -2,6 +2,8 @@
 //!
 //! The command `raftwire` in `perf` parses the arguments and calls this library. The fuzz targets call it too.
 
+#![forbid(unsafe_code)]
+
 pub mod craft;
 mod frame;
 mod input;

@@ -9,6 +9,7 @@
 //! [`StateMachine`].
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod change_rules;
 mod conf_change;

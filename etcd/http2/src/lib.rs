@@ -14,6 +14,7 @@
 //! A client can make this server hold a limited number of bytes, for a limited time. See [`Limits`].
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod body;
 mod budget;

@@ -75,6 +75,7 @@
 // 6. Plain data and helpers: check, error, key_range, lock, messages, raft_thread, record, revision, schema.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod check;
 mod clean_up;
