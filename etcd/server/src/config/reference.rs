@@ -29,12 +29,6 @@ fn table(title: &str, columns: &[&str], rows: impl Iterator<Item = String>) -> S
     format!("\n## {title}\n\n{head}{rule}|\n{}", rows.collect::<String>())
 }
 
-/// Returns the flag, the variable and the key of a setting.
-fn spellings(flag: &str) -> [String; 3] {
-    let key = in_section(flag).or_else(|| (flag != CONFIG_FILE).then(|| flag.to_owned()));
-    [format!("--{flag}"), variables::name(flag), key.unwrap_or_default()].map(|it| code(&it))
-}
-
 fn honoured_row(arg: &Arg) -> String {
     let help = arg.get_help().unwrap().to_string();
     let defaults: Vec<_> = arg.get_default_values().iter().map(|it| it.to_str().unwrap()).collect();
@@ -47,15 +41,22 @@ fn honoured_row(arg: &Arg) -> String {
         meaning += &format!(". One of {}", words.join(", "));
     }
     meaning.extend(names(arg).skip(1).map(|name| format!(". Older name: `--{name}`")));
-    let [flag, variable, key] = spellings(arg.get_long().unwrap());
-    row(&[&flag, &default, &variable, &key, &meaning])
+    let flag = arg.get_long().unwrap();
+    let key = in_section(flag).or_else(|| (flag != CONFIG_FILE).then(|| flag.to_owned()));
+    let [variable, key] = [variables::name(flag), key.unwrap_or_default()].map(|it| code(&it));
+    row(&[&format!("`--{flag}`"), &default, &variable, &key, &meaning])
 }
 
-fn lacking_row(setting: Lacking) -> String {
-    let [flag, variable, key] = spellings(setting.name);
-    let honoured: Vec<_> = setting.honoured.iter().map(|it| code(it)).collect();
-    let honoured = if setting.takes_any_value() { "any value".into() } else { honoured.join(", ") };
-    row(&[&flag, &honoured, &variable, &key, setting.instead])
+/// Returns one row for settings that get the same treatment.
+fn lacking_row(settings: &[Lacking]) -> String {
+    let flag = |it: &Lacking| match in_section(it.name) {
+        Some(key) => format!("`--{}` (key `{key}`)", it.name),
+        None => format!("`--{}`", it.name),
+    };
+    let (flags, first) = (settings.iter().map(flag).collect::<Vec<_>>(), settings[0]);
+    let honoured: Vec<_> = first.honoured.iter().map(|it| code(it)).collect();
+    let honoured = if first.takes_any_value() { "any value".into() } else { honoured.join(", ") };
+    row(&[&flags.join(", "), &honoured, first.instead])
 }
 
 fn tables() -> String {
@@ -63,20 +64,25 @@ fn tables() -> String {
     let is_lacking = |arg: &Arg| arg.get_help().is_none();
     let honoured: Vec<_> = command.get_arguments().filter(|arg| !is_lacking(arg)).collect();
     let heading = |arg: &Arg| arg.get_help_heading().unwrap_or("Member").to_owned();
-    let (mut headings, mut text) = (Vec::new(), String::new());
+    let (mut headings, mut rows) = (Vec::new(), Vec::new());
     for title in honoured.iter().map(|arg| heading(arg)) {
         if !headings.contains(&title) {
-            let rows = honoured.iter().filter(|it| heading(it) == title).map(|it| honoured_row(it));
-            text += &table(&title, &["flag", "default", "variable", "key", "meaning"], rows);
+            rows.push(row(&[&format!("**{title}**"), "", "", "", ""]));
+            rows.extend(
+                honoured.iter().filter(|it| heading(it) == title).map(|it| honoured_row(it)),
+            );
             headings.push(title);
         }
     }
+    let columns = ["flag", "default", "variable", "key", "meaning"];
+    let mut text = table("Honoured", &columns, rows.into_iter());
     let own = OWN.iter().map(|&(name, default, meaning)| row(&[&code(name), default, meaning]));
     text += &table("Settings that etcd does not have", &["variable", "default", "meaning"], own);
     for (title, is_refused) in [("Accepted with a warning", false), ("Refused", true)] {
-        let rows = Lacking::all().filter(|it| it.is_refused == is_refused).map(lacking_row);
-        let columns = ["flag", "except for", "variable", "key", "because this member"];
-        text += &table(title, &columns, rows);
+        let all: Vec<_> = Lacking::all().filter(|it| it.is_refused == is_refused).collect();
+        let alike = all.chunk_by(|a, b| (a.honoured, a.instead) == (b.honoured, b.instead));
+        text +=
+            &table(title, &["flags", "except for", "because this member"], alike.map(lacking_row));
     }
     text
 }
