@@ -1,6 +1,21 @@
 //! The tests of etcd's transport (`server/etcdserver/api/rafthttp/*_test.go`), under the same names.
 //!
-//! `docs/conformance.md` lists all of them, also those that exist elsewhere and are not repeated here.
+//! These are elsewhere. `.ci/run readme` checks that they exist:
+//!
+//! | etcd | raftwire |
+//! |---|---|
+//! | `CloseNotifier`, `StreamWriterAttachOutgoingConn` | `accepting::a_newer_connection_replaces_the_stream`, `writer_end::stop_ends_the_http_body` |
+//! | `Message`, `MsgAppV2` | `conformance::encodes_every_session_byte_for_byte`, `conformance::decodes_every_session_however_it_is_split` |
+//! | `Entry` | `msgapp::decodes_what_etcd_wrote_however_it_is_split` |
+//! | `SnapshotSend` | `snapshots::sends_the_message_and_the_whole_database`, `snapshots::the_peer_discards_an_incomplete_database` |
+//! | `StreamWriterAttachBadOutgoingConn` | `writer_end::a_failed_write_reports_all_lost_messages` |
+//! | `StreamReaderDialRequest` | `request::sends_the_same_request_as_etcd_except_for_two_headers` |
+//! | `StreamReaderDialResult`, `StreamReaderDialDetectUnsupport` | `refusals::reports_a_repeated_refusal_once` |
+//! | `Stream` | `delivery::delivers_messages_in_order_on_both_streams`, `held_proposals::a_slow_proposal_delays_only_proposals` |
+//! | `CheckStreamSupport`, `StreamSupportCurrentVersion` | `version::servers_offer_streams_since_2_1` |
+//! | `CompareMajorMinorVersion`, `ServerVersion`, `MinClusterVersion`, `CheckVersionCompatibility` | `version::compares_only_major_and_minor`, `route::treats_a_missing_or_empty_version_as_2_0` |
+//! | `TransportCutMend` | `remotes::transport_cut_mend` |
+//! | `URLPicker...` | `url::cycles_through_the_sorted_addresses`, `dialing::an_address_update_affects_the_next_dial_only` |
 
 use super::snapshots::{body, captured, outcome, without_date};
 use super::support::*;
