@@ -106,6 +106,7 @@
 //! ```
 
 mod accept;
+mod alarm;
 mod api;
 mod burst;
 pub(crate) mod calls;
@@ -151,6 +152,8 @@ mod url;
 mod version;
 
 pub use accept::{HttpResponse, Listener, SnapshotReader};
+#[doc(hidden)]
+pub use alarm::Alarm;
 pub use api::{Transport, TransportMessage};
 pub use burst::Burst;
 pub use calls::{Call, CallError, CallErrorKind};

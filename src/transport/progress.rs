@@ -1,29 +1,37 @@
 //! A timeout for a peer that makes no progress.
 
-use std::task::{Context, Poll};
+use super::alarm::Ticks;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::time::Instant;
 
-/// How often the timeout is checked within its length.
+/// How many checks the timeout is long.
 const CHECKS: u32 = 20;
+
+/// A longer timeout could overflow the clock.
+const LENGTH_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Expires if no progress was made for a given time.
 ///
-/// It expires up to a twentieth of its length early. In return, recording progress does not read the clock.
+/// It sleeps through the first half of that time, so an idle stream seldom wakes its task. It counts the second half
+/// in checks. After a pause of the whole machine, the peer still gets that half.
 #[derive(Debug)]
 pub(crate) struct ProgressTimeout {
     timeout: Duration,
-    checks: Interval,
-    /// Checks since the last progress.
-    checks_without_progress: u32,
+    first_half: Duration,
+    checks: Ticks,
+    /// How many checks follow the next one.
+    checks_left: u32,
 }
 
 impl ProgressTimeout {
     pub(crate) fn new(timeout: Duration) -> Self {
-        let period = (timeout / CHECKS).max(Duration::from_millis(1));
-        let mut checks = interval_at(Instant::now() + period, period);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { timeout, checks, checks_without_progress: 0 }
+        let length = timeout.min(LENGTH_MAX);
+        let period = (length / CHECKS).max(Duration::from_millis(1));
+        let first_half = length.saturating_sub(period * (CHECKS / 2));
+        let mut new = Self { timeout, first_half, checks: Ticks::new(period), checks_left: 0 };
+        new.progress();
+        new
     }
 
     /// Returns the length of the timeout.
@@ -33,17 +41,48 @@ impl ProgressTimeout {
     }
 
     pub(crate) fn progress(&mut self) {
-        self.checks_without_progress = 0;
+        self.progress_at(Instant::now());
+    }
+
+    #[inline]
+    pub(crate) fn progress_at(&mut self, now: Instant) {
+        (self.checks.next, self.checks_left) = (now + self.first_half, CHECKS / 2);
+    }
+
+    /// Begins again, because the peer owes nothing. The next check is soon, so that the caller can look again.
+    pub(crate) fn excuse(&mut self, cx: &mut Context<'_>) {
+        (self.checks.next, self.checks_left) = (Instant::now() + self.checks.period(), CHECKS - 1);
+        let _ = self.poll_expired(cx);
     }
 
     /// Returns the length of the timeout once it expires.
+    #[inline]
     pub(crate) fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<Duration> {
-        while self.checks.poll_tick(cx).is_ready() {
-            self.checks_without_progress += 1;
-            if self.checks_without_progress >= CHECKS {
+        loop {
+            ready!(self.checks.poll(cx));
+            let Some(left) = self.checks_left.checked_sub(1) else {
                 return Poll::Ready(self.timeout);
-            }
+            };
+            self.checks_left = left;
         }
-        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::poll_fn;
+
+    const TIMEOUT: Duration = Duration::from_secs(5);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_of_the_machine_leaves_half_of_the_time() {
+        for (pause, expected) in [(Duration::ZERO, TIMEOUT), (10 * TIMEOUT, TIMEOUT / 2)] {
+            let mut timeout = ProgressTimeout::new(TIMEOUT);
+            tokio::time::advance(pause).await;
+            let start = Instant::now();
+            assert_eq!(poll_fn(|cx| timeout.poll_expired(cx)).await, TIMEOUT);
+            assert_eq!(start.elapsed(), expected);
+        }
     }
 }

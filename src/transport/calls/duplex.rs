@@ -90,7 +90,8 @@ impl Duplex {
         encode: impl FnMut(&mut Vec<u8>),
     ) -> Result<(), ConnectionError> {
         if self.poll_write(cx, encode).map_err(ConnectionError::Io)?.is_ready() {
-            self.write_timeout.progress();
+            // At each check, the callee also looks whether its caller is cut off or removed.
+            self.write_timeout.excuse(cx);
         }
         match self.write_timeout.poll_expired(cx) {
             Poll::Ready(timeout) => Err(ConnectionError::WriteTimeout(timeout)),

@@ -142,7 +142,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             }
             Ok(Delivered::NotReady) => {
                 // The read timeout is for a silent peer, not for a busy handler.
-                self.timeout.progress();
+                self.timeout.excuse(cx);
                 Poll::Pending
             }
             Err(error) => Poll::Ready(error),
@@ -177,7 +177,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Ok(Space::Room(room)) => room,
             Ok(Space::Decode) => return Poll::Ready(Ok(Delivered::Nothing)),
             Ok(Space::Wait { .. }) => {
-                self.timeout.progress();
+                self.timeout.progress_at(now);
                 self.memory_retry = Some(Box::pin(sleep(MEMORY_RETRY)));
                 return Poll::Ready(Ok(Delivered::Nothing));
             }
@@ -196,7 +196,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
                 self.counters.read(bytes);
                 self.since_yield.bytes += bytes;
-                self.timeout.progress();
+                self.timeout.progress_at(now);
                 self.busy_poll.received(now);
                 self.threshold.received();
                 let result = self.deliver(cx);

@@ -56,6 +56,9 @@ const URGENT: usize = 0;
 /// The lane of messages that may be large, and of the appends of busy groups.
 const BULK: usize = 1;
 
+/// A batch moves five times for each write. In a box, that copies no more than a pointer.
+type BoxBatch = Box<Batch>;
+
 /// The send queue of one stream to one peer, or of one lane of its pipeline.
 #[derive(Debug)]
 pub(crate) struct SendQueue {
@@ -79,7 +82,7 @@ struct State {
     lanes: [Lane; 2],
     urgent_in_a_row: u32,
     /// Unused batches. The most recently used one is last.
-    spare: Vec<Batch>,
+    spare: Vec<BoxBatch>,
     /// The lowest number of unused batches since the last heartbeat.
     spare_min: usize,
     /// Messages that were lost and not reported yet.
@@ -104,7 +107,7 @@ struct Connection {
 /// Batches that wait to be written. All but the last are full.
 #[derive(Debug, Default)]
 struct Lane {
-    batches: VecDeque<Batch>,
+    batches: VecDeque<BoxBatch>,
     /// The messages that wait or are being written.
     level: QueueLevel,
     /// With groups: how many of these messages and bytes belong to each group.
@@ -148,13 +151,12 @@ pub(crate) enum Close {
 /// A batch that the writer took from a lane.
 #[derive(Debug)]
 pub(crate) struct TakenBatch {
-    pub(crate) batch: Batch,
+    pub(crate) batch: BoxBatch,
     lane: usize,
 }
 
 /// What the writer does next.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "the caller takes it apart at once")]
 pub(crate) enum Next {
     Write(TakenBatch),
     /// The queue is empty. It wakes the writer when a message arrives.
@@ -219,7 +221,7 @@ impl SendQueue {
         let lane = &mut state.lanes[lane_index];
         let level = lane.level;
         let is_behind = lane.batches.len() > 1;
-        if flushed.is_some() || lane.batches.back().is_none_or(Batch::is_full) {
+        if flushed.is_some() || lane.batches.back().is_none_or(|batch| batch.is_full()) {
             let mut batch = state.spare.pop().unwrap_or_default();
             state.spare_min = state.spare_min.min(state.spare.len());
             let bytes_max = match connection.encoder {
@@ -603,7 +605,7 @@ impl State {
 }
 
 /// Keeps the memory of a batch, unless a huge message made it grow.
-fn recycle(spare: &mut Vec<Batch>, mut batch: Batch) {
+fn recycle(spare: &mut Vec<BoxBatch>, mut batch: BoxBatch) {
     // This releases the payloads.
     batch.buffer().clear();
     if batch.is_small() {

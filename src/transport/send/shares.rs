@@ -22,21 +22,41 @@ impl Share {
         self.messages < limits.messages_max
             && self.bytes < limits.bytes_max.saturating_sub(level.bytes)
     }
+
+    /// Subtracts a message. Returns whether it was the last one.
+    fn subtract(&mut self, bytes: usize) -> bool {
+        self.messages -= 1;
+        self.bytes -= bytes;
+        self.messages == 0
+    }
 }
 
 /// The shares of all groups in one lane.
 #[derive(Debug, Default)]
-pub(super) struct Shares(FxHashMap<GroupId, Share>);
+pub(super) struct Shares {
+    /// One group that is not in `others`. A lane with one message at a time never needs the map.
+    first: Option<(GroupId, Share)>,
+    others: FxHashMap<GroupId, Share>,
+}
 
 impl Shares {
     #[inline]
     pub(super) fn of(&self, group: GroupId) -> Share {
-        self.0.get(&group).copied().unwrap_or_default()
+        match self.first {
+            Some((first, share)) if first == group => share,
+            _ => self.others.get(&group).copied().unwrap_or_default(),
+        }
     }
 
     #[inline]
     pub(super) fn add(&mut self, group: GroupId, bytes: usize) {
-        let share = self.0.entry(group).or_default();
+        if self.first.is_none() && self.others.is_empty() {
+            self.first = Some((group, Share::default()));
+        }
+        let share = match &mut self.first {
+            Some((first, share)) if *first == group => share,
+            _ => self.others.entry(group).or_default(),
+        };
         share.messages += 1;
         share.bytes += bytes;
     }
@@ -44,11 +64,13 @@ impl Shares {
     /// Subtracts the messages of a written batch, each with its group and its bytes.
     pub(super) fn subtract(&mut self, messages: &[(GroupId, usize)]) {
         for &(group, bytes) in messages {
-            let Entry::Occupied(mut entry) = self.0.entry(group) else { continue };
-            let share = entry.get_mut();
-            share.messages -= 1;
-            share.bytes -= bytes;
-            if share.messages == 0 {
+            if let Some((_, share)) = self.first.as_mut().filter(|first| first.0 == group) {
+                if share.subtract(bytes) {
+                    self.first = None;
+                }
+            } else if let Entry::Occupied(mut entry) = self.others.entry(group)
+                && entry.get_mut().subtract(bytes)
+            {
                 entry.remove();
             }
         }
@@ -56,6 +78,6 @@ impl Shares {
 
     /// Frees the memory that an earlier burst has needed.
     pub(super) fn shrink(&mut self) {
-        self.0.shrink_to_fit();
+        self.others.shrink_to_fit();
     }
 }

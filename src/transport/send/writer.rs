@@ -9,6 +9,7 @@ use super::joined::Joined;
 use super::queue::{Next, SendQueue, TakenBatch};
 use crate::buf::WriteQueue;
 use crate::http::LAST_CHUNK;
+use crate::transport::alarm::Ticks;
 use crate::transport::progress::ProgressTimeout;
 use crate::transport::stats::StreamCounters;
 use crate::transport::{BoxSocket, ConnectionError, Timeouts};
@@ -18,7 +19,7 @@ use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::time::Instant;
 
 /// The highest number of slices in one call. This is Linux's limit. The array takes 16 KiB of stack.
 const SLICES_PER_CALL: usize = 1024;
@@ -50,8 +51,11 @@ pub(crate) struct StreamWriter<'a> {
     is_blocked: bool,
     /// The socket may hold back bytes until it is flushed.
     needs_flush: bool,
-    heartbeats: Interval,
+    heartbeats: Ticks,
+    /// Runs only while bytes wait for the socket.
     timeout: ProgressTimeout,
+    /// The timeout has to begin again, because nothing was waiting or the socket has accepted bytes.
+    has_progressed: bool,
 }
 
 impl<'a> StreamWriter<'a> {
@@ -67,8 +71,6 @@ impl<'a> StreamWriter<'a> {
         is_chunked: bool,
         on_written: &'a (dyn Fn(usize) + Sync),
     ) -> Option<Self> {
-        let mut heartbeats = interval_at(Instant::now() + timeouts.heartbeat, timeouts.heartbeat);
-        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored() };
         Some(Self {
             number: queue.attach(format, encoder)?,
@@ -82,8 +84,9 @@ impl<'a> StreamWriter<'a> {
             is_within_batch: false,
             is_blocked: false,
             needs_flush: false,
-            heartbeats,
+            heartbeats: Ticks::new(timeouts.heartbeat),
             timeout: ProgressTimeout::new(timeouts.write),
+            has_progressed: true,
         })
     }
 
@@ -130,10 +133,7 @@ impl<'a> StreamWriter<'a> {
         if let Poll::Ready(error) = self.poll_peer(cx) {
             return Poll::Ready(error);
         }
-        if self.current.is_none() && !self.needs_flush {
-            self.timeout.progress();
-        }
-        while self.heartbeats.poll_tick(cx).is_ready() {
+        while self.heartbeats.poll(cx).is_ready() {
             if let Some(joined) = &mut self.joined {
                 joined.free_if_unused();
             }
@@ -141,13 +141,16 @@ impl<'a> StreamWriter<'a> {
                 self.current = self.queue.heartbeat(self.number);
             }
         }
-        if let Poll::Ready(timeout) = self.timeout.poll_expired(cx) {
-            return Poll::Ready(ConnectionError::WriteTimeout(timeout));
+        if let Poll::Ready(ended) = self.poll_batches(cx) {
+            return Poll::Ready(ended.unwrap_or_else(ConnectionError::Io));
         }
-        match ready!(self.poll_batches(cx)) {
-            Ok(reason) => Poll::Ready(reason),
-            Err(error) => Poll::Ready(ConnectionError::Io(error)),
+        if self.current.is_none() && !self.needs_flush {
+            return Poll::Pending;
         }
+        if std::mem::take(&mut self.has_progressed) {
+            self.timeout.progress();
+        }
+        self.timeout.poll_expired(cx).map(ConnectionError::WriteTimeout)
     }
 
     /// Writes batch after batch. Returns the reason once the connection is detached.
@@ -178,8 +181,7 @@ impl<'a> StreamWriter<'a> {
                             joined.advance(bytes);
                         }
                         self.counters.wrote(bytes);
-                        self.timeout.progress();
-                        self.needs_flush = true;
+                        (self.has_progressed, self.needs_flush) = (true, true);
                         self.is_within_batch = !batch.buffer().is_empty();
                     }
                 }
@@ -201,8 +203,7 @@ impl<'a> StreamWriter<'a> {
                 Next::Write(batch) => self.current = Some(batch),
                 Next::Wait if self.needs_flush => {
                     ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
-                    self.needs_flush = false;
-                    self.timeout.progress();
+                    (self.has_progressed, self.needs_flush) = (true, false);
                     return Poll::Pending;
                 }
                 Next::Wait => return Poll::Pending,

@@ -56,7 +56,7 @@ fn frees_the_memory_of_a_huge_message() {
         write_all(&queue, number);
         assert_eq!(queue.level(), QueueLevel::default());
     }
-    assert!(queue.state().spare.iter().all(Batch::is_small));
+    assert!(queue.state().spare.iter().all(|batch| batch.is_small()));
 }
 
 #[test]
