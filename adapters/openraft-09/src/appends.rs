@@ -2,17 +2,22 @@
 //!
 //! openraft drops a call after `heartbeat_interval`, and calls again with the same entries. It sends no heartbeat
 //! meanwhile. So a transfer outlives its call, and each later call sends a heartbeat instead of the entries.
+//!
+//! openraft copies the future of each call several times. So the futures of rare cases are in boxes.
 
+use crate::notices::Notices;
 use crate::pause::Pause;
 use crate::types::RaftTypes;
 use crate::wire::Nine;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{LogId, Vote};
 use raftwire::raftpb::MessageType;
+use raftwire::transport::Alarm;
 use raftwire_openraft_core::internal::{Append, Codec, Fault, Flight, Outcome, Target};
 use std::future::poll_fn;
+use std::task::{Poll, ready};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// From this size on, the first call also sends a heartbeat. So openraft gets no timeout if the entries take longer.
 const LARGE_BYTES: usize = 64 << 10;
@@ -29,6 +34,9 @@ type Response<C> = Result<
 #[derive(Debug)]
 pub(crate) struct Appends<C: RaftTypes> {
     transfer: Option<Transfer<C>>,
+    notices: Notices<C>,
+    /// Ends each call in time.
+    alarm: Alarm,
     pub(crate) pause: Pause,
 }
 
@@ -42,7 +50,8 @@ struct Transfer<C: RaftTypes> {
 
 impl<C: RaftTypes> Appends<C> {
     pub(crate) fn new() -> Self {
-        Self { transfer: None, pause: Pause::default() }
+        let (notices, alarm, pause) = Default::default();
+        Self { transfer: None, notices, alarm, pause }
     }
 
     /// openraft drops the call after `within`. It sends the rest of the entries after a partial success.
@@ -52,20 +61,38 @@ impl<C: RaftTypes> Appends<C> {
         request: AppendEntriesRequest<C>,
         within: Duration,
     ) -> Response<C> {
-        if request.entries.is_empty() {
-            let outcome = self.heartbeat(target, &request, within).await?;
-            return response(target, &request, outcome);
+        let began = Instant::now();
+        if self.notices.take(target, &request, began, within) {
+            return Ok(AppendEntriesResponse::Success);
         }
-        if self.pause.is_on() {
-            return self.wait(target, &request, within).await;
+        let outcome = if request.entries.is_empty() {
+            self.heartbeat(target, &request, within).await?
+        } else if self.pause.is_on() {
+            return Box::pin(self.wait(target, &request, within)).await;
+        } else {
+            self.entries(target, &request, began, within).await?
+        };
+        let response = response(target, &request, outcome);
+        if let Ok(AppendEntriesResponse::Success) = response {
+            self.notices.accepted(request, began);
         }
+        response
+    }
+
+    async fn entries(
+        &mut self,
+        target: &Target<Nine<C>>,
+        request: &AppendEntriesRequest<C>,
+        began: Instant,
+        within: Duration,
+    ) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
         self.transfer.take_if(|transfer| transfer.vote != request.vote);
         let transfer = self.transfer.get_or_insert_with(|| Transfer {
             vote: request.vote.clone(),
             flight: Flight::new(target, within),
             accepted: None,
         });
-        let outcome = transfer.go_on(target, &request, within).await;
+        let outcome = transfer.go_on(target, request, &mut self.alarm, began, within).await;
         if !matches!(outcome, Ok(Some(Outcome::Accepted(_)) | None)) {
             self.transfer = None;
         }
@@ -73,12 +100,12 @@ impl<C: RaftTypes> Appends<C> {
             self.pause.begin();
             return Err(Fault::Broken(text));
         }
-        response(target, &request, outcome?.ok_or_else(|| target.timed_out(within))?)
+        outcome?.ok_or_else(|| target.timed_out(within))
     }
 
     /// Sends a heartbeat instead of the entries. openraft calls again at once, so this uses up the time of the call.
     async fn wait(
-        &self,
+        &mut self,
         target: &Target<Nine<C>>,
         request: &AppendEntriesRequest<C>,
         within: Duration,
@@ -93,12 +120,12 @@ impl<C: RaftTypes> Appends<C> {
 
     /// Ends the pause if the node takes no heartbeats either. openraft's backoff then spaces the calls.
     async fn heartbeat(
-        &self,
+        &mut self,
         target: &Target<Nine<C>>,
         request: &AppendEntriesRequest<C>,
         within: Duration,
     ) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
-        let outcome = heartbeat(target, request, within).await;
+        let outcome = heartbeat(target, request, &mut self.alarm, within).await;
         if let Err(Fault::Unreachable(_) | Fault::Refused(_)) = outcome {
             self.pause.end();
         }
@@ -115,38 +142,44 @@ impl<C: RaftTypes> Transfer<C> {
         &mut self,
         target: &Target<Nine<C>>,
         request: &AppendEntriesRequest<C>,
+        alarm: &mut Alarm,
+        began: Instant,
         within: Duration,
     ) -> Result<Option<Outcome<Nine<C>>>, Fault<C::NodeId>> {
-        let (prev, begin) = (&request.prev_log_id, Instant::now());
+        let prev = &request.prev_log_id;
         let is_new = self.flight.is_empty() && self.accepted <= *prev;
         let mut sent = Ok(());
         if is_new {
             self.accepted = None;
             sent = self.send(target, request);
         }
-        let within =
-            within.saturating_sub(begin.elapsed() + MARGIN.min(within / 4)).max(within / 2);
+        let now = Instant::now();
+        let within = within.saturating_sub(now - began + MARGIN.min(within / 4)).max(within / 2);
         if let Err(Fault::Broken(_)) = sent {
             // The queue is full. After an error openraft would call again at once, and send no heartbeat.
-            let (outcome, ()) = tokio::join!(heartbeat(target, request, within), sleep(within));
-            return match outcome? {
+            let both =
+                async { tokio::join!(heartbeat(target, request, alarm, within), sleep(within)) };
+            return match Box::pin(both).await.0? {
                 Outcome::Accepted(None) => sent.map(|()| None),
                 outcome => Ok(Some(outcome)),
             };
         }
         sent?;
         let needs_heartbeat = !is_new || self.flight.bytes() >= LARGE_BYTES;
-        let answers = timeout(within, self.answers(target));
-        let (answered, confirmed) = if needs_heartbeat {
-            // An error does not wait for the heartbeat.
-            let answers = async { answers.await.ok().transpose() };
-            let confirmed = async { Ok(heartbeat(target, request, within).await) };
-            let (answered, confirmed) = tokio::try_join!(answers, confirmed)?;
-            (answered, Some(confirmed))
+        let answers = self.answers(target, alarm, now.checked_add(within));
+        let (refusal, confirmed) = if needs_heartbeat {
+            let both = async {
+                let alarm = &mut Alarm::default();
+                let confirmed = async { Ok(heartbeat(target, request, alarm, within).await) };
+                // An error does not wait for the heartbeat.
+                tokio::try_join!(answers, confirmed)
+            };
+            let (refusal, confirmed) = Box::pin(both).await?;
+            (refusal, Some(confirmed))
         } else {
-            (answers.await.ok().transpose()?, None)
+            (answers.await?, None)
         };
-        match (answered.flatten(), confirmed) {
+        match (refusal, confirmed) {
             (Some(refusal), _) if is_new => return Ok(Some(refusal)),
             (_, Some(Ok(refusal @ (Outcome::Conflict(_) | Outcome::HigherVote(_))))) => {
                 return Ok(Some(refusal));
@@ -182,22 +215,32 @@ impl<C: RaftTypes> Transfer<C> {
         Ok(())
     }
 
-    /// Waits until all entries are accepted, or returns the refusal.
-    async fn answers(
+    /// Waits until all entries are accepted or `due` has passed, or returns the refusal.
+    fn answers(
         &mut self,
         target: &Target<Nine<C>>,
-    ) -> Result<Option<Outcome<Nine<C>>>, Fault<C::NodeId>> {
-        while !self.flight.is_empty() {
-            match poll_fn(|cx| self.flight.poll_answer(target, cx)).await?.0 {
-                Outcome::Accepted(last) => self.accepted = last,
-                refusal => return Ok(Some(refusal)),
+        alarm: &mut Alarm,
+        due: Option<Instant>,
+    ) -> impl Future<Output = Result<Option<Outcome<Nine<C>>>, Fault<C::NodeId>>> {
+        poll_fn(move |cx| {
+            while !self.flight.is_empty() {
+                match self.flight.poll_answer(target, cx)? {
+                    Poll::Ready((Outcome::Accepted(last), _)) => self.accepted = last,
+                    Poll::Ready((refusal, _)) => return Poll::Ready(Ok(Some(refusal))),
+                    Poll::Pending => {
+                        ready!(due.map_or(Poll::Pending, |due| alarm.poll(due, cx)));
+                        break;
+                    }
+                }
             }
-        }
-        Ok(None)
+            Poll::Ready(Ok(None))
+        })
     }
 }
 
-fn without_entries<C: RaftTypes>(request: &AppendEntriesRequest<C>) -> Append<'_, Nine<C>> {
+pub(crate) fn without_entries<C: RaftTypes>(
+    request: &AppendEntriesRequest<C>,
+) -> Append<'_, Nine<C>> {
     let AppendEntriesRequest { vote, prev_log_id: prev, leader_commit: commit, .. } = request;
     Append { vote, prev: prev.as_ref(), entries: &[], commit: commit.as_ref() }
 }
@@ -206,10 +249,12 @@ fn without_entries<C: RaftTypes>(request: &AppendEntriesRequest<C>) -> Append<'_
 async fn heartbeat<C: RaftTypes>(
     target: &Target<Nine<C>>,
     request: &AppendEntriesRequest<C>,
+    alarm: &mut Alarm,
     within: Duration,
 ) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
     let encoded = target.link.codec.append(MessageType::HEARTBEAT, without_entries(request));
-    match target.call(encoded.map(|it| it.message), within, Codec::read_append_answer).await?.1 {
+    let message = encoded.map(|it| it.message);
+    match target.call_with(alarm, message, within, Codec::read_append_answer).await?.1 {
         Outcome::Accepted(last) if last != request.prev_log_id => Err(target.broken(MISFIT)),
         outcome => Ok(outcome),
     }

@@ -6,45 +6,71 @@ use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use raftwire::raftpb::{Message, MessageType};
 use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, Received, failure};
-use std::sync::{Arc, Mutex, PoisonError};
-use tokio::sync::oneshot;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+/// A request for the follower's task, with its place. The places limit the queue.
+type Queued<C> = (Caller, Received<Nine<C>>, OwnedSemaphorePermit);
+
+/// Passes requests to a task, which ends with this.
 pub(crate) struct Follower<C: RaftTypes> {
+    shared: Arc<Shared<C>>,
+    queue: mpsc::UnboundedSender<Queued<C>>,
+}
+
+struct Shared<C: RaftTypes> {
     link: Arc<Link<Nine<C>>>,
     raft: Raft<C>,
-    /// Ends once raft has answered the last append that arrived.
-    last: Mutex<Option<oneshot::Receiver<()>>>,
+    /// How many requests the task has not answered.
+    unanswered: AtomicUsize,
 }
 
 impl<C: RaftTypes> Follower<C> {
-    pub(crate) fn new(link: Arc<Link<Nine<C>>>, raft: Raft<C>) -> Arc<Self> {
-        Arc::new(Self { link, raft, last: Mutex::default() })
+    pub(crate) fn new(link: Arc<Link<Nine<C>>>, raft: Raft<C>) -> Self {
+        let shared = Arc::new(Shared { link, raft, unanswered: AtomicUsize::new(0) });
+        let (queue, queued) = mpsc::unbounded_channel();
+        shared.link.host.runtime.spawn(shared.clone().answer_in_order(queued));
+        Self { shared, queue }
     }
 
     /// Takes an append or a heartbeat. Appends reach raft in their order, and heartbeats do not wait for them.
-    pub(crate) fn receive(self: &Arc<Self>, caller: Caller, message: Message) {
+    pub(crate) fn receive(&self, caller: Caller, message: Message) {
+        let Shared { link, unanswered, .. } = &*self.shared;
         let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
-        match self.link.read_append(caller.peer, message) {
-            Ok(append) if is_heartbeat => {
-                self.link.spawn(Place::Heartbeat, caller, self.clone().answer(caller, append));
+        let place = if is_heartbeat { Place::Heartbeat } else { Place::Append };
+        match link.read_append(caller.peer, message) {
+            Ok(append) if is_heartbeat && unanswered.load(Relaxed) > 0 => {
+                let shared = self.shared.clone();
+                // The future is large, and a spawn would copy it several times.
+                link.spawn(
+                    place,
+                    caller,
+                    Box::pin(async move { shared.answer(caller, append).await }),
+                );
             }
             Ok(append) => {
-                let ((done, last), follower) = (oneshot::channel(), self.clone());
-                let before = self.last.lock().unwrap_or_else(PoisonError::into_inner).replace(last);
-                self.link.spawn(Place::Append, caller, async move {
-                    if let Some(before) = before {
-                        let _ = before.await;
-                    }
-                    follower.answer(caller, append).await;
-                    drop(done);
-                });
+                let Some(place) = link.take_place(place, caller) else { return };
+                unanswered.fetch_add(1, Relaxed);
+                if self.queue.send((caller, append, place)).is_err() {
+                    link.answer(caller, failure("the node's runtime has stopped"));
+                }
             }
-            Err(refusal) => self.link.answer(caller, *refusal),
+            Err(refusal) => link.answer(caller, *refusal),
+        }
+    }
+}
+
+impl<C: RaftTypes> Shared<C> {
+    async fn answer_in_order(self: Arc<Self>, mut queued: mpsc::UnboundedReceiver<Queued<C>>) {
+        while let Some((caller, append, _place)) = queued.recv().await {
+            self.answer(caller, append).await;
+            self.unanswered.fetch_sub(1, Relaxed);
         }
     }
 
-    async fn answer(self: Arc<Self>, caller: Caller, append: Received<Nine<C>>) {
-        let (Self { link, raft, .. }, Received { vote, prev, entries, commit }) = (&*self, append);
+    async fn answer(&self, caller: Caller, append: Received<Nine<C>>) {
+        let (Self { link, raft, .. }, Received { vote, prev, entries, commit }) = (self, append);
         let last = entries.last().map(|entry| &entry.log_id).or(prev.as_ref()).cloned();
         let request = AppendEntriesRequest {
             vote,

@@ -60,6 +60,11 @@
 //! A network sends [`Chunks`] by default. With openraft's feature `generic-snapshot-data`, a snapshot may be of any type. Then
 //! implement [`SnapshotData`] for it, and call [`Network::with_full_snapshots`].
 //!
+//! # Commits on followers
+//!
+//! While writes follow each other quickly, the new commit index waits up to 2 ms for the next append. openraft counts that call
+//! as answered. So its metric `millis_since_quorum_ack` may be up to 2 ms too low. Linearizable reads do not depend on it.
+//!
 //! # Timeouts
 //!
 //! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats and votes keep openraft's timeouts.
@@ -77,6 +82,7 @@ mod host;
 #[cfg(feature = "storage-v2")]
 mod memory_log;
 mod network;
+mod notices;
 mod pause;
 mod server;
 mod snapshots;

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(crate) struct Server<C: RaftTypes, S> {
     link: Arc<Link<Nine<C>>>,
     raft: Raft<C>,
-    follower: Arc<Follower<C>>,
+    follower: Follower<C>,
     /// The id of the last snapshot, and how many of its bytes have arrived.
     received: Mutex<(String, u64)>,
     snapshots: PhantomData<S>,

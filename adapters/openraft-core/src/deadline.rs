@@ -5,12 +5,11 @@
 
 use crate::release::Release;
 use crate::target::Target;
-use raftwire::transport::StreamKind;
-use std::pin::Pin;
+use raftwire::transport::{Alarm, StreamKind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::Instant;
 
 /// The sender cannot see bytes move through the buffers of sockets and proxies, or to the follower's disk. They get the
 /// time that they need at this rate.
@@ -29,8 +28,7 @@ pub(crate) struct Deadline {
     /// The time of the last progress.
     since: Instant,
     queue: Queue,
-    /// The timer is reset only after it has expired, or if the deadline has become earlier.
-    timer: Pin<Box<Sleep>>,
+    alarm: Alarm,
 }
 
 /// Whether the requests still wait in the transport's queue.
@@ -46,8 +44,7 @@ impl Deadline {
     pub(crate) fn new<R: Release>(target: &Target<R>, timeout: Duration) -> Self {
         let doubled = timeout.saturating_mul(1 << target.timeouts.load(Relaxed).min(16));
         let timeout = doubled.min(DOUBLED_MAX).max(timeout);
-        let timer = Box::pin(sleep(timeout));
-        Self { timeout, since: Instant::now(), queue: Queue::NotChecked, timer }
+        Self { timeout, since: Instant::now(), queue: Queue::NotChecked, alarm: Alarm::default() }
     }
 
     pub(crate) fn renew(&mut self) {
@@ -67,13 +64,8 @@ impl Deadline {
             let wait =
                 if matches!(self.queue, Queue::Left) { allowed } else { allowed.min(CHECK_PERIOD) };
             let Some(due) = self.since.checked_add(wait) else { return Poll::Pending };
-            if due < self.timer.deadline() {
-                self.timer.as_mut().reset(due);
-            }
-            ready!(self.timer.as_mut().poll(cx));
-            if self.timer.deadline() < due {
-                self.timer.as_mut().reset(due);
-            } else if self.was_queued(target) {
+            ready!(self.alarm.poll(due, cx));
+            if self.was_queued(target) {
                 self.since = Instant::now();
             } else if wait == allowed {
                 target.timeouts.fetch_add(1, Relaxed);

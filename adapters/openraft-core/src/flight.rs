@@ -84,7 +84,7 @@ impl<R: Release> Flight<R> {
         append: Append<'_, R>,
     ) -> Result<Option<usize>, Fault<R::Id>> {
         // A connection may have ended while the call was idle. No request was lost then, so a new call begins.
-        if self.is_empty() && (self.call.answers.is_closed() || !self.call.answers.is_empty()) {
+        if self.is_empty() && !self.call.is_quiet() {
             self.call = target.link.calls.open(target.member, Kind::Appends);
         }
         let (prev, entries) = (append.prev.cloned(), append.entries);
@@ -116,7 +116,7 @@ impl<R: Release> Flight<R> {
         target: &Target<R>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Answered<R>, Fault<R::Id>>> {
-        let Poll::Ready(answer) = self.call.answers.poll_recv(cx) else {
+        let Poll::Ready(answer) = self.call.poll_answer(cx) else {
             let waited = ready!(self.deadline.poll(target, self.bytes, cx));
             return Poll::Ready(Err(target.timed_out(waited)));
         };

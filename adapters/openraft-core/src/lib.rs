@@ -27,6 +27,8 @@ mod link;
 mod macros;
 mod method;
 #[doc(hidden)]
+mod pace;
+#[doc(hidden)]
 mod places;
 #[doc(hidden)]
 mod release;
@@ -58,6 +60,7 @@ pub mod internal {
     pub use crate::host::Host;
     pub use crate::id::{NodeId, member_id};
     pub use crate::link::{Caller, Link};
+    pub use crate::pace::{NOTICE_DELAY, Pace};
     pub use crate::places::Place;
     pub use crate::release::{Content, Leader, Release};
     pub use crate::target::{Fault, Target};

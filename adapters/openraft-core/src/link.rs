@@ -1,6 +1,6 @@
 //! What all parts of one group on one host share.
 
-use crate::calls::Calls;
+use crate::calls::{Calls, Kind};
 use crate::format::BoxError;
 use crate::groups::Group;
 use crate::host::Host;
@@ -17,7 +17,7 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 /// The call that a request belongs to.
@@ -124,14 +124,22 @@ impl<R: Release> Link<R> {
         caller: Caller,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        let permit = match self.places.take(place) {
-            Ok(permit) => permit,
-            Err(text) => return self.answer(caller, wire::failure(text)),
-        };
+        let Some(permit) = self.take_place(place, caller) else { return };
         self.host.runtime.spawn(async move {
             task.await;
             drop(permit);
         });
+    }
+
+    /// Returns a place for a request, or answers that there are too many.
+    pub fn take_place(&self, place: Place, caller: Caller) -> Option<OwnedSemaphorePermit> {
+        self.places.take(place).map_err(|text| self.answer(caller, wire::failure(text))).ok()
+    }
+
+    /// Sends a request whose answer nobody needs.
+    pub fn tell(&self, peer: MemberId, request: Message) {
+        let number = MemberId(self.calls.open(peer, Kind::Request).number);
+        let _ = self.host.transport.send_in(self.group, peer, &Message { to: number, ..request });
     }
 
     /// If the answer cannot be sent, the caller runs into its timeout.

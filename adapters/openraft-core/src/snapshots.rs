@@ -7,9 +7,9 @@ use crate::target::{Fault, Target};
 use crate::wire::Codec;
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
-use raftwire::transport::{SentSnapshot, SnapshotBody};
+use raftwire::transport::{Alarm, SentSnapshot, SnapshotBody};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::Instant;
 
 /// The node sends its answer before it confirms the transfer of a snapshot. That answer gets at least this long.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
@@ -27,16 +27,15 @@ impl<R: Release> Target<R> {
     ) -> Result<T, Fault<R::Id>> {
         self.check()?;
         let link = &*self.link;
-        let mut call = link.calls.open(self.member, Kind::Snapshot);
+        let call = link.calls.open(self.member, Kind::Snapshot);
         request.to = MemberId(call.number);
         let sent = link.host.transport.send_snapshot_in(link.group, self.member, &request, body);
         let explain = |error| self.unreachable(link.host.transport.explain(self.member, error));
         let sent = CancelOnDrop(sent.map_err(explain)?);
         sent.0.outcome().await.map_err(|error| self.unreachable(error))?;
         let within = within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
-        let answer =
-            timeout(within, call.answers.recv()).await.map_err(|_| self.timed_out(within))?;
-        self.read_answer(answer, read)
+        let answer = call.answer(&mut Alarm::default(), Some(Instant::now() + within)).await;
+        self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)
     }
 }
 

@@ -10,12 +10,12 @@ use crate::throttle::Throttle;
 use crate::wire::{self, Codec};
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
-use raftwire::transport::SendError;
+use raftwire::transport::{Alarm, SendError};
 use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Why a call has failed. Each text names the node.
 #[derive(Debug)]
@@ -109,10 +109,21 @@ impl<R: Release> Target<R> {
         within: Duration,
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
     ) -> Result<T, Fault<R::Id>> {
-        let mut call = self.open();
+        self.call_with(&mut Alarm::default(), request, within, read).await
+    }
+
+    /// Does what [`call`](Self::call) does, with a timer that the caller keeps.
+    pub async fn call_with<T>(
+        &self,
+        alarm: &mut Alarm,
+        request: Result<Message, BoxError>,
+        within: Duration,
+        read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
+    ) -> Result<T, Fault<R::Id>> {
+        let call = self.open();
         self.send(&call, request.map_err(|error| self.unreachable(error))?)?;
-        let answer = timeout(within, call.answers.recv()).await;
-        self.read_answer(answer.map_err(|_| self.timed_out(within))?, read)
+        let answer = call.answer(alarm, Instant::now().checked_add(within)).await;
+        self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)
     }
 
     fn lost(&self, what: &str) -> Fault<R::Id> {

@@ -2,7 +2,7 @@
 //!
 //! The stream has no task. It sends while openraft polls it for results, so nothing is sent after it is dropped.
 //!
-//! openraft makes a request without entries whenever its commit index rises. That is a *notice*.
+//! A request without entries is a *notice* of a new commit index. It may wait for the next append; see [`Pace`].
 
 use crate::types::RaftTypes;
 use crate::wire::{self, Alpha, rpc_error};
@@ -13,15 +13,11 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::type_config::alias::LogIdOf;
 use openraft::{RPCTypes, RaftTypeConfig};
 use raftwire::raftpb::MessageType;
-use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Target};
-use std::pin::Pin;
+use raftwire::transport::Alarm;
+use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Pace, Target};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::{Instant, Sleep, sleep_until};
-
-/// On a busy stream a notice waits this long. If an append follows, it carries the commit index instead. That saves a
-/// write in each direction.
-const NOTICE_DELAY: Duration = Duration::from_millis(1);
+use tokio::time::Instant;
 
 type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
 
@@ -39,13 +35,10 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     first_end: Option<LogIdOf<C>>,
     /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
     withheld: Option<LogIdOf<C>>,
-    /// The notice that waits for an append.
-    notice: Option<AppendEntriesRequest<C>>,
-    /// When the delay of the first notice after the last append ends.
-    notice_due: Option<Instant>,
-    notice_timer: Option<Pin<Box<Sleep>>>,
-    /// Whether the last notice was followed by an append within its delay.
-    is_busy: bool,
+    /// The notice that waits for an append, and until when.
+    notice: Option<(AppendEntriesRequest<C>, Instant)>,
+    notice_alarm: Alarm,
+    pace: Pace,
 }
 
 impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
@@ -67,9 +60,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             first_end: None,
             withheld: None,
             notice: None,
-            notice_due: None,
-            notice_timer: None,
-            is_busy: false,
+            notice_alarm: Alarm::default(),
+            pace: Pace::default(),
         }
     }
 
@@ -118,33 +110,27 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         while let Some(Poll::Ready(next)) = self.input.as_mut().map(|it| it.poll_next_unpin(cx)) {
             let Some(request) = next else {
                 self.input = None;
-                return self.notice.take();
+                return self.notice.take().map(|(notice, _)| notice);
             };
             self.notice = None;
             if !request.entries.is_empty() {
-                if let Some(due) = self.notice_due.take() {
-                    self.is_busy = Instant::now() <= due;
-                }
+                self.pace.append(Instant::now());
                 return Some(request);
             }
-            self.notice_due.get_or_insert_with(|| Instant::now() + NOTICE_DELAY);
+            let due = self.pace.notice(Instant::now());
             // The result of the newest request now waits for this one. That must not delay a commit.
             let mut delays_commit = false;
             if let Some(newest) = self.flight.newest() {
                 newest.is_repeated = true;
                 delays_commit = request.leader_commit < newest.last;
             }
-            if delays_commit || !self.is_busy {
-                return Some(request);
+            match due {
+                Some(due) if !delays_commit => self.notice = Some((request, due)),
+                _ => return Some(request),
             }
-            self.notice = Some(request);
         }
-        let due = self.notice.as_ref().and(self.notice_due)?;
-        let timer = self.notice_timer.get_or_insert_with(|| Box::pin(sleep_until(due)));
-        if timer.deadline() != due {
-            timer.as_mut().reset(due);
-        }
-        self.notice.take_if(|_| timer.as_mut().poll(cx).is_ready())
+        let notice = self.notice.take_if(|(_, due)| self.notice_alarm.poll(*due, cx).is_ready());
+        notice.map(|(notice, _)| notice)
     }
 
     /// Sends a request, or its first part. Returns false if the queue is full.

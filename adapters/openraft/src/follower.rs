@@ -8,13 +8,15 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftStateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
+use raftwire::transport::Alarm;
 use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, REQUESTS_MAX, failure};
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::Instant;
 
 /// A stream of appends ends after this long without one, so that an idle group has no task. The next append opens
 /// another one, and the leader does not notice it.
@@ -85,18 +87,18 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
     async fn serve_stream(
         self: Arc<Self>,
         caller: Caller,
-        requests: mpsc::Receiver<AppendEntriesRequest<C>>,
+        mut requests: mpsc::Receiver<AppendEntriesRequest<C>>,
     ) {
         let Self { link, raft, .. } = &*self;
-        let requests = stream::unfold(requests, |mut requests| async move {
-            let next = match timeout(IDLE, requests.recv()).await {
-                Ok(next) => next,
-                Err(_) => {
-                    requests.close();
-                    requests.recv().await
-                }
-            };
-            Some((next?, requests))
+        let (mut alarm, mut idle_since) = (Alarm::default(), None);
+        let requests = stream::poll_fn(move |cx| {
+            if let Poll::Ready(next) = requests.poll_recv(cx) {
+                idle_since = None;
+                return Poll::Ready(next);
+            }
+            ready!(alarm.poll(*idle_since.get_or_insert_with(Instant::now) + IDLE, cx));
+            requests.close();
+            requests.poll_recv(cx)
         });
         let mut results = pin!(raft.stream_append(requests).fuse());
         let (mut next, mut is_following) = (results.next().await, false);

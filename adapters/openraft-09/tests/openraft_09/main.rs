@@ -4,6 +4,7 @@
 
 mod forwarding;
 mod node;
+mod notices;
 #[path = "../../../openraft-core/tests/shared/mod.rs"]
 mod shared;
 mod simulation;

@@ -1,0 +1,83 @@
+//! Decides whether a notice waits for the next append.
+//!
+//! openraft makes a request without entries whenever its commit index rises. That is a *notice*. If an append follows,
+//! it carries the commit index instead. That saves a write in each direction.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a notice may wait.
+pub const NOTICE_DELAY: Duration = Duration::from_millis(1);
+
+/// After this many merged notices in a row, waiting has paid off.
+const PAID_OFF: u32 = 8;
+
+/// A writer may wait until a follower has applied its write. Such a writer meets one delay in this many writes.
+const QUICK_NEEDED_MAX: u32 = 64;
+
+/// How quickly appends follow the notices to one node.
+#[derive(Debug)]
+pub struct Pace {
+    /// When the delay of the first notice after the last append ends.
+    due: Option<Instant>,
+    /// How many notices in a row were followed by an append within their delay.
+    quick: u32,
+    /// From this many on, notices wait. The number doubles each time that waiting has not paid off.
+    quick_needed: u32,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self { due: None, quick: 0, quick_needed: 1 }
+    }
+}
+
+impl Pace {
+    /// Records a notice. Returns until when it should wait, or `None` if it should leave at once.
+    pub fn notice(&mut self, now: Instant) -> Option<Instant> {
+        let due = *self.due.get_or_insert_with(|| now + NOTICE_DELAY);
+        (self.quick >= self.quick_needed && now < due).then_some(due)
+    }
+
+    /// Records an append with entries.
+    pub fn append(&mut self, now: Instant) {
+        let Some(due) = self.due.take() else { return };
+        if now < due {
+            self.quick = self.quick.saturating_add(1);
+            return;
+        }
+        self.quick_needed = match self.quick.checked_sub(self.quick_needed) {
+            None => self.quick_needed,
+            Some(..PAID_OFF) => (2 * self.quick_needed).min(QUICK_NEEDED_MAX),
+            Some(_) => 1,
+        };
+        self.quick = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many of 1000 notices wait. `gap` returns the time to the next append.
+    fn delayed(pace: &mut Pace, gap: impl Fn(Option<Duration>) -> Duration) -> usize {
+        let mut now = Instant::now();
+        let mut write = || {
+            let delay = pace.notice(now).map(|due| due - now);
+            now += gap(delay);
+            pace.append(now);
+            delay.is_some()
+        };
+        (0..1000).filter(|_| write()).count()
+    }
+
+    #[test]
+    fn notices_wait_only_while_appends_follow_them() {
+        let (mut pace, short) = (Pace::default(), NOTICE_DELAY / 10);
+        assert_eq!(delayed(&mut pace, |_| 2 * NOTICE_DELAY), 0);
+        assert_eq!(delayed(&mut pace, |_| short), 999);
+        // This writer waits for the notice.
+        assert!(delayed(&mut pace, |delay| delay.unwrap_or_default() + short) < 25);
+        assert!(delayed(&mut pace, |_| short) >= 1000 - QUICK_NEEDED_MAX as usize);
+    }
+}
