@@ -496,12 +496,17 @@ impl<M: TransportMessage> Transport<M> {
     /// `driver.handle().block_on(transport.stop())`.
     pub async fn stop(&self) {
         let _stopping = self.tasks.stopping.lock().await;
+        let mut answering = Vec::new();
         let (mut tasks, phase) = {
             let mut state = self.tasks.state();
-            let readers = std::mem::take(&mut state.readers).into_values().flatten();
-            for task in readers.chain(std::mem::take(&mut state.services)) {
-                task.abort();
+            for (peer, [msgapp, others @ ..]) in std::mem::take(&mut state.readers) {
+                others.iter().for_each(AbortHandle::abort);
+                match self.config.is_duplex {
+                    true => answering.push((peer, msgapp)),
+                    false => msgapp.abort(),
+                }
             }
+            std::mem::take(&mut state.services).iter().for_each(AbortHandle::abort);
             let phase = std::mem::replace(&mut state.phase, Phase::Stopped);
             (std::mem::take(&mut state.tasks), phase)
         };
@@ -514,6 +519,12 @@ impl<M: TransportMessage> Transport<M> {
         self.handlers.close();
         for peer in self.peers.receivers() {
             peer.close(Close::WhenWritten);
+        }
+        // The reader of a duplex connection writes its answers, and then ends by itself.
+        for (peer, reader) in answering {
+            if !self.peers.find(peer).is_some_and(|peer| peer.answers.is_open()) {
+                reader.abort();
+            }
         }
         let ending = async { while tasks.join_next().await.is_some() {} };
         let _ = timeout(self.config.timeouts.stop, ending).await;

@@ -44,6 +44,13 @@ pub struct TransportConfig {
     /// All members need the same setting, and etcd cannot be one of them. See
     /// [`send_in`](super::Transport::send_in).
     pub has_groups: bool,
+    /// Whether the answers to appends return on the connection of the appends. False by default.
+    ///
+    /// An answer then carries TCP's acknowledgement, which saves a packet. But it may overtake other messages, and they may
+    /// overtake it. Raft tolerates that. Events and statistics still count the answers with the `message` stream.
+    ///
+    /// This takes effect only between two members that both have the setting.
+    pub is_duplex: bool,
     /// The memory for received messages. The process-wide pool by default.
     pub pool: Pool,
     /// The limits of the send queues.
@@ -102,6 +109,7 @@ impl TransportConfig {
             urls: Vec::new(),
             codec: codec::CodecConfig { dialect: Dialect::V3_6, ..codec::CodecConfig::default() },
             has_groups: false,
+            is_duplex: false,
             pool: Pool::default(),
             queue: QueueLimits::default(),
             large_bytes: 64 << 10,

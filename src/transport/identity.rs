@@ -33,6 +33,12 @@ pub(crate) const CALLS_PROTOCOL: &str = "raftwire-calls";
 /// The longest request or answer that a member accepts, in decimal. A member without calls does not send this header.
 pub(crate) const CALL_BYTES_MAX: &str = "X-Raftwire-Call-Bytes";
 
+/// The protocol of a `msgapp` connection that also carries the answers.
+pub(crate) const DUPLEX_PROTOCOL: &str = "raftwire-duplex";
+
+/// Marks the response to raftwire's probe, if the member offers that protocol.
+pub(crate) const DUPLEX: &str = "X-Raftwire-Duplex";
+
 /// The values that this member sends in its headers, and compares with those of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -45,6 +51,7 @@ pub(crate) struct Identity {
     /// `None` for etcd's dialects, which all members can read.
     pub(crate) dialect: Option<&'static str>,
     pub(crate) has_groups: bool,
+    pub(crate) is_duplex: bool,
     /// The value of [`PEER_URLS`]. Empty if this member has no addresses.
     pub(crate) urls_text: String,
 }
@@ -66,6 +73,7 @@ impl Identity {
                 (true, true) => Some("raft-rs, groups"),
             },
             has_groups: config.has_groups,
+            is_duplex: config.is_duplex,
             urls_text: urls.join(","),
         }
     }
@@ -80,6 +88,11 @@ impl Identity {
         self.has_groups.then_some(to)
     }
 
+    /// Whether this member wants the answers to a stream on the stream's connection.
+    pub(crate) fn wants_duplex(&self, codec: StreamCodec) -> bool {
+        self.is_duplex && codec == self.codec(StreamKind::MsgApp)
+    }
+
     /// Whether the headers of a peer name the same dialect.
     pub(crate) fn has_dialect_of(&self, headers: &Headers) -> bool {
         headers.get(DIALECT) == self.dialect.map(str::as_bytes)
@@ -89,6 +102,11 @@ impl Identity {
 /// Whether a request comes from raftwire. Other clients get exactly the responses of etcd.
 pub(crate) fn is_raftwire(headers: &Headers) -> bool {
     headers.get("User-Agent").is_some_and(|agent| agent.starts_with(b"raftwire/"))
+}
+
+/// Whether a request asks for [`DUPLEX_PROTOCOL`], or a response grants it.
+pub(crate) fn names_duplex(headers: &Headers) -> bool {
+    headers.get("Upgrade") == Some(DUPLEX_PROTOCOL.as_bytes())
 }
 
 /// Reads the header [`CALL_BYTES_MAX`].

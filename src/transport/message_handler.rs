@@ -25,6 +25,7 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     /// Handles a message from the peer `from`.
     ///
     /// Each stream keeps the order in which messages were sent. The two streams of a peer are independent.
+    /// With [`is_duplex`](super::TransportConfig::is_duplex), the answers to appends are a third stream.
     ///
     /// The message is addressed to this member, and local message types are never delivered. The message's
     /// own `from` field is not checked. It differs from `from` in a forwarded proposal. On a runtime with

@@ -54,9 +54,13 @@ pub(crate) struct Peer {
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
     has_groups: bool,
+    is_duplex: bool,
     pub(crate) snapshot_places: SnapshotPlaces,
     /// In the order of [`StreamKind::ALL`].
     streams: [(SendQueue, StreamCounters); 2],
+    /// The answers to appends, while the connection of the peer's appends is duplex.
+    pub(crate) answers: SendQueue,
+    answers_route: Route,
     /// The addresses that have opened these streams last.
     readers: Mutex<[Option<IpAddr>; 2]>,
     /// In the order of [`PipelineLane::ALL`], as are the routes.
@@ -84,6 +88,7 @@ pub(crate) struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Stream(StreamKind),
+    Answers,
     Pipeline,
 }
 
@@ -131,8 +136,11 @@ impl Peer {
             // Only the streams give each group its share.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             has_groups: config.has_groups,
+            is_duplex: config.is_duplex,
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
             streams: StreamKind::ALL.map(stream),
+            answers: stream(StreamKind::Message).0.without_heartbeats(),
+            answers_route: Route::new(PipelineLane::Control),
             readers: Mutex::default(),
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
             routes: PipelineLane::ALL.map(Route::new),
@@ -181,13 +189,14 @@ impl Peer {
         let has_own_way = match class {
             MessageClass::Snapshot => true,
             MessageClass::Proposal => self.is_large(message),
+            MessageClass::AppendResponse => self.is_duplex,
             _ => false,
         };
         if has_own_way || self.route(class).is_changed.load(Ordering::Relaxed) {
-            return self.send_otherwise(message, class, sending.group);
+            return self.send_otherwise(message, class, sending);
         }
         match self.queue(StreamKind::of(class)).send(message, class, sending) {
-            Err(SendError::NoStream) => self.send_otherwise(message, class, sending.group),
+            Err(SendError::NoStream) => self.send_otherwise(message, class, sending),
             result => result,
         }
     }
@@ -197,9 +206,10 @@ impl Peer {
         &self,
         message: &M,
         class: MessageClass,
-        group: GroupId,
+        sending: Sending,
     ) -> Result<(), SendError> {
-        let route = self.route(class);
+        let is_answer = self.is_duplex && class == MessageClass::AppendResponse;
+        let route = if is_answer { &self.answers_route } else { self.route(class) };
         let mut last = route.last_way();
         if self.is_cut() {
             return Ok(());
@@ -212,10 +222,12 @@ impl Peer {
         let ways: &[Way] = match class {
             MessageClass::Append => &[msgapp, Way::Pipeline, stream],
             MessageClass::Proposal if self.is_large(message) => &[Way::Pipeline, stream],
+            _ if is_answer => &[Way::Answers, stream, Way::Pipeline],
             _ => &[stream, Way::Pipeline],
         };
         let queue = |way| match way {
             Way::Stream(kind) => self.queue(kind),
+            Way::Answers => &self.answers,
             Way::Pipeline => self.pipeline(PipelineLane::of(class)),
         };
         for &way in ways {
@@ -223,7 +235,9 @@ impl Peer {
                 continue;
             }
             let earlier = if way == *last { None } else { queue(*last).flush() };
-            match queue(way).send_after(message, class, Sending::of(group), earlier) {
+            // The end of a burst does not wake the pipeline.
+            let sending = Sending { wakes: sending.wakes || way == Way::Pipeline, ..sending };
+            match queue(way).send_after(message, class, sending, earlier) {
                 Err(SendError::NoStream) => {}
                 Err(error) => return Err(error),
                 Ok(()) => {
@@ -481,7 +495,7 @@ impl Peer {
 
     fn queues(&self) -> impl Iterator<Item = &SendQueue> {
         let streams = self.streams.iter().map(|(queue, _)| queue);
-        streams.chain(&self.pipeline)
+        streams.chain([&self.answers]).chain(&self.pipeline)
     }
 
     fn pipeline_level(&self) -> QueueLevel {
@@ -493,7 +507,8 @@ impl Peer {
     pub(crate) fn queue_levels(&self) -> [(&'static str, QueueLevel); 3] {
         let [control, large] = self.queue(StreamKind::Message).lane_levels();
         let append = self.queue(StreamKind::MsgApp).level();
-        let streams = [("append", append), ("large", large), ("control", control)];
+        let streams =
+            [("append", append), ("large", large), ("control", control + self.answers.level())];
         std::array::from_fn(|lane| {
             let (class, level) = streams[lane];
             (class, level + self.pipeline[lane].level())
@@ -503,7 +518,11 @@ impl Peer {
     pub(crate) fn stats(&self) -> PeerStats {
         let stats = |kind: StreamKind| {
             let queue = self.queue(kind);
-            self.counters(kind).stats(kind, queue.level(), queue.is_open())
+            let level = match kind {
+                StreamKind::MsgApp => queue.level(),
+                StreamKind::Message => queue.level() + self.answers.level(),
+            };
+            self.counters(kind).stats(kind, level, queue.is_open())
         };
         PeerStats {
             id: self.id,

@@ -78,7 +78,7 @@ impl Host {
         let (id, url) = (config.id, config.urls.first().ok_or(no_url)?.clone());
         let no_runtime = |_| TransportError::Config("start a host within a tokio runtime");
         let runtime = Handle::try_current().map_err(no_runtime)?;
-        config.has_groups = true;
+        (config.has_groups, config.is_duplex) = (true, true);
         if config.cleartext == Cleartext::Warn {
             config.cleartext = Cleartext::Refuse;
         }

@@ -61,7 +61,7 @@ macro_rules! define_host {
             /// Starts a host with a listener of your own. It runs on the current tokio runtime.
             ///
             /// The id in `config` is the [`member_of`](crate::member_of) the node, and `urls` are the addresses at which others reach it. The
-            /// host turns `has_groups` on. It refuses connections without TLS if the settings have TLS, unless `cleartext` is `Allow`.
+            /// host turns `has_groups` and `is_duplex` on. It refuses connections without TLS if the settings have TLS, unless `cleartext` is `Allow`.
             ///
             /// # Errors
             ///

@@ -78,6 +78,7 @@ pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     let mut config = TransportConfig::new(id, cluster);
     config.codec.dialect = Dialect::RaftRs;
     config.cleartext = Cleartext::Refuse;
+    config.is_duplex = true;
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.
     config.snapshot_limits.waiting_bytes_max = 64 << 20;
     config

@@ -18,8 +18,9 @@ use crate::transport::calls::serve_calls;
 use crate::transport::connection_slots::{Evicted, Slot};
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::peers::Membership;
+use crate::transport::receive::Answers;
 use crate::transport::remotes::announced_urls;
-use crate::transport::send::{Encoder, StreamWriter};
+use crate::transport::send::{Carriage, Encoder, StreamWriter};
 use crate::transport::snapshot_part::{PartHead, SNAPSHOT};
 use crate::transport::socket::{limit_unsent, write_all};
 use crate::transport::stream_codec::StreamCodec;
@@ -45,15 +46,15 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
 ) {
     let mut connection = Connection::new(&context, socket, &slot);
     let requested = while_held(&context, &mut slot, connection.answer_requests()).await;
-    let (codec, to, is_chunked) = match requested.flatten() {
-        Some(Requested::Stream { codec, to, is_chunked }) => (codec, to, is_chunked),
+    let (codec, to, carriage) = match requested.flatten() {
+        Some(Requested::Stream { codec, to, carriage }) => (codec, to, carriage),
         Some(Requested::Calls { from, bytes_max }) => {
             while_held(&context, &mut slot, connection.answer_calls(from, bytes_max)).await;
             return;
         }
         None => return,
     };
-    let from = slot.from.map(|from| from.ip());
+    let (from, pool) = (slot.from.map(|from| from.ip()), context.pool_for(slot.is_peer));
     drop(slot);
     let kind = codec.kind();
     let socket = connection.socket;
@@ -70,7 +71,7 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
     let timeouts = &config.timeouts;
     let encoder = Encoder::stream(codec, config.codec.clone());
     let writer =
-        StreamWriter::attach(socket, queue, encoder, counters, timeouts, is_chunked, &on_written);
+        StreamWriter::attach(&socket, queue, encoder, counters, timeouts, carriage, &on_written);
     let Some(writer) = writer else {
         return;
     };
@@ -78,8 +79,10 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
     let mut open = OpenStream::new(&context, &peer, kind, direction, writer.number());
     // The writer counts its unwritten messages as lost when it is dropped, and `open` then reports them. So
     // declare the writer last, to drop it first.
-    let mut writer = writer;
-    open.error = writer.run().await;
+    let (mut socket, mut writer) = (socket, writer);
+    let mut answers =
+        Answers::new(&context, &peer, (carriage == Carriage::Appends).then_some(pool));
+    open.error = writer.run(&mut socket, |socket, cx| answers.poll(socket, cx)).await;
 }
 
 /// Runs `work` on a connection. Returns `None` if a newer connection takes its slot.
@@ -108,7 +111,7 @@ pub(super) async fn while_held<M: 'static, T>(
 
 /// What the rest of a connection carries.
 enum Requested {
-    Stream { codec: StreamCodec, to: MemberId, is_chunked: bool },
+    Stream { codec: StreamCodec, to: MemberId, carriage: Carriage },
     Calls { from: MemberId, bytes_max: usize },
 }
 
@@ -187,7 +190,13 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 Step::Receive(request) => self.answer(request).await?,
                 Step::OpenStream { codec, to, is_chunked } => {
                     self.write_responses().await?;
-                    return Some(Requested::Stream { codec, to, is_chunked });
+                    let carriage =
+                        if is_chunked { Carriage::Chunked } else { Carriage::UntilClose };
+                    return Some(Requested::Stream { codec, to, carriage });
+                }
+                Step::OpenDuplex { codec, to } => {
+                    self.write_responses().await?;
+                    return Some(Requested::Stream { codec, to, carriage: Carriage::Appends });
                 }
                 Step::Close(refusal) => {
                     if let Some(refusal) = refusal {

@@ -9,11 +9,11 @@
 //!                  └▶ OpenStream                    the rest of the connection is the stream
 //! ```
 
-use super::response::{HttpResponse, write_stream_head};
+use super::response::{HttpResponse, write_duplex_head, write_stream_head};
 use super::route::{Endpoint, route};
 use crate::MemberId;
 use crate::http::{Body, HeadLimits, Headers, RequestHead};
-use crate::transport::identity::{Identity, is_raftwire};
+use crate::transport::identity::{DUPLEX, Identity, is_raftwire, names_duplex};
 use crate::transport::peers::Membership;
 use crate::transport::stream_codec::StreamCodec;
 use bytes::{Buf, BytesMut};
@@ -47,6 +47,8 @@ pub(super) enum Step {
     Receive(Request),
     /// Write the stream as the body of the response.
     OpenStream { codec: StreamCodec, to: MemberId, is_chunked: bool },
+    /// Write the `msgapp` stream, and read its answers. Both directions have chunks.
+    OpenDuplex { codec: StreamCodec, to: MemberId },
 }
 
 /// The status and the text of an error response, for [`Event::Refused`](crate::transport::Event::Refused).
@@ -136,13 +138,22 @@ impl HttpServer {
             }
             Ok(Endpoint::Probe) => {
                 let now = now();
-                let response =
+                let mut response =
                     HttpResponse::new(200, format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"));
+                if identity.is_duplex && is_raftwire(&head.headers) {
+                    response = response.with(DUPLEX, "1");
+                }
                 response.write(&http_date(now), is_head, closes, out);
                 if closes { Step::Close(None) } else { Step::Answered }
             }
             Ok(Endpoint::Stream { .. }) if !body.is_over() || !self.unparsed.is_empty() => {
                 refuse(HttpResponse::error(400, "unexpected bytes after the request"), now(), true)
+            }
+            Ok(Endpoint::Stream { codec, from })
+                if identity.wants_duplex(codec) && names_duplex(&head.headers) && !closes =>
+            {
+                write_duplex_head(identity, out);
+                Step::OpenDuplex { codec, to: from }
             }
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();

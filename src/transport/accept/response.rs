@@ -2,7 +2,8 @@
 
 use crate::http::Headers;
 use crate::transport::identity::{
-    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, Identity, PEER_URLS, SERVER_VERSION,
+    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, DUPLEX_PROTOCOL, Identity, PEER_URLS,
+    SERVER_VERSION,
 };
 use bytes::Bytes;
 use std::fmt::Write;
@@ -124,6 +125,18 @@ pub(super) fn write_calls_head(bytes_max: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(head.as_bytes());
 }
 
+/// Writes the response that opens a `msgapp` stream whose connection also carries the answers.
+pub(super) fn write_duplex_head(identity: &Identity, out: &mut Vec<u8>) {
+    let mut head = format!(
+        "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {DUPLEX_PROTOCOL}\r\n\
+         {CLUSTER_ID}: {}\r\n{SERVER_VERSION}: {}\r\n",
+        identity.cluster_text, identity.version_text
+    );
+    write_additions(identity, true, &mut head);
+    head.push_str("\r\n");
+    out.extend_from_slice(head.as_bytes());
+}
+
 /// Writes the head of the response that opens a stream. A response to HTTP/1.0 is not chunked.
 pub(super) fn write_stream_head(
     identity: &Identity,
@@ -138,12 +151,7 @@ pub(super) fn write_stream_head(
         "HTTP/1.{minor} 200 OK\r\n{CLUSTER_ID}: {}\r\n{SERVER_VERSION}: {}\r\nDate: {date}\r\n",
         identity.cluster_text, identity.version_text
     );
-    if let Some(dialect) = identity.dialect {
-        let _ = write!(head, "{DIALECT}: {dialect}\r\n");
-    }
-    if names_urls && !identity.urls_text.is_empty() {
-        let _ = write!(head, "{PEER_URLS}: {}\r\n", identity.urls_text);
-    }
+    write_additions(identity, names_urls, &mut head);
     if is_chunked {
         if closes {
             head.push_str("Connection: close\r\n");
@@ -152,4 +160,14 @@ pub(super) fn write_stream_head(
     }
     head.push_str("\r\n");
     out.extend_from_slice(head.as_bytes());
+}
+
+/// Writes the headers of a stream that etcd does not have.
+fn write_additions(identity: &Identity, names_urls: bool, head: &mut String) {
+    if let Some(dialect) = identity.dialect {
+        let _ = write!(head, "{DIALECT}: {dialect}\r\n");
+    }
+    if names_urls && !identity.urls_text.is_empty() {
+        let _ = write!(head, "{PEER_URLS}: {}\r\n", identity.urls_text);
+    }
 }

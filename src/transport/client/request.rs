@@ -10,13 +10,13 @@ use crate::http::ResponseHead;
 #[cfg(feature = "etcd-2")]
 use crate::transport::identity::RAFT_TERM;
 use crate::transport::identity::{
-    CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, GROUP, Identity,
-    MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM, SERVER_VERSION, read_call_bytes_max,
-    read_version,
+    CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, DUPLEX_PROTOCOL, GROUP,
+    Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM, SERVER_VERSION,
+    read_call_bytes_max, read_version,
 };
 use crate::transport::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use crate::transport::stream_codec::StreamCodec;
-use crate::transport::{CallErrorKind, ConnectionError, PeerUrl};
+use crate::transport::{CallErrorKind, ConnectionError, PeerUrl, StreamKind};
 use crate::{GroupId, MemberId};
 use jiff::Timestamp;
 use std::fmt::Write;
@@ -35,6 +35,13 @@ pub(crate) fn stream_request(
     }
     let line = format!("GET /raft/stream/{}/{}", codec.kind(), identity.id_text);
     request_head(identity, &line, &[], Some(to), url).into_bytes()
+}
+
+/// Returns the request for a `msgapp` stream whose connection may also carry the answers.
+pub(crate) fn duplex_request(identity: &Identity, to: MemberId, url: &PeerUrl) -> Vec<u8> {
+    let line = format!("GET /raft/stream/{}/{}", StreamKind::MsgApp, identity.id_text);
+    let headers = [("Connection", "Upgrade"), ("Upgrade", DUPLEX_PROTOCOL)];
+    request_head(identity, &line, &headers, Some(to), url).into_bytes()
 }
 
 /// Returns the head of a request that carries one message, in two parts. The length of the message goes
@@ -225,7 +232,7 @@ mod tests {
     use super::*;
     use crate::ClusterId;
     use crate::http::HeadLimits;
-    use crate::transport::{StreamKind, TransportConfig, Version};
+    use crate::transport::{TransportConfig, Version};
 
     /// Contains the requests of etcd 3.4.23.
     const TRANSCRIPTS: &str = include_str!("../../../testdata/vectors/http-transcripts.txt");

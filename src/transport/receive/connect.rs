@@ -1,8 +1,11 @@
 //! Opens a stream from a peer.
 
 use crate::http::Body;
-use crate::transport::client::{HttpClient, check_stream_response, stream_request};
+use crate::transport::client::{
+    HttpClient, check_stream_response, duplex_request, probe_request, stream_request,
+};
 use crate::transport::context::TaskContext;
+use crate::transport::identity::{DUPLEX, names_duplex};
 use crate::transport::peer::Peer;
 use crate::transport::remotes::announced_urls;
 use crate::transport::stream_codec::StreamCodec;
@@ -16,6 +19,8 @@ pub(super) struct Connected {
     pub(super) body: Body,
     /// The part of the body that was read together with the head.
     pub(super) received: Bytes,
+    /// Whether the peer reads the answers from this connection.
+    pub(super) is_duplex: bool,
 }
 
 /// Opens a stream from `peer` at `url`.
@@ -27,8 +32,25 @@ pub(super) async fn connect<M: 'static>(
 ) -> Result<Connected, ConnectionError> {
     let TaskContext { config, identity, .. } = context;
     let mut client = HttpClient::dial(context, peer, url).await?;
-    let request = stream_request(identity, codec, peer.id, url);
-    let head = client.get(&request, &config.head, config.timeouts.head).await?;
+    let mut asks_for_duplex = identity.wants_duplex(codec);
+    // The peer may be etcd, which must get its own request. It also knows the probe, whose response tells them apart.
+    if asks_for_duplex && identity.dialect.is_none() {
+        let head = client.get(&probe_request(url), &config.head, config.timeouts.head).await?;
+        asks_for_duplex = head.headers.get(DUPLEX).is_some();
+        if !client.text(&head, config.timeouts.head).await.1 || !head.keeps_alive() {
+            client = HttpClient::dial(context, peer, url).await?;
+        }
+    }
+    let request = match asks_for_duplex {
+        true => duplex_request(identity, peer.id, url),
+        false => stream_request(identity, codec, peer.id, url),
+    };
+    let mut head = client.get(&request, &config.head, config.timeouts.head).await?;
+    let is_duplex = asks_for_duplex && head.status == 101 && names_duplex(&head.headers);
+    if is_duplex {
+        // The checks are those of any stream.
+        head.status = 200;
+    }
     let text = match head.status {
         200 => Vec::new(),
         _ => client.text(&head, config.timeouts.head).await.0,
@@ -36,5 +58,6 @@ pub(super) async fn connect<M: 'static>(
     check_stream_response(&head, &text, identity, codec)?;
     peer.announced(&announced_urls(&head.headers).unwrap_or_default());
     let HttpClient { socket, received } = client;
-    Ok(Connected { codec, socket, body: head.body("GET")?, received: received.freeze() })
+    let body = if is_duplex { Body::chunked() } else { head.body("GET")? };
+    Ok(Connected { codec, socket, body, received: received.freeze(), is_duplex })
 }

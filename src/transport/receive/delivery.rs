@@ -3,24 +3,25 @@
 //! `reader.rs` dials and reconnects. `decoder.rs` turns the bytes into messages.
 
 use super::busy_poll::BusyPoll;
-use super::connect::Connected;
 use super::decoder::StreamDecoder;
 use super::held_groups::HeldGroups;
 use super::held_proposals::HeldProposals;
 use super::read_threshold::ReadThreshold;
-use crate::buf::{ReceiveBuffer, Space};
+use crate::buf::{Pool, ReceiveBuffer, Space};
+use crate::http::Body;
 use crate::transport::context::{MEMORY_RETRY, TaskContext};
 use crate::transport::message_class::ClassCounts;
 use crate::transport::peer::Peer;
 use crate::transport::progress::ProgressTimeout;
 use crate::transport::socket::delay_acks;
 use crate::transport::stats::StreamCounters;
+use crate::transport::stream_codec::StreamCodec;
 use crate::transport::{
     BoxSocket, ConnectionError, Event, MessageClass, StreamKind, TransportMessage,
 };
 use crate::{GroupId, codec};
 use bytes::{BufMut, Bytes};
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
@@ -49,7 +50,8 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     peer: &'a Peer,
     kind: StreamKind,
     counters: &'a StreamCounters,
-    socket: BoxSocket,
+    /// The stream has the answers on a duplex connection. It may be silent, and end between any two frames.
+    is_answers: bool,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,
     decoder: StreamDecoder<M>,
@@ -87,21 +89,22 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     pub(super) fn new(
         context: &'a TaskContext<M>,
         peer: &'a Peer,
-        kind: StreamKind,
-        stream: Connected,
+        codec: StreamCodec,
+        body: Body,
+        pool: Pool,
+        early: Bytes,
     ) -> Self {
-        let config = &context.config;
-        let Connected { codec, socket, body, received } = stream;
+        let (config, kind) = (&context.config, codec.kind());
         let codec_config =
             codec::CodecConfig { local: config.id, remote: peer.id, ..config.codec.clone() };
-        let buffer = ReceiveBuffer::new(config.pool.clone());
+        let buffer = ReceiveBuffer::new(pool);
         Self {
             context,
             peer,
             kind,
             counters: peer.counters(kind),
-            socket,
-            early: received,
+            is_answers: false,
+            early,
             decoder: StreamDecoder::new(codec, codec_config, body, buffer),
             held: HeldProposals::new(),
             held_groups: HeldGroups::new(),
@@ -115,23 +118,43 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         }
     }
 
-    /// Delivers messages until the stream ends, and returns why it ended.
-    pub(super) async fn run(mut self) -> ConnectionError {
-        poll_fn(|cx| {
-            // A panic in the handler ends this stream only.
-            catch_unwind(AssertUnwindSafe(|| self.poll(cx)))
-                .unwrap_or(Poll::Ready(ConnectionError::Panicked))
-        })
-        .await
+    pub(super) fn of_answers(
+        context: &'a TaskContext<M>,
+        peer: &'a Peer,
+        pool: Pool,
+        early: Bytes,
+    ) -> Self {
+        let codec = context.identity.codec(StreamKind::Message);
+        let mut delivery = Self::new(context, peer, codec, Body::chunked(), pool, early);
+        delivery.is_answers = true;
+        delivery
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionError> {
-        if let Poll::Ready(timeout) = self.timeout.poll_expired(cx) {
+    /// Delivers messages until the stream ends, and returns why it ended.
+    pub(super) fn poll(
+        &mut self,
+        socket: &mut BoxSocket,
+        cx: &mut Context<'_>,
+    ) -> Poll<ConnectionError> {
+        // A panic in the handler ends this stream only.
+        catch_unwind(AssertUnwindSafe(|| self.poll_turn(socket, cx)))
+            .unwrap_or(Poll::Ready(ConnectionError::Panicked))
+    }
+
+    /// Whether the peer has no reason to send.
+    fn may_be_silent(&self) -> bool {
+        self.is_answers && self.decoder.missing_bytes().is_none()
+    }
+
+    fn poll_turn(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
+        if !self.may_be_silent()
+            && let Poll::Ready(timeout) = self.timeout.poll_expired(cx)
+        {
             return Poll::Ready(ConnectionError::ReadTimeout(timeout));
         }
         self.since_yield = SinceYield::default();
         let delivered = match self.deliver(cx) {
-            Ok(Delivered::Nothing) => ready!(self.poll_reads(cx)),
+            Ok(Delivered::Nothing) => ready!(self.poll_reads(socket, cx)),
             delivered => delivered,
         };
         match delivered {
@@ -150,10 +173,14 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     }
 
     /// Reads and delivers until the socket has no more bytes, or the turn is over.
-    fn poll_reads(&mut self, cx: &mut Context<'_>) -> Poll<Result<Delivered, ConnectionError>> {
+    fn poll_reads(
+        &mut self,
+        socket: &mut BoxSocket,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Delivered, ConnectionError>> {
         loop {
             let before = self.since_yield.bytes;
-            let delivered = ready!(self.poll_read(cx));
+            let delivered = ready!(self.poll_read(socket, cx));
             let SinceYield { bytes, frames } = self.since_yield;
             let may_reread =
                 bytes > before && bytes < REREAD_BYTES_MAX && frames < REREAD_FRAMES_MAX;
@@ -164,7 +191,11 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     }
 
     /// Reads from the socket, and delivers the messages that are complete.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Delivered, ConnectionError>> {
+    fn poll_read(
+        &mut self,
+        socket: &mut BoxSocket,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Delivered, ConnectionError>> {
         if self.decoder.is_over() {
             return Poll::Ready(Err(self.decoder.finish()));
         }
@@ -184,13 +215,14 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Err(error) => return Poll::Ready(Err(error.into())),
         };
         let read = if self.early.is_empty() {
-            pin!(self.socket.read_buf(&mut room)).poll(cx)
+            pin!(socket.read_buf(&mut room)).poll(cx)
         } else {
             let len = self.early.len().min(room.remaining_mut());
             room.put(self.early.split_to(len));
             Poll::Ready(Ok(len))
         };
         match read {
+            Poll::Ready(Ok(0)) if self.may_be_silent() => Poll::Ready(Err(ConnectionError::Closed)),
             Poll::Ready(Ok(0)) => Poll::Ready(Err(self.decoder.finish())),
             Poll::Ready(Ok(bytes)) => {
                 self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
@@ -202,7 +234,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 let result = self.deliver(cx);
                 self.reads = self.reads.wrapping_add(1);
                 if self.reads.is_multiple_of(READS_PER_ACK_HINT) {
-                    delay_acks(&self.socket);
+                    delay_acks(socket);
                 }
                 Poll::Ready(result)
             }
@@ -210,7 +242,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Poll::Pending => {
                 // Sleep if a part of a frame or a chunk is missing. Busy-polling would read the rest in small pieces.
                 let missing = self.decoder.missing_bytes();
-                self.threshold.wait_for(missing.unwrap_or(1), &self.socket, cx);
+                self.threshold.wait_for(missing.unwrap_or(1), socket, cx);
                 if missing.is_none() && self.busy_poll.continues(now) {
                     cx.waker().wake_by_ref();
                 }
@@ -252,6 +284,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                     let (class, group) =
                         (MessageClass::of(head.message_type), self.decoder.group());
                     if class == MessageClass::Other
+                        || (self.is_answers && class != MessageClass::AppendResponse)
                         || (group.is_none() && head.to != context.config.id)
                     {
                         self.counters.rejected();

@@ -4,6 +4,7 @@
 //! the connection that this member dialed ──▶ Delivery ──bytes──▶ StreamDecoder ──▶ MessageHandler::message
 //! ```
 
+mod answers;
 mod busy_poll;
 mod connect;
 mod decoder;
@@ -15,4 +16,5 @@ mod held_proposals;
 mod read_threshold;
 mod reader;
 
+pub(crate) use answers::Answers;
 pub(crate) use reader::StreamReader;

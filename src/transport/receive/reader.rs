@@ -9,8 +9,10 @@ use super::etcd_2::{self, connect};
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::failures::{Failures, is_refusal};
 use crate::transport::peer::Peer;
+use crate::transport::send::{Carriage, Encoder, StreamWriter};
 use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
 use rustc_hash::FxBuildHasher;
+use std::future::poll_fn;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +26,7 @@ pub(crate) struct StreamReader<M> {
 }
 
 impl<M: TransportMessage> StreamReader<M> {
-    /// Dials, delivers messages and reconnects, until the task is aborted.
+    /// Dials, delivers messages and reconnects, until the task is aborted or the peer is closed.
     pub(crate) async fn run(self) {
         let redial = self.context.config.redial;
         let mut wait = Duration::ZERO;
@@ -50,6 +52,9 @@ impl<M: TransportMessage> StreamReader<M> {
                     failures = Failures::default();
                     let start = Instant::now();
                     self.deliver(stream, url.as_slice()).await;
+                    if self.peer.is_closed() {
+                        return;
+                    }
                     if start.elapsed() >= redial.wait_max || self.peer.has_left(url.as_slice()) {
                         wait = Duration::ZERO;
                     }
@@ -88,10 +93,12 @@ impl<M: TransportMessage> StreamReader<M> {
     async fn deliver(&self, stream: Connected, at: &[PeerUrl]) {
         let Self { context, peer, kind } = self;
         let (connection, _open) = peer.counters(*kind).open_incoming();
+        // The losses follow the end of the stream.
+        let _losses = stream.is_duplex.then(|| LostAnswers(self));
         let mut open = OpenStream::new(context, peer, *kind, Direction::Incoming, connection);
         #[cfg(feature = "etcd-2")]
         let codec = stream.codec;
-        let delivery = Delivery::new(context, peer, *kind, stream).run();
+        let delivery = self.read(stream);
         #[cfg(feature = "etcd-2")]
         let delivery = etcd_2::deliver(peer, codec, delivery);
         let moved = |peer: &Peer| peer.has_left(at).then_some(ConnectionError::Moved);
@@ -100,5 +107,42 @@ impl<M: TransportMessage> StreamReader<M> {
         if let ConnectionError::Decode(_) = open.error {
             peer.counters(*kind).rejected();
         }
+    }
+
+    /// Reads a stream. On a duplex connection it also writes the answers.
+    async fn read(&self, stream: Connected) -> ConnectionError {
+        let Self { context, peer, .. } = self;
+        let Connected { codec, mut socket, body, received, is_duplex } = stream;
+        let config = &context.config;
+        let mut delivery = Delivery::new(context, peer, codec, body, config.pool.clone(), received);
+        if !is_duplex {
+            return poll_fn(|cx| delivery.poll(&mut socket, cx)).await;
+        }
+        let kind = StreamKind::Message;
+        let on_written = |messages| context.emit(&Event::Written { peer: peer.id, kind, messages });
+        let encoder = Encoder::stream(context.identity.codec(kind), config.codec.clone());
+        let (queue, counters, timeouts) = (&peer.answers, peer.counters(kind), &config.timeouts);
+        let carriage = Carriage::Answers;
+        let writer = StreamWriter::attach(
+            &socket,
+            queue,
+            encoder,
+            counters,
+            timeouts,
+            carriage,
+            &on_written,
+        );
+        let Some(mut writer) = writer else { return ConnectionError::Stopped };
+        writer.run(&mut socket, |socket, cx| delivery.poll(socket, cx)).await
+    }
+}
+
+/// Reports the answers that a duplex connection has not written. It does so on drop, because the task may be aborted.
+struct LostAnswers<'a, M: 'static>(&'a StreamReader<M>);
+
+impl<M: 'static> Drop for LostAnswers<'_, M> {
+    fn drop(&mut self) {
+        let StreamReader { context, peer, .. } = self.0;
+        context.report_lost(peer, &peer.answers, peer.counters(StreamKind::Message));
     }
 }

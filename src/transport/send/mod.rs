@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! Transport::send ──▶ SendQueue ──batches──▶ StreamWriter ──▶ the connection that the peer dialed
-//!                 └─▶ PipelineLane ────────▶ PipelineWriter ──▶ a connection that this member dials
+//!                 ├─▶ PipelineLane ────────▶ PipelineWriter ──▶ a connection that this member dials
+//!                 └─▶ SendQueue of answers ─▶ StreamWriter ──▶ the connection of the peer's appends, if it is duplex
 //!
 //! Transport::send_snapshot ──▶ SnapshotRequest ──▶ a connection for this snapshot only
 //! ```
@@ -21,4 +22,4 @@ pub(crate) use pipeline::{PipelineLane, PipelineWriter};
 pub(crate) use queue::{Close, SendQueue, Sending};
 pub use snapshot::SentSnapshot;
 pub(crate) use snapshot::{Pacer, SnapshotPlaces, SnapshotRequest};
-pub(crate) use writer::StreamWriter;
+pub(crate) use writer::{Carriage, StreamWriter};

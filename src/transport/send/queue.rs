@@ -64,6 +64,8 @@ type BoxBatch = Box<Batch>;
 pub(crate) struct SendQueue {
     has_bulk_lane: bool,
     has_groups: bool,
+    /// How many unused batches the queue keeps at most. Usually the heartbeat ticks free them.
+    spare_max: usize,
     limits: QueueLimits,
     /// The number of the attached connection, or 0. Readers do not need the lock.
     attached: AtomicU64,
@@ -168,12 +170,17 @@ pub(crate) enum Next {
 impl SendQueue {
     pub(crate) fn new(has_bulk_lane: bool, limits: QueueLimits) -> Self {
         let (attached, state) = (AtomicU64::new(0), Mutex::default());
-        Self { has_bulk_lane, has_groups: false, limits, attached, state }
+        Self { has_bulk_lane, has_groups: false, spare_max: usize::MAX, limits, attached, state }
     }
 
     /// Returns a queue that gives each group a share, if `has_groups` is true.
     pub(crate) fn with_groups(self, has_groups: bool) -> Self {
         Self { has_groups, ..self }
+    }
+
+    /// Returns a queue for a writer without heartbeats.
+    pub(crate) fn without_heartbeats(self) -> Self {
+        Self { spare_max: SPARE_IDLE, ..self }
     }
 
     #[inline]
@@ -355,7 +362,9 @@ impl SendQueue {
                 level.messages -= batch.counts().total();
                 level.bytes -= batch.bytes();
                 state.lanes[lane].shares.subtract(&batch.groups);
-                recycle(&mut state.spare, batch);
+                if state.spare.len() < self.spare_max {
+                    recycle(&mut state.spare, batch);
+                }
             }
         }
         let Some(connection) = state.connection.as_mut().filter(|_| is_attached) else {

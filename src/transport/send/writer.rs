@@ -1,4 +1,4 @@
-//! The task that writes a stream to the connection that the peer dialed.
+//! The task that writes a stream to its connection.
 //!
 //! The writer passes a whole batch to the socket in one `write` call, or in one `writev` call if payloads are
 //! queued by reference. Messages that are sent during the call form the next batch. No timer delays messages.
@@ -18,7 +18,7 @@ use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::time::Instant;
 
 /// The highest number of slices in one call. This is Linux's limit. The array takes 16 KiB of stack.
@@ -31,16 +31,28 @@ const FEW_SLICES: usize = 32;
 /// How many write calls a writer makes before it yields to the other tasks on its thread.
 const CALLS_PER_TURN: u32 = 4;
 
+/// How a connection carries a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Carriage {
+    /// As the body of a response.
+    Chunked,
+    /// As the body of a response to HTTP/1.0, which has no chunks.
+    UntilClose,
+    /// As the appends on a duplex connection.
+    Appends,
+    /// As the answers on a duplex connection. They need no link heartbeats, because the appends have them.
+    Answers,
+}
+
 /// Writes the batches of a queue to a socket.
 pub(crate) struct StreamWriter<'a> {
-    socket: BoxSocket,
     queue: &'a SendQueue,
     counters: &'a StreamCounters,
     /// Called after each batch with the number of its messages.
     on_written: &'a (dyn Fn(usize) + Sync),
     /// The number of the connection.
     number: u64,
-    format: BatchFormat,
+    carriage: Carriage,
     /// The batch that is being written.
     current: Option<TakenBatch>,
     /// `None` if the socket is not TCP. TLS copies the slices anyway.
@@ -63,23 +75,23 @@ impl<'a> StreamWriter<'a> {
     ///
     /// Returns `None` if the stream is closed.
     pub(crate) fn attach(
-        socket: BoxSocket,
+        socket: &BoxSocket,
         queue: &'a SendQueue,
         encoder: Encoder,
         counters: &'a StreamCounters,
         timeouts: &Timeouts,
-        is_chunked: bool,
+        carriage: Carriage,
         on_written: &'a (dyn Fn(usize) + Sync),
     ) -> Option<Self> {
+        let is_chunked = carriage != Carriage::UntilClose;
         let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored() };
         Some(Self {
             number: queue.attach(format, encoder)?,
-            joined: (*socket).as_tcp().map(|_| Joined::default()),
-            socket,
+            joined: (**socket).as_tcp().map(|_| Joined::default()),
             queue,
             counters,
             on_written,
-            format,
+            carriage,
             current: None,
             is_within_batch: false,
             is_blocked: false,
@@ -96,8 +108,23 @@ impl<'a> StreamWriter<'a> {
     }
 
     /// Writes until the connection fails or is detached from the queue.
-    pub(crate) async fn run(&mut self) -> ConnectionError {
-        let error = poll_fn(|cx| self.poll(cx)).await;
+    ///
+    /// `poll_read` reads the other direction, and returns why the connection must end.
+    pub(crate) async fn run(
+        &mut self,
+        socket: &mut BoxSocket,
+        mut poll_read: impl FnMut(&mut BoxSocket, &mut Context<'_>) -> Poll<ConnectionError>,
+    ) -> ConnectionError {
+        let error = poll_fn(|cx| {
+            if !self.queue.is_attached(self.number) {
+                return Poll::Ready(self.queue.detach_reason(self.number));
+            }
+            match poll_read(socket, cx) {
+                Poll::Pending => self.poll(socket, cx),
+                ended => ended,
+            }
+        })
+        .await;
         let is_detached = matches!(
             error,
             ConnectionError::Replaced
@@ -107,7 +134,7 @@ impl<'a> StreamWriter<'a> {
         );
         if is_detached && !self.is_within_batch {
             let may_wait = self.queue.may_wait_for_end();
-            let mut ending = pin!(self.end_body());
+            let mut ending = pin!(self.end_body(socket));
             // If the socket has no room and the writer may not wait, the peer sees a broken connection.
             poll_fn(|cx| match ending.as_mut().poll(cx) {
                 Poll::Pending if may_wait => Poll::Pending,
@@ -119,21 +146,19 @@ impl<'a> StreamWriter<'a> {
     }
 
     /// Ends the HTTP body and closes the connection. An error means that the peer is gone.
-    async fn end_body(&mut self) {
-        if self.format.is_chunked {
-            let _ = self.socket.write_all(LAST_CHUNK).await;
+    async fn end_body(&self, socket: &mut BoxSocket) {
+        if self.carriage != Carriage::UntilClose {
+            let _ = socket.write_all(LAST_CHUNK).await;
         }
-        let _ = self.socket.shutdown().await;
+        let _ = socket.shutdown().await;
+        if let Carriage::Appends | Carriage::Answers = self.carriage {
+            // A byte that arrives after the close would reset the connection, and discard what is not sent yet.
+            let _ = copy(socket, &mut sink()).await;
+        }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionError> {
-        if !self.queue.is_attached(self.number) {
-            return Poll::Ready(self.queue.detach_reason(self.number));
-        }
-        if let Poll::Ready(error) = self.poll_peer(cx) {
-            return Poll::Ready(error);
-        }
-        while self.heartbeats.poll(cx).is_ready() {
+    fn poll(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
+        while self.carriage != Carriage::Answers && self.heartbeats.poll(cx).is_ready() {
             if let Some(joined) = &mut self.joined {
                 joined.free_if_unused();
             }
@@ -141,7 +166,7 @@ impl<'a> StreamWriter<'a> {
                 self.current = self.queue.heartbeat(self.number);
             }
         }
-        if let Poll::Ready(ended) = self.poll_batches(cx) {
+        if let Poll::Ready(ended) = self.poll_batches(socket, cx) {
             return Poll::Ready(ended.unwrap_or_else(ConnectionError::Io));
         }
         if self.current.is_none() && !self.needs_flush {
@@ -154,7 +179,11 @@ impl<'a> StreamWriter<'a> {
     }
 
     /// Writes batch after batch. Returns the reason once the connection is detached.
-    fn poll_batches(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<ConnectionError>> {
+    fn poll_batches(
+        &mut self,
+        socket: &mut BoxSocket,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<ConnectionError>> {
         let mut written = None;
         let mut calls = 0;
         loop {
@@ -166,8 +195,8 @@ impl<'a> StreamWriter<'a> {
                 calls += 1;
                 let joined = self.joined.as_mut().and_then(|joined| joined.front(batch.buffer()));
                 let accepted = match joined {
-                    Some(bytes) => Pin::new(&mut self.socket).poll_write(cx, bytes),
-                    None => poll_write(&mut self.socket, batch, cx),
+                    Some(bytes) => Pin::new(&mut *socket).poll_write(cx, bytes),
+                    None => poll_write(socket, batch, cx),
                 };
                 if accepted.is_pending() && !self.is_blocked {
                     self.is_blocked = true;
@@ -202,7 +231,7 @@ impl<'a> StreamWriter<'a> {
             match self.queue.next(self.number, written.take(), cx.waker()) {
                 Next::Write(batch) => self.current = Some(batch),
                 Next::Wait if self.needs_flush => {
-                    ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+                    ready!(Pin::new(&mut *socket).poll_flush(cx))?;
                     (self.has_progressed, self.needs_flush) = (true, false);
                     return Poll::Pending;
                 }
@@ -210,17 +239,6 @@ impl<'a> StreamWriter<'a> {
                 Next::End => return Poll::Ready(Ok(self.queue.detach_reason(self.number))),
             }
         }
-    }
-
-    /// Checks the read side. The peer never sends on this connection, so any byte ends the stream.
-    fn poll_peer(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionError> {
-        let mut room = [0; 1];
-        let mut room = ReadBuf::new(&mut room);
-        Poll::Ready(match ready!(Pin::new(&mut self.socket).poll_read(cx, &mut room)) {
-            Ok(()) if room.filled().is_empty() => ConnectionError::Closed,
-            Ok(()) => ConnectionError::UnexpectedBytes,
-            Err(error) => ConnectionError::Io(error),
-        })
     }
 }
 

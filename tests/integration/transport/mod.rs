@@ -11,6 +11,7 @@ mod cleartext;
 mod config;
 mod delivery;
 mod dialing;
+mod duplex;
 mod etcd_2;
 mod faults;
 mod full_disk;

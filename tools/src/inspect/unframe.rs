@@ -135,6 +135,9 @@ fn parse_head(
     let taken = end - collected;
     head.clear();
     match response.status {
+        101 if response.headers.get("Upgrade") == Some(b"raftwire-duplex") => {
+            return Ok((taken, Some(Body::chunked())));
+        }
         100..=199 => return Ok((taken, None)),
         200 => {}
         status => return Err(failed(UnframeErrorKind::Status(status), 0)),
@@ -272,6 +275,8 @@ mod tests {
                 format!("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n{framing}\r\n{body}");
             assert_eq!(response(&text), Ok(b"raft".to_vec()));
         }
+        let duplex = "HTTP/1.1 101 x\r\nUpgrade: raftwire-duplex\r\n\r\n4\r\nraft\r\n0\r\n\r\n";
+        assert_eq!(response(duplex), Ok(b"raft".to_vec()));
         assert_eq!(unframe(b"\0raft", 2), Ok(b"\0raft".to_vec()));
         assert_eq!(unframe(b"1\r\n!\r\n0\r\n\r\n", 2), Ok(b"!".to_vec()));
     }
