@@ -17,8 +17,8 @@ use crate::codec::whole_message::{self, LENGTH_BYTES, check_length, peek_length}
 use crate::codec::{CodecConfig, Deviations, Frame, FrameKind, Limits};
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::raftpb::{
-    DecodeFailure, EntryTemplate, Head, MessageType, Parts, ProtoReader, RaftMessage, RawEntry,
-    read_entry,
+    DecodeFailure, EntryTemplate, EntryType, Head, MessageType, Parts, ProtoReader, RaftMessage,
+    RawEntry, read_entry,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use std::fmt;
@@ -140,6 +140,66 @@ impl<M: RaftMessage> Decoder<M> {
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
     ) -> Result<Option<Frame<M>>, DecodeError> {
+        let Some((len, payload, commit)) = self.find_single(input) else {
+            return self.decode_any(input, slicer);
+        };
+        let State { term, index } = self.state;
+        let mut entries = Vec::new();
+        if let Some(span) = payload {
+            entries = M::vec_pool().take(1);
+            slicer.record_item(span.end - PREFIX_BYTES);
+            let data = slicer.only_payload(input, len, span);
+            self.state.index = index + 1;
+            entries.push(M::make_entry(EntryType::NORMAL, term, index + 1, Some(data)));
+            self.template.as_mut().map(EntryTemplate::advance);
+        } else {
+            input.advance(len);
+        }
+        slicer.record_parsed(len);
+        (self.offset, self.position) = (self.position, self.position + len as u64);
+        let message = self.message(self.head(index, commit), entries, None);
+        Ok(Some(self.frame(FrameKind::AppEntries, message, Deviations::default())))
+    }
+
+    /// Finds the common frame: a whole, valid AppEntries with at most one entry, which matches the template.
+    ///
+    /// Returns its length, its payload and its commit index. [`decode_any`](Self::decode_any) decodes any other frame.
+    #[inline]
+    fn find_single(&self, input: &[u8]) -> Option<(usize, Option<Span>, u64)> {
+        let [APP_ENTRIES, 0, 0, 0, 0, 0, 0, 0, count @ (0 | 1)] = *input.first_chunk()? else {
+            return None;
+        };
+        if self.failed.is_some() || self.partial.is_some() || self.waiting_frame.is_some() {
+            return None;
+        }
+        let mut payload = None;
+        if count == 1 {
+            let next = (self.state.term, self.state.index.checked_add(1)?);
+            let template = self.template.as_ref().filter(|it| (it.term(), it.index()) == next)?;
+            payload = Some(template.match_entry(input, PREFIX_BYTES)?);
+        }
+        let end = payload.map_or(PREFIX_BYTES, |span| span.end);
+        let (commit, len) = (peek_length(input, end)?, end + LENGTH_BYTES);
+        // The entry is shorter than its frame. The general decoder compares its own length.
+        let Limits { frame_bytes_max, entry_bytes_max, entries_max, .. } = self.config.limits;
+        let fits = len as u64 <= frame_bytes_max.min(entry_bytes_max) && entries_max > 0;
+        fits.then_some((len, payload, commit))
+    }
+
+    /// Returns the head of an AppEntries frame whose entries follow `index`.
+    #[inline]
+    fn head(&self, index: u64, commit: u64) -> Head {
+        let (to, from, term) = (self.config.local, self.config.remote, self.state.term);
+        let message_type = MessageType::APP;
+        Head { message_type, to, from, term, log_term: term, index, commit, ..Head::default() }
+    }
+
+    #[inline(never)]
+    fn decode_any(
+        &mut self,
+        input: &mut BytesMut,
+        slicer: &mut PayloadSlicer,
+    ) -> Result<Option<Frame<M>>, DecodeError> {
         if let Some(error) = self.failed {
             return Err(error);
         }
@@ -205,11 +265,13 @@ impl<M: RaftMessage> Decoder<M> {
         Ok(None)
     }
 
+    #[inline]
     fn message(&self, head: Head, entries: Vec<M::Entry>, charge: Option<Charge>) -> M {
         let responses = Vec::new();
         M::from_parts(Parts { head, entries, charge, context: None, snapshot: None, responses })
     }
 
+    #[inline]
     fn frame(&mut self, kind: FrameKind, message: M, deviations: Deviations) -> Frame<M> {
         self.needed = Need::Bytes(1);
         let (offset, len) = (self.offset, self.position - self.offset);
@@ -315,19 +377,9 @@ impl<M: RaftMessage> Decoder<M> {
             self.partial = Some(partial);
             return self.wait_for(Need::Bytes(needed.unwrap_or_default() - run_bytes));
         };
-        let State { term, index } = self.state;
+        let index = self.state.index;
         self.state.index = index.wrapping_add(partial.entries.len() as u64);
-        let head = Head {
-            message_type: MessageType::APP,
-            to: self.config.local,
-            from: self.config.remote,
-            term,
-            log_term: term,
-            index,
-            commit,
-            ..Head::default()
-        };
-        let message = self.message(head, partial.entries, partial.charge);
+        let message = self.message(self.head(index, commit), partial.entries, partial.charge);
         Ok(Some(self.frame(FrameKind::AppEntries, message, partial.deviations)))
     }
 

@@ -91,10 +91,46 @@ impl Encoder {
         // The callees read the head again: passing it on would store all of it.
         let kind = self.kind_of(message, &message.head());
         match kind {
+            FrameKind::AppEntries if self.put_single(message, queue).is_some() => {}
             FrameKind::AppEntries => self.app_entries(message, queue)?,
             _ => self.encode_other(message, kind, queue)?,
         }
         Ok(kind)
+    }
+
+    /// Queues the common AppEntries frame in one pass: one valid entry, whose payload is copied.
+    ///
+    /// Returns `None` and queues nothing if the message needs the general encoder.
+    #[inline]
+    fn put_single<M: RaftMessage>(&mut self, message: &M, queue: &mut WriteQueue) -> Option<()> {
+        const ENTRY_START: usize = PREFIX_BYTES + LENGTH_BYTES;
+        const ROOM: usize = ENTRY_START + ENTRY_PREFIX_BYTES_MAX;
+        let [only] = message.entries() else { return None };
+        let (head, entry) = (message.head(), M::entry(only));
+        let data = entry.data.filter(|data| data.len() < queue.refer_bytes_min())?;
+        let room = ROOM + data.len() + LENGTH_BYTES;
+        let limits = &self.config.limits;
+        let is_usual = head.message_type == MessageType::APP
+            && (entry.term, Some(entry.index)) == (head.term, head.index.checked_add(1))
+            && M::entry_extras(only).is_empty()
+            && room as u64 <= limits.frame_bytes_max.min(limits.entry_bytes_max)
+            && limits.entries_max > 0;
+        if !is_usual {
+            return None;
+        }
+        let out = queue.tail(room);
+        let start: &mut [u8; ROOM] = out.first_chunk_mut()?;
+        let form = EntryForm::of(self.config.dialect, MessageType::APP);
+        let prefix_len = form.put_prefix(&entry, &mut start[ENTRY_START..]);
+        start[..PREFIX_BYTES].copy_from_slice(&[APP_ENTRIES, 0, 0, 0, 0, 0, 0, 0, 1]);
+        let length = (prefix_len + data.len()) as u64;
+        start[PREFIX_BYTES..ENTRY_START].copy_from_slice(&length.to_be_bytes());
+        let (payload, rest) = out[ENTRY_START + prefix_len..].split_at_mut(data.len());
+        *rest.first_chunk_mut()? = head.commit.to_be_bytes();
+        payload.copy_from_slice(data);
+        queue.commit_copied(ENTRY_START + prefix_len + LENGTH_BYTES, data.len());
+        self.state.index = entry.index;
+        Some(())
     }
 
     #[cold]
@@ -130,7 +166,7 @@ impl Encoder {
         Ok(())
     }
 
-    #[inline]
+    #[inline(never)]
     fn app_entries<M: RaftMessage>(
         &mut self,
         message: &M,
