@@ -9,8 +9,9 @@ use crate::Error;
 use crate::batch::{Action, Change};
 use crate::page::{self, Content, HEADER_BYTES, Item, Page, SHARED_LEAF_BYTES_MAX};
 use crate::space::{Run, Space};
-use crate::store::Store;
+use crate::store::{LargeLeaf, Store};
 use crate::tree::{Cursor, Tree};
+use crate::write_back::WriteBack;
 use bytes::Bytes;
 use std::vec::IntoIter;
 
@@ -23,9 +24,6 @@ const GROUP_BYTES_MAX: usize = 256 << 10;
 /// The editor writes its buffer at this size. Linux caches the pages of one write as a unit, and counts the unit
 /// as dirty when a later commit uses one of them again.
 const WRITE_BYTES: usize = 32 << 10;
-
-/// A commit syncs the file after this many bytes. An fsync of the log may have to wait for all unsynced bytes.
-const UNSYNCED_BYTES_MAX: usize = 2 << 20;
 
 /// The changes of one commit.
 #[derive(Debug)]
@@ -40,7 +38,7 @@ pub(crate) struct Editor<'a> {
     buffer: &'a mut Vec<u8>,
     /// The first page of the buffer.
     buffer_page: u64,
-    unsynced_bytes: usize,
+    write_back: WriteBack,
     /// Whether a sync has failed. The system may then have lost any write to the file.
     pub(crate) has_failed: bool,
 }
@@ -68,7 +66,7 @@ impl<'a> Editor<'a> {
             freed,
             buffer,
             buffer_page: 0,
-            unsynced_bytes: 0,
+            write_back: WriteBack::default(),
             has_failed: false,
         }
     }
@@ -160,7 +158,9 @@ impl<'a> Editor<'a> {
         above: &mut Vec<Change>,
     ) -> Result<bool, Error> {
         let Some(id) = cursor.page() else { return Ok(false) };
-        let Some((key, pages)) = self.store.large_leaf(id, tree.end)? else { return Ok(false) };
+        let Some(LargeLeaf { key, pages, .. }) = self.store.large_leaf(id, tree.end)? else {
+            return Ok(false);
+        };
         let own = || changes.as_slice().iter().take_while(|change| cursor.covers(&change.key));
         if own().any(|change| change.key < key || matches!(change.action, Action::Move)) {
             return Ok(false);
@@ -247,13 +247,10 @@ impl<'a> Editor<'a> {
     /// Writes the buffered pages to the file.
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
         if !self.buffer.is_empty() {
-            if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
+            if self.write_back.must_sync_before(self.buffer.len()) {
                 self.store.file.sync().inspect_err(|_| self.has_failed = true)?;
-                self.unsynced_bytes = 0;
             }
             self.store.write(self.buffer_page, self.buffer)?;
-            // A short write keeps the disk busy for about as long as a full one.
-            self.unsynced_bytes += self.buffer.len().max(WRITE_BYTES);
             self.buffer.clear();
         }
         Ok(())

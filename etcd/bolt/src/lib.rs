@@ -56,6 +56,7 @@
 //! they cannot be changed.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod ahead;
 mod batch;
@@ -76,6 +77,7 @@ mod store;
 mod sums;
 mod tree;
 mod whole;
+mod write_back;
 
 pub use batch::Batch;
 pub use database::{Database, Options};

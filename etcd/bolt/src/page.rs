@@ -215,14 +215,16 @@ impl Page {
     }
 }
 
-/// Returns the key of a leaf that has one value and nothing else, if the key is in `first_page`.
-pub(crate) fn only_key(first_page: &Bytes) -> Option<Bytes> {
+/// Returns the key of a leaf that has one value and nothing else, if the key is in `first_page`. Also returns the
+/// length of the value.
+pub(crate) fn only_key(first_page: &Bytes) -> Option<(Bytes, usize)> {
     let header = Header::read(first_page.get(..HEADER_BYTES + ITEM_BYTES)?);
-    let [flags, position, key_bytes] = [0, 4, 8].map(|at| u32_at(first_page, HEADER_BYTES + at));
+    let [flags, position, key_bytes, value_bytes] =
+        [0, 4, 8, 12].map(|at| u32_at(first_page, HEADER_BYTES + at));
     let start = HEADER_BYTES.saturating_add(position as usize);
     let end = start.saturating_add(key_bytes as usize);
     let is_valid = (header.kind, header.count, flags) == (LEAF, 1, 0) && end <= first_page.len();
-    is_valid.then(|| first_page.slice(start..end))
+    is_valid.then(|| (first_page.slice(start..end), value_bytes as usize))
 }
 
 /// Appends a node. The caller adds zeros up to the end of the last page.

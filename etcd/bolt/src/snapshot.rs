@@ -238,6 +238,24 @@ impl Lookup {
         };
         Ok(self.leaf.insert(leaf).get(key).and_then(Content::into_value))
     }
+
+    /// Returns the length of the value of a key. It seldom reads a large value for that.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the damage that was found.
+    #[doc(hidden)]
+    pub fn value_bytes(&mut self, key: &[u8]) -> Result<Option<usize>, Error> {
+        let (store, tree) = (&self.bucket.version.store, &self.bucket.tree);
+        if tree.on_miss == OnMiss::Wait
+            && !self.leaf.as_ref().is_some_and(|leaf| leaf.spans(key))
+            && let Some(id) = Cursor::seek(store, tree, 0, Some(key))?.page()
+            && let Some(leaf) = store.large_leaf(id, tree.end)?
+        {
+            return Ok((leaf.key == key).then_some(leaf.value_bytes));
+        }
+        Ok(self.get(key)?.map(|value| value.len()))
+    }
 }
 
 /// The keys and values of a range. It ends after an error.

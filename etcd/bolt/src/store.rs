@@ -40,6 +40,13 @@ pub(crate) enum OnMiss {
     Fail,
 }
 
+/// What the first page of a large leaf says about its only value.
+pub(crate) struct LargeLeaf {
+    pub(crate) key: Bytes,
+    pub(crate) value_bytes: usize,
+    pub(crate) pages: Run,
+}
+
 impl Store {
     pub(crate) fn new(
         file: Box<dyn File>,
@@ -93,10 +100,10 @@ impl Store {
         self.lengths.get(id) as usize > (SHARED_LEAF_BYTES_MAX / self.page_bytes).max(1)
     }
 
-    /// Returns the key and the pages of a large leaf with one value. Reads only its first page.
+    /// Returns a large leaf with one value. Reads only its first page.
     ///
     /// Returns `None` for any other node, and if a checksum is unknown. A commit needs the checksums to free the pages.
-    pub(crate) fn large_leaf(&self, id: u64, end: u64) -> Result<Option<(Bytes, Run)>, Error> {
+    pub(crate) fn large_leaf(&self, id: u64, end: u64) -> Result<Option<LargeLeaf>, Error> {
         let pages = self.lengths.get(id);
         let is_known = |sums: Vec<u32>| sums.len() == pages as usize && !sums.contains(&UNKNOWN);
         if !self.is_large(id) || !is_known(self.sums.get(id, pages as usize)) {
@@ -105,7 +112,8 @@ impl Store {
         let first = self.read(id, self.page_bytes, OnMiss::Wait)?;
         self.check_used(id, &first)?;
         let is_whole = self.checked_header(id, end, &first)?.overflow == pages - 1;
-        Ok(only_key(&first).filter(|_| is_whole).map(|key| (key, (id, pages))))
+        let leaf = |(key, value_bytes)| LargeLeaf { key, value_bytes, pages: (id, pages) };
+        Ok(only_key(&first).filter(|_| is_whole).map(leaf))
     }
 
     /// Forgets what is known of a node whose pages have become free.

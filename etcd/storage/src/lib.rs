@@ -9,6 +9,7 @@
 //! All calls block. Callers decide what to write and when to sync.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod disk;
 pub mod snap;
