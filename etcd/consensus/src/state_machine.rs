@@ -8,6 +8,7 @@ use bytes::Bytes;
 use std::any::Any;
 use std::io::{self, Read};
 use std::path::Path;
+use std::time::Duration;
 
 /// The state that a cluster replicates, such as a database.
 ///
@@ -103,8 +104,8 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Writes all entries to the files that were applied before the call, and makes them durable.
     ///
-    /// Another thread calls this method in each tick while entries are applied. The member drops
-    /// only entries of its log that are durable here.
+    /// Another thread calls this method in each tick while entries are applied, and before each snapshot. The member
+    /// then drops the entries of its log, so no call may skip the work.
     ///
     /// A call never overlaps another one, or [`install`](Self::install). But [`apply`](Self::apply) may run meanwhile.
     ///
@@ -112,6 +113,15 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// The files cannot be written.
     fn commit(&self) -> io::Result<()>;
+
+    /// Returns whether this tick needs a [`commit`](Self::commit). The last one began about `waited` ago.
+    ///
+    /// The member's own thread calls this method while no entries are applied, so it must be fast.
+    #[doc(hidden)]
+    fn is_commit_due(&self, waited: Duration) -> bool {
+        let _ = waited;
+        true
+    }
 
     /// Returns the current state, for followers that are far behind.
     ///

@@ -63,7 +63,7 @@ impl Store {
 
     /// Writes all changes to the file. Reads and writes go on meanwhile.
     ///
-    /// Call it on another thread than that which applies entries, every 100 ms or 10,000 changes.
+    /// Call it on another thread than that which applies entries, after some seconds or some thousand changes.
     /// The store keeps the changes in memory until then.
     ///
     /// # Errors
@@ -104,6 +104,19 @@ impl Store {
             state = self.shared.write();
         }
         Ok(())
+    }
+
+    /// Returns whether to [commit](Self::commit) and [clean up](Self::clean_up) now. It never waits for a writer.
+    ///
+    /// If there is only something to save, `is_due` decides. It gets what [`unsaved`](Self::unsaved) returns.
+    #[doc(hidden)]
+    pub fn needs_commit(&self, is_due: impl FnOnce((usize, usize)) -> bool) -> bool {
+        let Some(state) = self.shared.try_read() else { return false };
+        // An entry may have changed nothing but the index.
+        let has_unsaved = !state.saving.is_empty() || !state.unsaved.is_empty();
+        // The next commit reports a failure.
+        has_unsaved && (is_due(state.unsaved_size()) || state.failure.is_some())
+            || state.needs_cleaning()
     }
 
     /// Keeps the current state for a snapshot. This is fast.

@@ -117,12 +117,18 @@ impl Pairs {
         deleted: bool,
     ) -> Result<Bytes, Error> {
         let key = revision.key(deleted);
-        self.0.get(&key)?.ok_or_else(|| Error::Invalid {
-            bucket: schema::KEY,
-            key: key.to_vec(),
-            reason: "the record disappeared",
-        })
+        self.0.get(&key)?.ok_or_else(|| disappeared(&key))
     }
+
+    /// Returns the length of the pair that was put at a revision.
+    pub(crate) fn pair_bytes(&mut self, revision: Revision) -> Result<usize, Error> {
+        let key = revision.key(false);
+        self.0.value_bytes(&key)?.ok_or_else(|| disappeared(&key))
+    }
+}
+
+fn disappeared(key: &[u8]) -> Error {
+    Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason: "the record disappeared" }
 }
 
 /// The size from which a pair from the file is not copied.
@@ -146,6 +152,20 @@ impl State {
     /// Returns all changes that are not in the file, oldest first.
     pub(crate) fn all_unsaved(&self) -> impl DoubleEndedIterator<Item = &Unsaved> {
         self.saving.iter().map(|saving| &**saving).chain([&self.unsaved])
+    }
+
+    /// Returns the number of those changes, and the size of their keys and values.
+    pub(crate) fn unsaved_size(&self) -> (usize, usize) {
+        let sizes = self.all_unsaved().map(Unsaved::size);
+        sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
+    }
+
+    /// Returns whether [`Store::clean_up`](crate::Store::clean_up) has work, or the file lacks the end of a compaction.
+    pub(crate) fn needs_cleaning(&self) -> bool {
+        !self.deletions.is_empty()
+            || self.compaction.finished != self.compacted
+            || self.compaction.hashes.iter().any(|hash| hash.hash.is_none())
+            || self.unsaved.value(schema::META, &schema::FINISHED_COMPACTION.into()).is_some()
     }
 
     /// Returns the pair at a revision, unless it is only in the file.

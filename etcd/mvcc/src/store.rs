@@ -14,7 +14,6 @@ use crate::read::{self, Source};
 use crate::schema;
 use crate::state::{OnMiss, State, WrittenKeys};
 use crate::txn::{self, Branch, is_read_only};
-use crate::unsaved::Unsaved;
 use crate::write::Changes;
 use bytes::Bytes;
 use raftwire_bolt::Database;
@@ -22,7 +21,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
+};
 use std::task::Waker;
 
 /// How much [`Store::range_if_short`] may read. Any single value is shorter.
@@ -384,9 +385,7 @@ impl Store {
     /// values.
     #[must_use]
     pub fn unsaved(&self) -> (usize, usize) {
-        let state = self.shared.read();
-        let sizes = state.all_unsaved().map(Unsaved::size);
-        sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
+        self.shared.read().unsaved_size()
     }
 
     /// Returns how many keys were put and deleted since the start.
@@ -469,6 +468,14 @@ impl Shared {
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
         self.assert_may_wait();
         self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, State>> {
+        match self.state.try_read() {
+            Ok(state) => Some(state),
+            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+            Err(TryLockError::WouldBlock) => None,
+        }
     }
 
     /// Locks the state, unless it was replaced since `replacements` were counted.

@@ -9,6 +9,7 @@ mod force;
 mod found;
 mod job;
 mod kept_entries;
+mod late_writes;
 mod losses;
 mod open;
 mod propose;
@@ -41,6 +42,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
+use late_writes::LateWrites;
 use losses::Losses;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
@@ -95,7 +97,7 @@ pub struct Member<S: StateMachine> {
     batch_entries_min: u64,
     /// Whether a job is committing the state.
     is_committing: bool,
-    commit_is_due: bool,
+    late_writes: LateWrites,
     /// The state machine had applied the entries up to this index when the member started.
     durable_index: u64,
     /// The term of the entry at `durable_index`, until the log has committed that entry.
@@ -194,6 +196,7 @@ impl<S: StateMachine> Member<S> {
         raft.has_messages()
             || raft.has_reads()
             || raft.must_write()
+            || self.late_writes.is_index_due()
             || self.can_apply_here()
             || self.logged_leader != self.standing()
             || self.reads.are_due(self)
@@ -222,7 +225,7 @@ impl<S: StateMachine> Member<S> {
         self.reads.tick();
         self.tick_snapshots();
         self.find_unneeded();
-        self.commit_is_due = true;
+        self.late_writes.tick(self.raft.log().committed());
     }
 
     /// Starts an election, unless this member leads or has no vote.

@@ -13,6 +13,7 @@ use super::commit_notices::CommitNotices;
 use super::force::force_new_cluster;
 use super::found::{found, found_again};
 use super::job::committed;
+use super::late_writes::LateWrites;
 use super::losses::Losses;
 use super::reads::Reads;
 use super::restart::{catch_up_commit, is_stale, restart, review};
@@ -140,6 +141,7 @@ impl<S: StateMachine> Member<S> {
         let unreplayable = applied.find(cannot_replay).map_or(0, |entry| entry.index);
         let known: Vec<_> = members.iter().map(|(id, known)| (id, known.urls.clone())).collect();
         let mut member = Self {
+            late_writes: LateWrites::new(raft.log().committed()),
             raft,
             wal,
             durable_index,
@@ -154,7 +156,6 @@ impl<S: StateMachine> Member<S> {
             is_applying: false,
             batch_entries_min: u64::MAX,
             is_committing: false,
-            commit_is_due: false,
             replayed,
             unreplayable,
             everywhere: 0,

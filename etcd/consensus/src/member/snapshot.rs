@@ -206,7 +206,7 @@ impl<S: StateMachine> Member<S> {
         if !self.may_commit() || !self.is_save_due() || !self.is_state_exact() {
             return None;
         }
-        self.is_committing = true;
+        self.begin_commit();
         let earlier_log_bytes = self.snapshot_schedule.applied_bytes();
         self.snapshot_schedule =
             SnapshotSchedule { earlier_log_bytes, is_writing: true, ..Default::default() };
@@ -215,15 +215,12 @@ impl<S: StateMachine> Member<S> {
         Some(JobKind::Save { machine, metadata: self.applied_metadata(), encode, dir })
     }
 
-    /// Returns a job that commits the state, once in a tick.
+    /// Returns a job that commits the state, if the state machine wants that.
     pub(super) fn commit_job(&mut self) -> Option<JobKind<S>> {
-        // Skip this commit if a snapshot is due, because the snapshot also commits the state.
-        // Otherwise, under load, the snapshot would always wait for another commit.
-        let snapshot_follows = self.is_applying && self.is_save_due();
-        if !self.may_commit() || snapshot_follows || !std::mem::take(&mut self.commit_is_due) {
+        if !self.may_commit() || !self.wants_commit() {
             return None;
         }
-        self.is_committing = true;
+        self.begin_commit();
         Some(JobKind::Commit { machine: self.machine.clone() })
     }
 

@@ -44,24 +44,32 @@ impl<S: StateMachine> Member<S> {
                 self.replayed = self.replayed.min(entry.index - 1);
                 self.wal.append(Message::entry(entry));
             }
-            // A commit index alone causes no write: after a crash the member learns it again.
+            // A commit index alone causes no write yet: after a crash the member learns it again.
             if let Some(state) = write.hard_state {
                 self.wal.set_hard_state(state);
             }
-            if write.must_sync {
-                self.recorder.fsync_begin();
-                let timer = self.metrics.fsync_seconds.start_timer();
-                self.wal.sync()?;
-                let took = Duration::from_secs_f64(timer.stop_and_record());
-                if took > FSYNC_TIME_MAX {
-                    warn!(?took, "expected-duration" = ?FSYNC_TIME_MAX, "slow fdatasync");
-                }
-                self.recorder.fsync_end();
+            if write.must_sync || self.late_writes.is_index_due() {
+                self.sync_log()?;
             }
             self.raft.finish_write(write);
+        } else if self.late_writes.is_index_due() {
+            self.sync_log()?;
         }
         self.send_all(send);
         self.recorder.ack_queued();
+        Ok(())
+    }
+
+    fn sync_log(&mut self) -> Result<(), NodeError> {
+        self.recorder.fsync_begin();
+        let timer = self.metrics.fsync_seconds.start_timer();
+        self.wal.sync()?;
+        let took = Duration::from_secs_f64(timer.stop_and_record());
+        if took > FSYNC_TIME_MAX {
+            warn!(?took, "expected-duration" = ?FSYNC_TIME_MAX, "slow fdatasync");
+        }
+        self.recorder.fsync_end();
+        self.late_writes.synced_log(self.raft.log().committed());
         Ok(())
     }
 

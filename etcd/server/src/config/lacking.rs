@@ -49,7 +49,6 @@ const OWN_DATABASE: &str = "has a database of its own, which needs no tuning";
 
 #[rustfmt::skip]
 const IGNORED: &[Group] = &[
-    group("backend-batch-interval backend-batch-limit", &["0", "0s"], OWN_DATABASE),
     group("backend-bbolt-freelist-type experimental-backend-bbolt-freelist-type", &["map"], OWN_DATABASE),
     group("experimental-txn-mode-write-with-shared-buffer?", ON, OWN_DATABASE),
     group("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),

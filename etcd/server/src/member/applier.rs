@@ -1,6 +1,7 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
 use super::applied::Applied;
+use super::commit_pace::CommitPace;
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
@@ -25,7 +26,7 @@ const UNSAVED_BYTES_MAX: usize = 64 << 20;
 /// How many versions a compaction removes between two commits.
 const REMOVALS_PER_COMMIT: usize = 10_000;
 
-/// How many steps of a compaction follow a commit. Each takes up to 1 ms, and there is a commit in each tick.
+/// How many steps of a compaction follow a commit. Each takes up to 1 ms, and there is a commit in each tick of a compaction.
 const CLEANING_STEPS_MAX: usize = 500;
 /// The pause after each of these steps. The store's lock is not fair: without a pause, the next step would take it
 /// again before a thread that waits for it has woken up.
@@ -36,6 +37,7 @@ pub struct Applier {
     pub(super) state: State,
     options: Options,
     disk: Arc<dyn Disk>,
+    pub(super) pace: CommitPace,
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
     /// Locked while a compaction removes old versions.
@@ -89,6 +91,7 @@ impl Applier {
             state,
             options,
             disk,
+            pace: CommitPace::default(),
             applied,
             cleaning: Mutex::default(),
             waiting_since: Mutex::default(),
@@ -96,6 +99,14 @@ impl Applier {
             commit_seconds,
             slow_log: SlowLog::new(Duration::MAX),
         })
+    }
+
+    /// Sets the longest time between two commits of the database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_commit_interval(mut self, interval: Duration) -> Self {
+        self.pace.interval = interval;
+        self
     }
 
     fn commit_store(&self) -> io::Result<()> {
@@ -234,6 +245,12 @@ impl StateMachine for Applier {
         self.state.cluster().saved_members(self.store()).ok()
     }
 
+    fn is_commit_due(&self, waited: Duration) -> bool {
+        // A start of etcd, and its tools, read the members, the version and the users from the file alone.
+        let is_due = |size| self.state.take_cluster_change() || self.pace.is_due(waited, size);
+        self.store().needs_commit(is_due)
+    }
+
     fn commit(&self) -> io::Result<()> {
         self.commit_store()?;
         // A snapshot may commit at the same time. The next commit continues.
@@ -336,6 +353,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::messages::CompactionRequest;
     use crate::state::{InternalRaftRequest, Operation, RequestHeader};
     use raftwire::{ClusterId, MemberId};
     use raftwire_consensus::{Founder, Member, NodeConfig};
@@ -356,25 +374,61 @@ mod tests {
         config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
         let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
-        Member::open(config, open, &disk, 1).unwrap()
+        let mut member = Member::open(config, open, &disk, 1).unwrap();
+        turns(&mut member);
+        member.campaign();
+        turns(&mut member);
+        member
+    }
+
+    fn propose(member: &mut Member<Applier>, operation: Operation) {
+        let header = Some(RequestHeader { id: 1 });
+        let request = InternalRaftRequest { operation: Some(operation), header };
+        member.propose([Bytes::from(request.encode_to_vec())]).unwrap();
+        turns(member);
+    }
+
+    fn put(bytes: usize) -> Operation {
+        let value = Bytes::from(vec![0; bytes]);
+        Operation::Put(PutRequest { key: "key".into(), value, ..Default::default() })
+    }
+
+    /// Returns the ticks in which a job has run, from 1 to `count`.
+    fn ticks_with_jobs(member: &mut Member<Applier>, count: u32) -> Vec<u32> {
+        let has_job = |_: &u32| {
+            member.tick();
+            turns(member);
+            member.take_job().map(|job| member.finish_job(job.run().unwrap()).unwrap()).is_some()
+        };
+        (1..=count).filter(has_job).collect()
+    }
+
+    #[test]
+    fn the_database_is_committed_by_age_by_size_and_for_urgent_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let member = &mut only_member(dir.path());
+        assert_eq!(ticks_with_jobs(member, 1), [1], "the members have changed");
+        propose(member, put(10));
+        let syncs = member.syncs();
+        assert_eq!(ticks_with_jobs(member, 200), [50], "an idle member starts no job");
+        assert_eq!(member.syncs(), syncs + 1, "the log gets the commit index once");
+        propose(member, put(10));
+        assert_eq!(ticks_with_jobs(member, 2), [1], "the last commit is old");
+        propose(member, put(CommitPace::default().bytes));
+        assert_eq!(ticks_with_jobs(member, 2), [1]);
+        propose(member, Operation::Compaction(CompactionRequest { revision: 4, physical: false }));
+        assert_eq!(ticks_with_jobs(member, 200), [1, 2]);
+        let store = member.machine().store();
+        assert_eq!((store.unsaved(), store.hashed_compactions()), ((0, 0), vec![4]));
     }
 
     #[test]
     fn the_thread_of_the_member_never_commits() {
         let dir = tempfile::tempdir().unwrap();
         let mut member = only_member(dir.path());
-        turns(&mut member);
-        member.campaign();
-        turns(&mut member);
-        let value = Bytes::from(vec![0; UNSAVED_BYTES_MAX / 4]);
-        let put = PutRequest { key: "key".into(), value, ..Default::default() };
-        let header = Some(RequestHeader { id: 1 });
-        let request = InternalRaftRequest { operation: Some(Operation::Put(put)), header };
-        let request = Bytes::from(request.encode_to_vec());
         // The last one has to wait.
         for _ in 0..5 {
-            member.propose([request.clone()]).unwrap();
-            turns(&mut member);
+            propose(&mut member, put(UNSAVED_BYTES_MAX / 4));
         }
         let store = member.machine().store().clone();
         assert_eq!((store.revision(), store.saved_index().unwrap().0), (5, 0));

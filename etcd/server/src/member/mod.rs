@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! applied      the public form of an outcome
+//! commit_pace  when the database is committed
 //! applier      connects the state to consensus
 //! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state
@@ -22,6 +23,7 @@ pub(crate) mod alarms;
 mod applied;
 mod applier;
 mod budget;
+mod commit_pace;
 mod handle;
 pub(crate) mod leadership;
 pub(crate) mod leases;

@@ -43,6 +43,7 @@ pub(crate) struct State {
     auth_revision: AtomicU64,
     pub(super) has_alarm: AtomicBool,
     saves_term: AtomicBool,
+    has_cluster_change: AtomicBool,
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.
     bcrypt_cost: AtomicU32,
@@ -68,6 +69,7 @@ impl State {
             auth_revision: AtomicU64::default(),
             has_alarm: AtomicBool::default(),
             saves_term: AtomicBool::default(),
+            has_cluster_change: AtomicBool::default(),
             tokens: Mutex::default(),
             bcrypt_cost: AtomicU32::new(BCRYPT_COST),
             stores_checkpoints: AtomicBool::default(),
@@ -91,6 +93,11 @@ impl State {
     /// Returns what the applied entries say about the cluster.
     pub(crate) fn cluster(&self) -> Arc<Cluster> {
         self.cluster.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns whether the [cluster](Self::cluster) may have changed since the last call.
+    pub(crate) fn take_cluster_change(&self) -> bool {
+        self.has_cluster_change.swap(false, Ordering::AcqRel)
     }
 
     /// Returns the revision of the users and roles, if the authentication is on.
@@ -147,6 +154,7 @@ impl State {
         let Cluster { auth, alarms, version, .. } = &**cluster;
         self.auth_revision
             .store(if auth.is_enabled { auth.revision } else { 0 }, Ordering::Release);
+        self.has_cluster_change.store(true, Ordering::Release);
         self.has_alarm.store(!alarms.is_empty(), Ordering::Release);
         self.saves_term
             .store(version.is_none_or(ClusterVersion::has_raft_state), Ordering::Relaxed);

@@ -50,17 +50,18 @@ pub(crate) struct Counts {
     pub(crate) restarts: u64,
     pub(crate) crashes: u64,
     pub(crate) disk_errors: u64,
+    pub(crate) forced_starts: u64,
 }
 
 impl Counts {
     /// Asserts that every kind of event happened. Otherwise the runs would not test all of them.
     pub(crate) fn check_that_all_happened(&self) {
         let Self { acknowledged, read, changed, elections, lost, unproven, .. } = *self;
-        let Self { snapshots_sent, restarts, crashes, disk_errors, .. } = *self;
+        let Self { snapshots_sent, restarts, crashes, disk_errors, forced_starts, .. } = *self;
         for count in [acknowledged, read, changed, elections, lost, unproven, snapshots_sent] {
             assert!(count > 0, "{self:?}");
         }
-        for count in [restarts, crashes, disk_errors] {
+        for count in [restarts, crashes, disk_errors, forced_starts] {
             assert!(count > 0, "{self:?}");
         }
     }
@@ -76,6 +77,7 @@ impl Counts {
         self.restarts += other.restarts;
         self.crashes += other.crashes;
         self.disk_errors += other.disk_errors;
+        self.forced_starts += other.forced_starts;
     }
 }
 

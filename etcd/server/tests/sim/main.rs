@@ -17,6 +17,7 @@
 //!   failover.rs  tests of how fast a leader is replaced, each with one kind of fault
 //!   clients.rs   requests of clients
 //!   recovery.rs  the end of a run: the cluster must recover
+//!   survivor.rs  after that: each member alone must have all writes
 //!   plan.rs      the kinds of faults in a run
 //!   process.rs   one member, driven like by its own loop
 //!   network.rs   streams between members, with the real codecs
@@ -46,6 +47,7 @@ mod plan;
 mod process;
 mod recovery;
 mod request;
+mod survivor;
 mod world;
 
 use self::judge::Counts;

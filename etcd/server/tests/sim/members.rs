@@ -42,6 +42,7 @@ impl World {
         let mut process = Process::new(config, disk);
         process.sync_steps_max = self.plan.sync_steps_max;
         process.snapshot_steps_max = self.plan.snapshot_steps_max;
+        process.commit_ticks = self.plan.commit_ticks;
         self.processes.insert(id, process);
     }
 

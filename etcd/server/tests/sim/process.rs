@@ -37,6 +37,8 @@ pub(crate) struct Process {
     /// The maximum number of steps for a sync.
     pub(crate) sync_steps_max: u64,
     pub(crate) snapshot_steps_max: u64,
+    /// The ticks between two commits of the database.
+    pub(crate) commit_ticks: u32,
     /// Shows the member's id in log lines.
     span: Span,
 }
@@ -120,7 +122,17 @@ impl Process {
     pub(crate) fn new(config: NodeConfig, disk: FaultDisk) -> Self {
         let span = debug_span!("member", id = %config.id);
         let state = State::Down { until: 0 };
-        Self { config, disk, lives: 0, state, sync_steps_max: 0, snapshot_steps_max: 0, span }
+        let (sync_steps_max, snapshot_steps_max, commit_ticks) = (0, 0, 1);
+        Self {
+            config,
+            disk,
+            lives: 0,
+            state,
+            sync_steps_max,
+            snapshot_steps_max,
+            commit_ticks,
+            span,
+        }
     }
 
     pub(crate) fn wal_dir(&self) -> PathBuf {
@@ -150,9 +162,12 @@ impl Process {
         self.lives += 1;
         self.config.election_seed = Some(random.u64(..));
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
-        let open = |dir: &Path| Applier::open(disk.clone(), dir, Default::default());
         let mut options = StartOptions::default();
         options.answers_each_request = true;
+        let open = |dir: &Path| {
+            let applier = Applier::open(disk.clone(), dir, Default::default())?;
+            Ok(applier.with_commit_interval(self.config.tick * self.commit_ticks))
+        };
         let mut member = Member::open_with(self.config.clone(), &options, open, &disk, self.lives)?;
         // In every second life, jobs apply the batches of requests.
         if (self.lives + self.config.id.0).is_multiple_of(2) {

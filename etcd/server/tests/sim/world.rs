@@ -100,6 +100,7 @@ impl World {
             self.run_step()?;
         }
         self.recover()?;
+        self.force_survivors()?;
         self.judge.ledger.finish()?;
         Ok(self.judge.counts)
     }

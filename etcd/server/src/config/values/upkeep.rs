@@ -1,4 +1,4 @@
-//! The settings for compactions and for checks of the data.
+//! The settings for commits of the database, for compactions, and for checks of the data.
 
 pub(crate) mod gates;
 
@@ -21,6 +21,12 @@ const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct UpkeepConfig {
+    /// The longest time between two commits of the database. The log has each write before that. 0 is 5s
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    pub(crate) backend_batch_interval: Duration,
+    /// After how many changes the database is committed earlier. 0 is 10000
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    pub(crate) backend_batch_limit: usize,
     /// Whether --auto-compaction-retention is a time or a number of revisions
     #[arg(long, value_enum, value_name = "MODE", default_value = "periodic")]
     auto_compaction_mode: Mode,
