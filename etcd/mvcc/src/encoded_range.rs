@@ -3,17 +3,11 @@
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::messages::{RangeRequest, RangeResponse, ResponseHeader};
-use crate::range_reader::PART_BYTES;
+use crate::pair_buffer::PairBuffer;
 use crate::read::{self, Content, Found, Source, check_revision, locate};
 use crate::state::Saved;
 use crate::store::{Limits, Store};
 use bytes::Bytes;
-use prost::encoding::{WireType, encode_key, encode_varint};
-use std::mem;
-
-/// The field `kvs` of a response, and the most bytes that its tag and its length take.
-const PAIRS: u32 = 2;
-const PREFIX_BYTES_MAX: usize = 6;
 
 /// Up to this many pairs of at least this size are read in the order of their keys. They seldom share a page,
 /// and each is then copied only once.
@@ -70,9 +64,8 @@ impl Store {
             }
             parts.push(&pair);
         }
-        parts.end_part();
         let response = RangeResponse { header, kvs: Vec::new(), more, count };
-        Ok(Some(EncodedRange { response, parts: parts.full }))
+        Ok(Some(EncodedRange { response, parts: parts.finish() }))
     }
 }
 
@@ -84,35 +77,6 @@ fn is_read_directly(found: &Found) -> Result<bool, Error> {
             Ok(saved.clone().into_pairs().get_in_page(*first, false)?.len() >= DIRECT_BYTES_MIN)
         }
         _ => Ok(true),
-    }
-}
-
-/// Collects encoded pairs.
-#[derive(Default)]
-struct PairBuffer {
-    full: Vec<Bytes>,
-    last: Vec<u8>,
-}
-
-impl PairBuffer {
-    fn push(&mut self, pair: &[u8]) {
-        let bytes = PREFIX_BYTES_MAX + pair.len();
-        if self.last.capacity() - self.last.len() < bytes {
-            self.end_part();
-            self.last.reserve_exact(bytes.max(PART_BYTES));
-        }
-        encode_key(PAIRS, WireType::LengthDelimited, &mut self.last);
-        encode_varint(pair.len() as u64, &mut self.last);
-        self.last.extend_from_slice(pair);
-    }
-
-    fn end_part(&mut self) {
-        let mut part = mem::take(&mut self.last);
-        // The caller's budget counts only the length of a part, so a part must not keep much unused capacity.
-        if part.len() < part.capacity() / 8 * 7 {
-            part.shrink_to_fit();
-        }
-        self.full.extend((!part.is_empty()).then(|| part.into()));
     }
 }
 

@@ -98,6 +98,7 @@ mod load;
 mod loans;
 mod lock;
 pub mod messages;
+mod pair_buffer;
 mod quota;
 mod raft_thread;
 mod range_reader;

@@ -3,16 +3,17 @@
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::messages::{RangeRequest, RangeResponse};
+use crate::pair_buffer::{PART_BYTES, PairBuffer, encoded_bytes};
 use crate::read::{self, KEYS_PER_LOCK};
 use crate::revision::Revision;
-use crate::state::Pairs;
+use crate::state::{Pairs, State};
 use crate::store::{Limits, Shared, Store};
 use bytes::Bytes;
 use std::sync::{Arc, Weak};
 use std::{mem, vec};
 
-/// The size that a part should have, in bytes.
-pub(crate) const PART_BYTES: usize = 256 << 10;
+/// So many pairs at the start of a range stand for all of them.
+const SAMPLED_PAIRS: usize = 8;
 
 /// Reads the pairs of a range in parts, all at one revision.
 ///
@@ -44,7 +45,50 @@ enum Place {
     File(Revision),
 }
 
+impl Place {
+    fn of(state: &State, revision: Revision) -> Self {
+        state.unsaved_pair(revision).map_or(Self::File(revision), |pair| Self::Memory(pair.clone()))
+    }
+
+    fn pair_bytes(self, saved: &mut Pairs) -> Result<usize, Error> {
+        match self {
+            Self::Memory(pair) => Ok(pair.len()),
+            Self::File(revision) => saved.pair_bytes(revision),
+        }
+    }
+}
+
 impl Store {
+    /// Returns whether a range begins with several pairs, each of which is a part of its own.
+    ///
+    /// Such a range is read faster in parts than at once: new memory for all pairs costs more than reading them.
+    ///
+    /// # Errors
+    ///
+    /// The database cannot be read.
+    #[doc(hidden)]
+    pub fn has_large_pairs(&self, request: &RangeRequest) -> Result<bool, Error> {
+        if !read::is_divisible(request) {
+            return Ok(false);
+        }
+        let (state, range) = (self.shared.read(), KeyRange::new(&request.key, &request.range_end));
+        let revision = request.revision_or(state.revision);
+        let keys = state.index.range(&range, None).take(KEYS_PER_LOCK);
+        let versions = keys.filter_map(|(_, history)| state.version_at(history, revision));
+        let count = request.pairs_max().unwrap_or(usize::MAX).min(SAMPLED_PAIRS);
+        let places: Vec<_> =
+            versions.take(count).map(|it| Place::of(&state, it.revision)).collect();
+        let (is_full, mut saved) =
+            (places.len() == SAMPLED_PAIRS, state.saved.clone().into_pairs());
+        drop(state);
+        for place in places {
+            if !is_full || place.pair_bytes(&mut saved)? < PART_BYTES {
+                return Ok(false);
+            }
+        }
+        Ok(is_full)
+    }
+
     /// Returns a reader for the pairs of a range.
     ///
     /// If the pairs have up to `bytes_max`, they are all read here. That is faster, because it reads
@@ -153,6 +197,39 @@ impl RangeReader {
         Ok(part)
     }
 
+    /// Returns the [next pairs](Self::next_part) as the encoded field `kvs` of a response.
+    ///
+    /// A large pair is not copied. It is a part of its own, after one with its tag and length.
+    ///
+    /// # Errors
+    ///
+    /// As for [`next_part`](Self::next_part).
+    #[doc(hidden)]
+    pub fn next_encoded(&mut self) -> Result<Vec<Bytes>, Error> {
+        let mut parts = PairBuffer::default();
+        self.next_part()?.into_iter().for_each(|pair| parts.lend(pair));
+        Ok(parts.finish())
+    }
+
+    /// Passes over some pairs, and returns their [encoded](Self::next_encoded) length. It reads no large pair.
+    ///
+    /// # Errors
+    ///
+    /// As for [`next_part`](Self::next_part).
+    #[doc(hidden)]
+    pub fn skip_encoded(&mut self) -> Result<usize, Error> {
+        self.left -= self.found.len();
+        let mut bytes = mem::take(&mut self.found).map(|pair| encoded_bytes(pair.len())).sum();
+        if self.left > 0 {
+            let (places, mut saved, last) = self.locate()?;
+            (self.after, self.left) = (Some(last), self.left - places.len());
+            for place in places {
+                bytes += encoded_bytes(place.pair_bytes(&mut saved)?);
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Finds the next pairs. Returns the last key that it has looked at, too.
     fn locate(&self) -> Result<(Vec<Place>, Pairs, Bytes), Error> {
         let state = self.shared.read();
@@ -165,10 +242,7 @@ impl RangeReader {
         for (key, history) in keys.take(KEYS_PER_LOCK) {
             last = Some(key);
             let Some(version) = state.version_at(history, self.revision) else { continue };
-            places.push(match state.unsaved_pair(version.revision) {
-                Some(pair) => Place::Memory(pair.clone()),
-                None => Place::File(version.revision),
-            });
+            places.push(Place::of(&state, version.revision));
             if places.len() == self.left {
                 break;
             }
@@ -185,6 +259,7 @@ mod tests {
     use super::*;
     use crate::messages::{PutRequest, SortOrder};
     use crate::store::tests::empty_store;
+    use prost::Message;
 
     fn put(store: &Store, key: u32, value_bytes: usize) {
         let (key, value) = (format!("{key:05}").into(), vec![7; value_bytes].into());
@@ -202,6 +277,42 @@ mod tests {
         }
         assert_eq!(reader.next_part()?, Vec::<Bytes>::new());
         Ok(parts)
+    }
+
+    /// Returns the encoded pairs, whose length a second reader must have announced.
+    fn encoded(reader: &RangeReader) -> Vec<u8> {
+        let (mut reader, mut skipper) = (reader.clone(), reader.clone());
+        let (mut encoded, mut length) = (Vec::new(), 0);
+        while !reader.is_at_end() {
+            encoded.extend(reader.next_encoded().unwrap().concat());
+        }
+        while !skipper.is_at_end() {
+            length += skipper.skip_encoded().unwrap();
+        }
+        assert_eq!(encoded.len(), length);
+        encoded
+    }
+
+    #[test]
+    fn large_pairs_are_found_in_memory_and_in_the_file() {
+        let store = empty_store();
+        put(&store, 0, 10);
+        (1..=10).for_each(|key| put(&store, key, PART_BYTES + key as usize));
+        let large = RangeRequest { key: "00001".into(), ..all() };
+        for _ in 0..2 {
+            for (request, is_large) in [
+                (large.clone(), true),
+                (all(), false),
+                (RangeRequest { limit: 7, ..large.clone() }, false),
+                (RangeRequest { revision: 5, ..large.clone() }, false),
+                (RangeRequest { keys_only: true, ..large.clone() }, false),
+            ] {
+                assert_eq!(store.has_large_pairs(&request).unwrap(), is_large, "{request:?}");
+            }
+            let kvs = RangeResponse { kvs: store.range(&all()).unwrap().kvs, ..Default::default() };
+            assert!(encoded(&store.range_reader(&all(), 0).unwrap().0) == kvs.encode_to_vec());
+            store.commit().unwrap();
+        }
     }
 
     #[test]
@@ -246,6 +357,8 @@ mod tests {
                     opened => opened.unwrap(),
                 };
                 let response = reader.response().clone();
+                let kvs = RangeResponse { kvs: expected.kvs.clone(), ..Default::default() };
+                assert_eq!(encoded(&reader), kvs.encode_to_vec());
                 let parts = read(reader).unwrap();
                 for part in &parts {
                     let bytes: usize = part.iter().map(Bytes::len).sum();

@@ -1,13 +1,13 @@
 //! Reads ranges without delaying other requests.
 //!
 //! A short range is read at once if it is in memory. Any other is read on other threads. A range that is too
-//! long for its budget is read while it is sent.
+//! long for its budget, or has large values, is read while it is sent.
 
 use super::encode::Prepared;
 use crate::error::Error;
 use crate::member::{Member, Permit, Share};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message;
 use prost::encoding::bytes::encoded_len_repeated;
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
@@ -47,6 +47,12 @@ pub(super) async fn long(
     let (place, this) = (share.responses.take(1).await, member.clone());
     let remote = share.remote;
     let read = move || {
+        // Without room for a reader in parts, the range may still fit into memory.
+        if this.store().has_large_pairs(&request)?
+            && let Ok(range) = LongRange::read(&this, &request, Memory(None), remote)
+        {
+            return Ok(Long::Read(range));
+        }
         let mut memory = Memory::take(&this);
         let opened = match this.store().encoded_range(&request, memory.bytes()) {
             Ok(Some(range)) => {
@@ -255,19 +261,17 @@ impl LongRange {
             if range.reader.is_at_end() {
                 return Ok(None);
             }
-            let (kvs, range) = range.next_part().await?;
-            // The pairs of several responses in a row are one list.
-            let part = RangeResponse { kvs, ..Default::default() }.encode_to_vec();
-            Ok(Some((Bytes::from(part), range)))
+            let (parts, range) = range.next(RangeReader::next_encoded).await?;
+            Ok::<_, Error>(Some((stream::iter(parts).map(Ok), range)))
         });
-        Prepared::long(head.encoded_len() + len, &head, parts)
+        Prepared::long(head.encoded_len() + len, &head, parts.try_flatten())
     }
 
     /// Returns the range as several responses. Only the last one has the header and the count.
     pub(super) fn into_stream(self) -> impl Stream<Item = Result<RangeResponse, Error>> {
         stream::try_unfold(Some((self.head(), self)), |rest| async {
             let Some((last, range)) = rest else { return Ok(None) };
-            let (kvs, range) = range.next_part().await?;
+            let (kvs, range) = range.next(RangeReader::next_part).await?;
             Ok(Some(if range.reader.is_at_end() {
                 (RangeResponse { kvs, ..last }, None)
             } else {
@@ -283,13 +287,16 @@ impl LongRange {
         response
     }
 
-    async fn next_part(mut self) -> Result<(Vec<Bytes>, Self), Error> {
+    async fn next(
+        mut self,
+        read: fn(&mut RangeReader) -> Result<Vec<Bytes>, StoreError>,
+    ) -> Result<(Vec<Bytes>, Self), Error> {
         if self.len.is_some() {
-            return Ok((self.reader.next_part()?, self));
+            return Ok((read(&mut self.reader)?, self));
         }
         // If the store is replaced, the reader goes on with the new one.
         let turns = self.member.budgets.long_reads.clone();
-        turns.run(move || Ok((self.reader.next_part()?, self))).await?
+        turns.run(move || Ok((read(&mut self.reader)?, self))).await?
     }
 }
 
@@ -309,13 +316,11 @@ fn limit(
     end
 }
 
-/// Returns the encoded length of all pairs. It reads them once for this, and the response reads them again.
+/// Returns the encoded length of all pairs. It reads the small ones for this, and the response reads them again.
 async fn encoded_len(member: &Member, mut reader: RangeReader) -> Result<usize, Error> {
     let mut len = 0;
     while !reader.is_at_end() {
-        let read = move || {
-            Ok::<_, StoreError>((encoded_len_repeated(PAIRS, &reader.next_part()?), reader))
-        };
+        let read = move || Ok::<_, StoreError>((reader.skip_encoded()?, reader));
         let part;
         (part, reader) = member.budgets.long_reads.run(read).await??;
         len += part;

@@ -86,13 +86,7 @@ impl Ours {
             (MVCC_SCAN, Some(Writer { store, .. })) => timed(|| {
                 let [key, range_end] = ["/", "0"].map(Bytes::from);
                 let request = RangeRequest { key, range_end, ..RangeRequest::default() };
-                bytes += match store.encoded_range(&request, usize::MAX)? {
-                    Some(range) => {
-                        let parts = range.parts.iter().map(Bytes::len);
-                        range.response.encode_to_vec().len() + parts.sum::<usize>()
-                    }
-                    None => store.range(&request)?.encode_to_vec().len(),
-                };
+                bytes += scan(store, &request)?;
                 Ok(())
             })?,
             (MVCC_WATCH, Some(writer)) => {
@@ -123,6 +117,27 @@ impl Ours {
         }
         Ok(Measured { operations: operations as u64, used, bytes: bytes as u64 })
     }
+}
+
+/// Encodes a range in the way that the member would choose. Returns the length of the response.
+fn scan(store: &Store, request: &RangeRequest) -> Result<usize> {
+    if store.has_large_pairs(request)? {
+        let (mut reader, _hold) = store.range_reader(request, 0)?;
+        let (mut ahead, mut bytes) = (reader.clone(), reader.response().encode_to_vec().len());
+        while !ahead.is_at_end() {
+            bytes += ahead.skip_encoded()?;
+        }
+        while !reader.is_at_end() {
+            std::hint::black_box(reader.next_encoded()?);
+        }
+        return Ok(bytes);
+    }
+    Ok(match store.encoded_range(request, usize::MAX)? {
+        Some(range) => {
+            range.response.encode_to_vec().len() + range.parts.iter().map(Bytes::len).sum::<usize>()
+        }
+        None => store.range(request)?.encode_to_vec().len(),
+    })
 }
 
 fn timed(run: impl FnOnce() -> Result) -> Result<Consumed> {

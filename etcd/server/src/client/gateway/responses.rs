@@ -98,11 +98,12 @@ impl Responses {
     }
 
     async fn convert_next(mut self) -> Result<Option<(Json, Self)>, Error> {
-        while self.writer.input.is_empty() {
+        while self.writer.needs_input() {
             self.place = None;
             let (part, place) = self.session.with_place(self.parts.next()).await;
             let Some(part) = part else { return Ok(None) };
-            (self.writer.input, self.place) = (part?, place);
+            self.writer.add_input(part?);
+            self.place = place;
         }
         let gateway = self.session.gateway.clone();
         let bytes = self.writer.input.len();

@@ -55,6 +55,22 @@ impl JsonWriter {
         self.input.is_empty() && self.levels.is_empty()
     }
 
+    /// Returns whether the input is empty, or only begins a field.
+    pub(super) fn needs_input(&self) -> bool {
+        let mut rest = &self.input[..];
+        let is_cut = |(_, wire_type), mut rest: &[u8]| {
+            wire_type == WireType::LengthDelimited
+                && decode_varint(&mut rest).is_ok_and(|len| len > rest.len() as u64)
+        };
+        rest.is_empty()
+            || !self.levels.is_empty() && decode_key(&mut rest).is_ok_and(|key| is_cut(key, rest))
+    }
+
+    pub(super) fn add_input(&mut self, part: Bytes) {
+        self.input =
+            if self.input.is_empty() { part } else { [&*self.input, &part].concat().into() };
+    }
+
     /// Converts the input, or the beginning of a long one.
     pub(crate) fn write(&mut self) -> Result<Bytes, Mismatch> {
         while !self.input.is_empty()
