@@ -127,6 +127,13 @@ impl Store {
         clock.as_mut().map_or_else(Vec::new, |clock| clock.expired(now, count_max))
     }
 
+    /// Returns from when on [`expired_leases`](Self::expired_leases) returns a lease, unless that is renewed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_expiry(&self) -> Option<Duration> {
+        self.shared.clock().as_ref()?.next_expiry()
+    }
+
     /// Returns whether a lease still waits for its revocation. A new lease with the same id does not.
     #[doc(hidden)]
     #[must_use]

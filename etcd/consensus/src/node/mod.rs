@@ -22,6 +22,7 @@ mod slot_timer;
 mod snapshot_rate;
 #[cfg(test)]
 mod tests;
+mod ticks;
 mod waiters;
 
 use crate::config::{NodeConfig, StartOptions};

@@ -5,6 +5,7 @@ use super::mailbox::{ClientRequest, Input, Mailbox, QueuedRequest, Queues};
 use super::panic::catch_panic;
 use super::slot_timer::SlotTimer;
 use super::snapshot_rate::SnapshotRate;
+use super::ticks::Ticks;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
 use crate::member::{Member, NodeError, PeerChange, ProposeError, Status, Updates};
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
+use tokio::time::Instant;
 use tracing::{Span, debug, error, warn};
 
 /// Runs the member until it is stopped or fails.
@@ -41,6 +42,7 @@ pub(super) async fn run<S: StateMachine>(
         apply_thread,
         transport: transport.clone(),
         snapshot_rate: transport.snapshot_rate().map(SnapshotRate::new),
+        ticks: Ticks::new(config.tick, config.election_ticks),
         config,
         mailbox: mailbox.clone(),
         queues: Queues::default(),
@@ -71,6 +73,11 @@ pub(super) async fn run<S: StateMachine>(
             let committed = member.machine().commit().map_err(NodeError::State);
             member.close().and(committed)
         }
+        // The disk of the log may be lost. Then the state is all that an operator has.
+        Err(error @ NodeError::Wal(_)) => {
+            let _ = member.machine().commit();
+            Err(error)
+        }
         // Keep the first error.
         Err(error) => Err(error),
     };
@@ -96,6 +103,7 @@ struct NodeLoop<S: StateMachine> {
     transport: Transport<Message>,
     /// `None` if snapshots have no limit.
     snapshot_rate: Option<SnapshotRate>,
+    ticks: Ticks,
     config: NodeConfig,
     mailbox: Arc<Mailbox<S>>,
     queues: Queues<S>,
@@ -113,33 +121,32 @@ const REMOVED_TICKS: u32 = 5;
 
 impl<S: StateMachine> NodeLoop<S> {
     async fn run(&mut self) -> Result<(), NodeError> {
-        let mut ticks = interval(self.config.tick);
-        // Ticks that were missed during a long fsync are not repeated.
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.tick().await;
         self.handle_updates();
         // The first turns apply the log, and with it the changes of members.
-        self.make_turns(&mut ticks).await?;
+        self.make_turns().await?;
         self.member.campaign_if_alone();
         let mut slots = SlotTimer::default();
         loop {
-            self.make_turns(&mut ticks).await?;
+            self.make_turns().await?;
             if self.is_stopping {
                 return Ok(());
             }
             let mailbox = self.mailbox.clone();
             tokio::select! {
                 biased;
-                _ = ticks.tick() => self.tick()?,
                 () = slots.end_of(self.member.slot()) => self.member.end_slot(),
+                () = self.ticks.wait() => {}
                 () = mailbox.woken() => {}
             }
         }
     }
 
     /// Makes turns until there is no work left, or the member must stop.
-    async fn make_turns(&mut self, ticks: &mut Interval) -> Result<(), NodeError> {
+    async fn make_turns(&mut self) -> Result<(), NodeError> {
         loop {
+            for _ in 0..self.ticks.take() {
+                self.tick()?;
+            }
             self.take_queues()?;
             self.publish_commit();
             self.start_jobs();
@@ -148,10 +155,6 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             if self.member.has_work() {
                 self.make_turn().await?;
-                // Under load this loop does not end, so it also handles ticks.
-                while poll_fn(|cx| Poll::Ready(ticks.poll_tick(cx).is_ready())).await {
-                    self.tick()?;
-                }
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
                 yield_once().await;
@@ -304,6 +307,9 @@ impl<S: StateMachine> NodeLoop<S> {
     fn take_input(&mut self, input: Input<S>) -> Result<(), NodeError> {
         match input {
             Input::Message { message, received_ns } => {
+                if message.message_type == MessageType::HEARTBEAT {
+                    self.ticks.heard_heartbeat();
+                }
                 self.member.record_receipt(&message, received_ns);
                 self.member.receive(message)?;
             }

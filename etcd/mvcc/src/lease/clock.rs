@@ -117,6 +117,10 @@ impl LeaseClock {
         self.expiries.get(&id).is_some_and(Expiry::is_reported)
     }
 
+    pub(crate) fn next_expiry(&self) -> Option<Duration> {
+        self.queue.first().map(|(at, _)| *at)
+    }
+
     /// Returns up to `count_max` leases that have expired.
     pub(crate) fn expired(&mut self, now: Duration, count_max: usize) -> Vec<i64> {
         let due = self.queue.iter().take_while(|(at, _)| *at <= now);

@@ -7,11 +7,10 @@ use crate::messages::{AlarmAction, AlarmRequest, AlarmType};
 use crate::state::{Proposal, tags};
 use raftwire::MemberId;
 use std::time::Duration;
-use tokio::time::sleep;
 use tracing::warn;
 
 /// How often a member compares its database with the quota.
-const QUOTA_PERIOD: Duration = Duration::from_millis(500);
+const QUOTA_PERIOD: Duration = Duration::from_secs(1);
 
 /// The first page of each of the ten buckets does not count against the quota, because etcd needs no page for a small
 /// bucket.
@@ -66,7 +65,7 @@ pub(crate) async fn watch_quota(member: &Member) {
     loop {
         let (puts_before, had_alarm) = (puts(), member.cluster().alarms.has(AlarmType::NoSpace));
         let (copies, had_copy, replacements) = (store.copies(), has_copy(), store.replacements());
-        sleep(QUOTA_PERIOD).await;
+        member.pause(QUOTA_PERIOD).await;
         let size = store.file_size().0;
         // A copy may begin and end within one period. Its pages are free only after a later commit.
         let saw_copy = had_copy || has_copy() || store.copies() != copies;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, SetOnce, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// What the services, the peers and the tasks of one member share.
 #[derive(Debug)]
@@ -103,6 +103,13 @@ impl Member {
         timeout(self.timeout, answer).await.map_err(|_| Error::Timeout)
     }
 
+    /// Waits between two rounds of a task.
+    ///
+    /// A period of whole seconds ends at the nearest whole second since the start, so that tasks share a wake-up.
+    pub(crate) async fn pause(&self, period: Duration) {
+        sleep(shared_pause(self.server.node.machine().now(), period)).await;
+    }
+
     pub(crate) fn check_not_learner(&self) -> Result<(), Error> {
         if self.server.node.with_status(Status::is_learner) { Err(Error::Learner) } else { Ok(()) }
     }
@@ -143,5 +150,32 @@ impl Member {
             "etcdcluster": text(cluster.version, "not_decided"),
             "storage": text(cluster.storage_version(), "unknown"),
         })
+    }
+}
+
+fn shared_pause(now: Duration, period: Duration) -> Duration {
+    if period.is_zero() || period.subsec_nanos() != 0 {
+        return period;
+    }
+    let end = now.saturating_add(period).saturating_add(Duration::from_millis(500));
+    Duration::from_secs(end.as_secs()).saturating_sub(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_of_whole_seconds_end_together() {
+        let ms = Duration::from_millis;
+        for (now, period, pause) in [
+            (7002, 1000, 998),
+            (7499, 1000, 501),
+            (7500, 1000, 1500),
+            (7002, 3000, 2998),
+            (7002, 100, 100),
+        ] {
+            assert_eq!(shared_pause(ms(now), ms(period)), ms(pause));
+        }
     }
 }

@@ -27,7 +27,7 @@ pub(crate) async fn confirm_term(member: &Member, term: u64) -> Result<(), Error
 }
 
 /// Returns the term in which the member believes that it leads.
-pub(super) fn led(status: &Status) -> Option<u64> {
+pub(crate) fn led(status: &Status) -> Option<u64> {
     (status.role == Role::Leader).then_some(status.term)
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 /// Members seldom start at the same moment, so a wait of 5 election timeouts, or of this time, is normal.
@@ -44,7 +44,7 @@ pub(super) async fn run(member: &Member) {
     let period = node.config().election_timeout();
     let mut reminder = Reminder::new(period);
     loop {
-        sleep(period).await;
+        member.pause(period).await;
         if leadership::has_leader(member) {
             reminder = Reminder::new(period);
         } else if reminder.is_due() {
@@ -82,7 +82,7 @@ mod tests {
             let mut due = Vec::new();
             for second in 0..30 {
                 due.extend(reminder.is_due().then_some(second));
-                sleep(Duration::from_secs(1)).await;
+                tokio::time::sleep(Duration::from_secs(1)).await;
             }
             assert_eq!(due, [5, 15, 25]);
         }

@@ -18,7 +18,7 @@ const STEP_MIN: Duration = Duration::from_millis(10);
 /// The time between two compactions that keep some revisions.
 const REVISION_PERIOD: Duration = Duration::from_secs(300);
 /// How often the member looks whether a compaction has ended.
-const POLL: Duration = Duration::from_millis(200);
+const POLL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(member: &Member) {
     let current = || member.store().revision();
@@ -110,7 +110,7 @@ async fn pace(member: &Member) {
 async fn log_ends(member: &Member) {
     let (store, mut logged) = (member.store(), None);
     loop {
-        sleep(POLL).await;
+        member.pause(POLL).await;
         if let Some(revision) = store.finished_compaction()
             && logged.replace(revision) != Some(revision)
         {

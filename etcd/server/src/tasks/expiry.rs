@@ -1,23 +1,29 @@
 //! A leader revokes the leases that have expired.
 
 use crate::member::Member;
-use crate::member::leadership::{confirm_term, led_term};
+use crate::member::leadership::{confirm_term, led, led_term};
 use crate::messages::LeaseRevokeRequest;
 use crate::state::Operation;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often the member looks for work.
+/// The shortest pause between two looks for expired leases.
 const PERIOD: Duration = Duration::from_millis(100);
+/// The longest one. A lease that is granted meanwhile lives at least as long.
+const PERIOD_MAX: Duration = Duration::from_secs(1);
 /// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
 const REVOKED_MAX: usize = 100;
 
 pub(super) async fn run(member: &Member) {
     let node = &member.server.node;
     let (machine, store) = (node.machine(), node.machine().store());
-    let mut timed_term = None;
+    let (mut seen_term, mut timed_term) = (None, None);
     loop {
-        sleep(PERIOD).await;
+        tokio::select! {
+            () = node.wait_for(|status| led(status) != seen_term) => {}
+            () = pause(member, timed_term), if seen_term.is_some() => {}
+        }
+        seen_term = node.with_status(led);
         let term = led_term(member).await.ok();
         if term != timed_term {
             store.stop_leases();
@@ -43,5 +49,16 @@ pub(super) async fn run(member: &Member) {
                 let _ = server.propose_as_leader(term, root, revoke).await;
             });
         }
+    }
+}
+
+/// Waits until a leader has to look at its leases again.
+async fn pause(member: &Member, timed_term: Option<u64>) {
+    let now = member.server.node.machine().now();
+    // Until the time of the leases runs, the member tries again soon.
+    let next = timed_term.map_or(Some(now), |_| member.store().next_expiry());
+    match next.map(|at| at.saturating_sub(now)).filter(|left| *left < 2 * PERIOD_MAX) {
+        Some(left) => sleep(left.clamp(PERIOD, PERIOD_MAX)).await,
+        None => member.pause(PERIOD_MAX).await,
     }
 }

@@ -30,7 +30,6 @@ pub(crate) use publish::{publish, publish_again};
 
 use crate::member::{Member, alarms, leadership};
 use crate::peer::Others;
-use tokio::time::sleep;
 
 /// After so many election timeouts without a leader, streams that require one end, as in etcd.
 const LEADERLESS_ELECTIONS: u32 = 3;
@@ -49,14 +48,14 @@ pub(crate) async fn run(member: &Member, others: &Others) {
         monitor_leader(member),
         absent::run(member),
         alarms::watch_quota(member),
-        member.budgets.watch_queues.run(),
+        member.budgets.watch_queues.run(member),
     );
 }
 
 async fn monitor_leader(member: &Member) {
     let mut elections = 0_u32;
     loop {
-        sleep(member.server.node.config().election_timeout()).await;
+        member.pause(member.server.node.config().election_timeout()).await;
         elections = if leadership::has_leader(member) { 0 } else { elections.saturating_add(1) };
         if elections >= LEADERLESS_ELECTIONS {
             member.leaderless.notify_waiters();

@@ -8,7 +8,6 @@ use crate::state::{
     ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, v2_request,
 };
 use std::time::Duration;
-use tokio::time::sleep;
 
 /// How often a member looks whether all others have understood its attributes.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -73,7 +72,7 @@ pub(crate) async fn publish_again(
     mut form: Form,
 ) {
     while form != Form::Old {
-        sleep(PERIOD).await;
+        member.pause(PERIOD).await;
         if member.cluster().version.is_some_and(ClusterVersion::needs_v2_requests) {
             form = publish(member, others, attributes.clone()).await.unwrap_or(form);
         }

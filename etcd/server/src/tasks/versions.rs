@@ -59,7 +59,7 @@ async fn decide(member: &Member, others: &Others) {
             }
         }
         let is_decided = member.cluster().decided_version().is_some();
-        sleep(if is_decided { ASKING_PERIOD } else { PERIOD }).await;
+        member.pause(if is_decided { ASKING_PERIOD } else { PERIOD }).await;
     }
 }
 
@@ -99,7 +99,7 @@ fn next(
 async fn end_downgrades(member: &Member, others: &Others) {
     let period = member.config.versions.downgrade_check_time;
     while !period.is_zero() {
-        sleep(period.max(member.server.node.config().tick)).await;
+        member.pause(period.max(member.server.node.config().tick)).await;
         let cluster = member.cluster();
         let reached = cluster.downgrade_target().filter(|it| Some(*it) == cluster.version);
         let Some(target) = reached.filter(|it| it.knows_downgrades()) else { continue };
@@ -141,7 +141,7 @@ async fn hold(member: &Member, others: &Others) {
                 );
             }
         }
-        sleep(if has_warned { ASKING_PERIOD } else { PERIOD }).await;
+        member.pause(if has_warned { ASKING_PERIOD } else { PERIOD }).await;
     }
 }
 
@@ -184,7 +184,7 @@ async fn migrate(member: &Member) {
                 }
             }
         }
-        sleep(PERIOD).await;
+        member.pause(PERIOD).await;
     }
 }
 

@@ -159,6 +159,22 @@ async fn restarts_with_the_data_on_disk() {
     assert!(get(cluster.leader().await, "key-179").await.unwrap().is_some());
 }
 
+#[tokio::test]
+async fn the_database_gets_all_writes_when_the_log_fails() {
+    let faulty = FaultDisk::new(1);
+    // Without a tick, nothing else commits the database.
+    let no_ticks = |config: &mut NodeConfig| config.tick = Duration::from_secs(3600);
+    let servers = start_on(&[Path::new("/data")], no_ticks, |_| Arc::new(faulty.clone()));
+    let Server { node } = &servers[0];
+    node.wait_for(|status| status.role == Role::Leader).await;
+    let index = servers[0].put("a".into(), "x".into()).await.unwrap().index;
+    assert_eq!(node.machine().store().saved_index().unwrap().0, 0);
+    faulty.fail_at(faulty.operations(), ErrorKind::Other);
+    assert!(matches!(servers[0].put("b".into(), "x".into()).await, Err(ProposeError::Stopped)));
+    assert!(matches!(*node.ended().await.unwrap(), NodeError::Wal(_)));
+    assert_eq!(node.machine().store().saved_index().unwrap().0, index);
+}
+
 /// If the leader's disk fails, the leader must acknowledge only writes that the others have on
 /// disk. It must also return the error.
 #[tokio::test]

@@ -3,12 +3,11 @@
 //! The store queues up to 4 MiB for each stream, and a member may have many thousands of streams.
 
 use super::Remote;
-use crate::member::run_blocking;
+use crate::member::{Member, run_blocking};
 use raftwire_mvcc::WatchStream;
 use std::cmp::Reverse;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tokio::time::sleep;
 use tracing::warn;
 
 /// A stream has stalled if its client has read nothing between two checks.
@@ -38,9 +37,9 @@ impl WatchQueues {
     }
 
     /// Checks the streams again and again. It never returns.
-    pub(crate) async fn run(&self) {
+    pub(crate) async fn run(&self, member: &Member) {
         loop {
-            sleep(CHECK_PERIOD).await;
+            member.pause(CHECK_PERIOD).await;
             if !self.streams().is_empty() {
                 let this = self.clone();
                 // This fails only when the member stops.

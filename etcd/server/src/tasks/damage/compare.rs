@@ -39,7 +39,7 @@ pub(super) async fn until_outvoted(member: &Member, others: &Others) -> i64 {
 async fn compare_running(member: &Member, others: &Others, tie: &Notify) -> i64 {
     let mut findings = Findings::default();
     loop {
-        sleep(PERIOD).await;
+        member.pause(PERIOD).await;
         let revision = member.store().revision();
         let Some(tally) = tally_running(member, others, revision).await else { continue };
         if !tally.has_majority && findings.is_new(&tally) {

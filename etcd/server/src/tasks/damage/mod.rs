@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tracing::{error, warn};
 
 /// How often the member looks whether a read has found damage. That read has failed already.
-const POLL: Duration = Duration::from_millis(200);
+const POLL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(member: &Member, others: &Others) {
     let (cause, is_outvoted) = tokio::select! {
@@ -43,7 +43,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
 
 async fn found_by_checksum(member: &Member) -> String {
     loop {
-        sleep(POLL).await;
+        member.pause(POLL).await;
         if let Some(damage) = member.store().damage() {
             return damage.to_string();
         }

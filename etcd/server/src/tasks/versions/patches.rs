@@ -4,7 +4,6 @@ use crate::member::{Member, patch, run_blocking};
 use crate::peer::Others;
 use crate::state::ClusterVersion;
 use std::time::Duration;
-use tokio::time::sleep;
 use tracing::warn;
 
 /// How often the other members are asked.
@@ -35,6 +34,7 @@ pub(super) async fn follow(member: &Member, others: &Others) {
                 );
             }
         }
-        sleep(if version == Some(ClusterVersion::NEWEST) { NEWEST_PERIOD } else { PERIOD }).await;
+        let is_newest = version == Some(ClusterVersion::NEWEST);
+        member.pause(if is_newest { NEWEST_PERIOD } else { PERIOD }).await;
     }
 }

@@ -27,6 +27,10 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
 fn forwarded_requests_stop_neither_raft_nor_renewals() {
     let cluster = Cluster::start();
     let _client = cluster.serve(1, LONG);
+    // No entry may come while the store is locked, and the leader writes one by itself.
+    let has_version =
+        || !cluster.ask("GET /version", b"").1.windows(11).any(|it| it == b"not_decided");
+    until("a version", || has_version().then_some(()));
     let put = PutRequest { key: "key".into(), lease: 1, ..Default::default() };
     cluster.propose(1, &Operation::Put(put));
     until("a renewal", || (cluster.ask_renewal(1).0 == 200).then_some(()));
