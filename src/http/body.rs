@@ -214,6 +214,28 @@ impl Body {
         Ok(Some(step))
     }
 
+    /// Does all steps at once if `raw` is exactly one chunk. Returns where its payload lies.
+    #[cfg(feature = "net")]
+    #[inline]
+    pub(crate) fn only_chunk(&mut self, raw: &[u8]) -> Option<std::ops::Range<usize>> {
+        if !self.is_between_chunks() {
+            return None;
+        }
+        let line_and_payload = raw.strip_suffix(b"\r\n")?;
+        let (start, size) = size_line(line_and_payload)?;
+        ((line_and_payload.len() - start) as u64 == size).then(|| {
+            self.offset += raw.len() as u64;
+            start..line_and_payload.len()
+        })
+    }
+
+    /// Returns whether the size of a chunk comes next.
+    #[cfg(feature = "net")]
+    #[inline]
+    pub(crate) const fn is_between_chunks(&self) -> bool {
+        matches!(self.state, State::Sizing { digits: 0, .. })
+    }
+
     /// Checks whether the body may end here. Call it when the connection was closed.
     ///
     /// # Errors
@@ -294,6 +316,7 @@ fn frame(state: State, raw: &[u8]) -> Result<(usize, State), (usize, BodyErrorKi
 /// Parses a size line without extensions, and returns its length and the size.
 ///
 /// Returns `None` for all other lines, including that of the last chunk.
+#[inline]
 fn size_line(raw: &[u8]) -> Option<(usize, u64)> {
     let mut size = 0;
     for (at, &byte) in raw.iter().enumerate().take(SIZE_DIGITS_MAX as usize + 1) {
@@ -449,6 +472,20 @@ mod tests {
             [framing(5), payload(10), framing(5), payload(3), framing(13), Step::End]
         );
         assert!(body.is_over() && raw == b"rest");
+    }
+
+    #[cfg(feature = "net")]
+    #[test]
+    fn takes_a_single_chunk_as_the_steps_do() {
+        let chunk = b"0A\r\n0123\r\n6789\r\n";
+        let mut body = Body::chunked();
+        assert_eq!(body.only_chunk(chunk), Some(4..14));
+        assert_eq!(body.step(b"x"), Err(BodyError::new(Kind::ChunkSize, 16)));
+        let others = [&b"0\r\n\r\n"[..], b"1\r\n\r\n", b"1\r\nab\r\n", b"1\r\na\r\n1\r\nb\r\n"];
+        for other in (0..chunk.len()).map(|cut| &chunk[..cut]).chain(others) {
+            assert_eq!(Body::chunked().only_chunk(other), None, "{}", other.escape_ascii());
+        }
+        assert_eq!(Body::length(16).only_chunk(chunk), None);
     }
 
     #[test]

@@ -107,6 +107,9 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
     }
 
     fn event(&self, event: &Event<'_>) {
+        if event.is_traffic() {
+            return self.fallback.iter().for_each(|fallback| fallback.event(event));
+        }
         let handlers: Vec<_> = match event {
             Event::SnapshotWritten { group, .. } | Event::SnapshotLost { group, .. } => {
                 self.find(*group).into_iter().collect()

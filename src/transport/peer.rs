@@ -140,7 +140,10 @@ impl Peer {
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
             streams: StreamKind::ALL.map(stream),
             answers: stream(StreamKind::Message).0.without_heartbeats(),
-            answers_route: Route::new(PipelineLane::Control),
+            answers_route: Route {
+                last: Mutex::new(Way::Answers),
+                is_changed: AtomicBool::new(false),
+            },
             readers: Mutex::default(),
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
             routes: PipelineLane::ALL.map(Route::new),
@@ -189,7 +192,9 @@ impl Peer {
         let has_own_way = match class {
             MessageClass::Snapshot => true,
             MessageClass::Proposal => self.is_large(message),
-            MessageClass::AppendResponse => self.is_duplex,
+            MessageClass::AppendResponse if self.is_duplex => {
+                return self.send_answer(message, sending);
+            }
             _ => false,
         };
         if has_own_way || self.route(class).is_changed.load(Ordering::Relaxed) {
@@ -199,6 +204,19 @@ impl Peer {
             Err(SendError::NoStream) => self.send_otherwise(message, class, sending),
             result => result,
         }
+    }
+
+    /// Queues an answer, whose usual way is the connection of its append.
+    #[inline]
+    fn send_answer<M: RaftMessage>(&self, message: &M, sending: Sending) -> Result<(), SendError> {
+        let class = MessageClass::AppendResponse;
+        if !self.answers_route.is_changed.load(Ordering::Relaxed) {
+            match self.answers.send(message, class, sending) {
+                Err(SendError::NoStream) => {}
+                result => return result,
+            }
+        }
+        self.send_otherwise(message, class, sending)
     }
 
     #[inline(never)]
@@ -242,8 +260,9 @@ impl Peer {
                 Err(error) => return Err(error),
                 Ok(()) => {
                     *last = way;
-                    let is_changed = way != Way::Stream(StreamKind::of(class));
-                    route.is_changed.store(is_changed, Ordering::Relaxed);
+                    let usual =
+                        if is_answer { Way::Answers } else { Way::Stream(StreamKind::of(class)) };
+                    route.is_changed.store(way != usual, Ordering::Relaxed);
                     return Ok(());
                 }
             }
@@ -275,7 +294,7 @@ impl Peer {
 
     pub(crate) fn set_cut(&self, is_cut: bool) {
         self.is_cut.store(is_cut, Ordering::Relaxed);
-        for route in &self.routes {
+        for route in self.routes.iter().chain([&self.answers_route]) {
             // `send` checks only this flag. `send_otherwise` then checks `is_cut`, and clears the flag once the peer is
             // mended.
             let _last = route.last_way();

@@ -86,9 +86,7 @@ impl Peers {
     pub(crate) fn wake_writers(&self) {
         for peer in &self.read().peers {
             StreamKind::ALL.into_iter().for_each(|kind| peer.queue(kind).wake_writer());
-            if peer.answers.is_open() {
-                peer.answers.wake_writer();
-            }
+            peer.answers.wake_writer();
         }
     }
 

@@ -55,6 +55,12 @@ impl ProgressTimeout {
         let _ = self.poll_expired(cx);
     }
 
+    /// Whether no check has run since the last progress.
+    #[inline]
+    pub(crate) const fn is_fresh(&self) -> bool {
+        self.checks_left == CHECKS / 2
+    }
+
     /// Returns the length of the timeout once it expires.
     #[inline]
     pub(crate) fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<Duration> {

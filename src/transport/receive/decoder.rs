@@ -98,7 +98,26 @@ impl<M: RaftMessage> StreamDecoder<M> {
     }
 
     /// Finds the next payload in the HTTP body. Returns `false` if there is none yet.
+    #[inline]
     fn next_payload(&mut self) -> Result<bool, ConnectionError> {
+        let (bytes, _) = self.buffer.parts();
+        // A message alone arrives as one whole chunk.
+        if self.payload + self.gap == 0 && self.body.is_between_chunks() {
+            if bytes.is_empty() {
+                return Ok(false);
+            }
+            if let Some(payload) = self.body.only_chunk(bytes) {
+                bytes.truncate(payload.end);
+                bytes.advance(payload.start);
+                self.payload = payload.len();
+                return Ok(true);
+            }
+        }
+        self.step_to_payload()
+    }
+
+    #[inline(never)]
+    fn step_to_payload(&mut self) -> Result<bool, ConnectionError> {
         let (bytes, _) = self.buffer.parts();
         loop {
             let raw = bytes.get(self.payload + self.gap..).unwrap_or_default();
@@ -199,6 +218,12 @@ impl<M: RaftMessage> StreamDecoder<M> {
             FrameDecoder::MsgApp(decoder) => decoder.is_within_entries(),
         };
         self.payload > 0 || is_within_entries
+    }
+
+    /// Whether all received bytes are decoded, and they end with a frame and a chunk.
+    #[inline]
+    pub(super) fn is_drained(&self) -> bool {
+        !self.is_decoding && self.body.is_between_chunks() && !self.is_within_frame()
     }
 
     /// Whether the HTTP body has ended and all its messages are decoded.

@@ -17,7 +17,7 @@ use crate::transport::socket::delay_acks;
 use crate::transport::stats::StreamCounters;
 use crate::transport::stream_codec::StreamCodec;
 use crate::transport::{
-    BoxSocket, ConnectionError, Event, MessageClass, StreamKind, TransportMessage,
+    BoxSocket, ConnectionError, Event, MessageClass, Polling, StreamKind, TransportMessage,
 };
 use crate::{GroupId, codec};
 use bytes::{BufMut, Bytes};
@@ -64,6 +64,8 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     threshold: ReadThreshold,
     /// Set while the pool has no memory.
     memory_retry: Option<Pin<Box<Sleep>>>,
+    /// Only new bytes can give the reader work. It has found the socket empty, and has nothing left.
+    is_idle: bool,
     reads: u32,
     since_yield: SinceYield,
 }
@@ -113,6 +115,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             busy_poll: BusyPoll::new(config.polling),
             threshold: ReadThreshold::new(),
             memory_retry: None,
+            is_idle: false,
             reads: 0,
             since_yield: SinceYield::default(),
         }
@@ -143,7 +146,15 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
 
     /// Whether the peer has no reason to send.
     fn may_be_silent(&self) -> bool {
-        self.is_answers && self.decoder.missing_bytes().is_none()
+        self.is_answers && (self.is_idle || self.decoder.missing_bytes().is_none())
+    }
+
+    fn has_nothing_left(&self) -> bool {
+        self.decoder.is_drained()
+            && self.held.len() == 0
+            && self.held_groups.is_empty()
+            && self.early.is_empty()
+            && self.context.config.polling == Polling::Never
     }
 
     fn poll_turn(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
@@ -152,9 +163,14 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         {
             return Poll::Ready(ConnectionError::ReadTimeout(timeout));
         }
-        self.since_yield = SinceYield::default();
-        let delivered = match self.deliver(cx) {
-            Ok(Delivered::Nothing) => ready!(self.poll_reads(socket, cx)),
+        // On a duplex connection, half of all turns are for the writer.
+        let was_idle = self.is_idle && self.timeout.is_fresh();
+        if was_idle && is_empty(socket, cx) {
+            return Poll::Pending;
+        }
+        (self.is_idle, self.since_yield) = (false, SinceYield::default());
+        let delivered = match if was_idle { Ok(Delivered::Nothing) } else { self.deliver(cx) } {
+            Ok(Delivered::Nothing) => ready!(self.poll_reads(socket, was_idle, cx)),
             delivered => delivered,
         };
         match delivered {
@@ -176,6 +192,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     fn poll_reads(
         &mut self,
         socket: &mut BoxSocket,
+        mut was_idle: bool,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Delivered, ConnectionError>> {
         loop {
@@ -186,6 +203,11 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 bytes > before && bytes < REREAD_BYTES_MAX && frames < REREAD_FRAMES_MAX;
             if !may_reread || !matches!(delivered, Ok(Delivered::Progress | Delivered::Nothing)) {
                 return Poll::Ready(delivered);
+            }
+            // After one read of whole frames, there is no large block to give back and no threshold to lower.
+            if std::mem::take(&mut was_idle) && self.has_nothing_left() && is_empty(socket, cx) {
+                self.is_idle = true;
+                return Poll::Pending;
             }
         }
     }
@@ -246,6 +268,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 if missing.is_none() && self.busy_poll.continues(now) {
                     cx.waker().wake_by_ref();
                 }
+                self.is_idle = self.has_nothing_left();
                 Poll::Pending
             }
         }
@@ -393,6 +416,12 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             self.context.emit(&Event::Dropped { peer: self.peer.id, class, messages });
         }
     }
+}
+
+/// Whether the socket is known to have no bytes. It then wakes the task for the next ones.
+#[inline]
+fn is_empty(socket: &BoxSocket, cx: &mut Context<'_>) -> bool {
+    (**socket).as_tcp().is_some_and(|socket| socket.poll_read_ready(cx).is_pending())
 }
 
 impl<M: TransportMessage> Drop for Delivery<'_, M> {

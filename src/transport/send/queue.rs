@@ -25,7 +25,7 @@ use crate::transport::{ConnectionError, MessageClass, QueueLevel, QueueLimits, S
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -69,6 +69,8 @@ pub(crate) struct SendQueue {
     limits: QueueLimits,
     /// The number of the attached connection, or 0. Readers do not need the lock.
     attached: AtomicU64,
+    /// A burst has queued a message. It changes only under the lock, so that other queues need none at its end.
+    owes_wake: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -169,8 +171,16 @@ pub(crate) enum Next {
 
 impl SendQueue {
     pub(crate) fn new(has_bulk_lane: bool, limits: QueueLimits) -> Self {
-        let (attached, state) = (AtomicU64::new(0), Mutex::default());
-        Self { has_bulk_lane, has_groups: false, spare_max: usize::MAX, limits, attached, state }
+        let (attached, owes_wake, state) = Default::default();
+        Self {
+            has_bulk_lane,
+            has_groups: false,
+            spare_max: usize::MAX,
+            limits,
+            attached,
+            owes_wake,
+            state,
+        }
     }
 
     /// Returns a queue that gives each group a share, if `has_groups` is true.
@@ -291,6 +301,9 @@ impl SendQueue {
             }
             return result;
         }
+        if !wakes {
+            self.owes_wake.store(true, Ordering::Relaxed);
+        }
         let waker = if wakes { connection.end_idling() } else { None };
         drop(guard);
         wake(waker);
@@ -317,9 +330,14 @@ impl SendQueue {
         share.has_room(lanes[lane].level, limits).then_some(lane)
     }
 
-    /// Wakes the writer if it is idle and messages wait.
+    /// Wakes the writer if it is idle and the messages of a burst wait.
+    #[inline]
     pub(crate) fn wake_writer(&self) {
+        if !self.owes_wake.load(Ordering::Relaxed) {
+            return;
+        }
         let mut state = self.state();
+        self.owes_wake.store(false, Ordering::Relaxed);
         let has_batches = state.lanes.iter().any(|lane| !lane.batches.is_empty());
         let connection = state.connection.as_mut().filter(|_| has_batches);
         let waker = connection.and_then(Connection::end_idling);

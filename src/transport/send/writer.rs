@@ -210,7 +210,8 @@ impl<'a> StreamWriter<'a> {
                             joined.advance(bytes);
                         }
                         self.counters.wrote(bytes);
-                        (self.has_progressed, self.needs_flush) = (true, true);
+                        // TCP holds nothing back.
+                        (self.has_progressed, self.needs_flush) = (true, self.joined.is_none());
                         self.is_within_batch = !batch.buffer().is_empty();
                     }
                 }

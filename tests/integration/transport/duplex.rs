@@ -185,6 +185,21 @@ async fn stop_writes_what_is_queued_in_either_direction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_is_cut_off_gets_no_answers() {
+    let [leader, follower] = start(&Network::default(), [true; 2], false).await;
+    for index in 1..=4 {
+        if index == 2 {
+            follower.transport.pause()
+        } else {
+            follower.transport.resume()
+        }
+        follower.send_all(&[answer(index)]);
+        settle().await;
+    }
+    assert_eq!(leader.recorder.messages(), [1, 3, 4].map(answer));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_end_of_a_burst_wakes_the_writer_of_answers() {
     let [leader, follower] = start(&Network::default(), [true; 2], false).await;
     let burst = follower.transport.burst();
