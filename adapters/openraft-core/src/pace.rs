@@ -10,7 +10,7 @@ use tokio::time::Instant;
 pub const NOTICE_DELAY: Duration = Duration::from_millis(1);
 
 /// After this many merged notices in a row, waiting has paid off.
-const PAID_OFF: u32 = 8;
+const PAID_OFF: u32 = 2;
 
 /// A writer may wait until a follower has applied its write. Such a writer meets one delay in this many writes.
 const QUICK_NEEDED_MAX: u32 = 64;

@@ -17,6 +17,7 @@ impl Host {
     #[must_use]
     pub fn network<C: TypeConfig, D: SnapshotData>(&self, group: GroupId) -> Network<C, D> {
         let commands = Coder {
+            write: None,
             encode: |command: &C::D| Ok(command.as_ref().clone()),
             decode: |bytes| Ok(bytes.into()),
         };

@@ -4,7 +4,8 @@ mod strict;
 #[cfg(feature = "serde")]
 mod tagged;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use std::cell::Cell;
 use std::fmt;
 pub use strict::Strict;
 
@@ -36,6 +37,20 @@ pub trait Format<T> {
     ///
     /// The sender gets the error's text.
     fn decode(bytes: Bytes) -> Result<T, BoxError>;
+
+    /// Appends the bytes of [`encode`](Self::encode) to a buffer, if the format has to write them.
+    #[doc(hidden)]
+    const WRITE: Option<Write<T>> = None;
+}
+
+type Write<T> = fn(&T, &mut Vec<u8>) -> Result<(), BoxError>;
+
+/// The size of a block for the commands of appends. A command of more than a quarter gets its own memory.
+const BLOCK_BYTES: usize = 16 << 10;
+
+thread_local! {
+    /// Where a command is written, and the block to which it is then copied.
+    static BUFFERS: Cell<(Vec<u8>, BytesMut)> = Cell::default();
 }
 
 /// The functions of a format for one type.
@@ -43,12 +58,32 @@ pub trait Format<T> {
 pub struct Coder<T> {
     pub encode: fn(&T) -> Result<Bytes, BoxError>,
     pub decode: fn(Bytes) -> Result<T, BoxError>,
+    pub write: Option<Write<T>>,
 }
 
 impl<T> Coder<T> {
     #[must_use]
     pub const fn of<F: Format<T>>() -> Self {
-        Self { encode: F::encode, decode: F::decode }
+        Self { encode: F::encode, decode: F::decode, write: F::WRITE }
+    }
+
+    /// Encodes a value whose bytes are dropped soon. Small values share a block, so they allocate nothing.
+    pub(crate) fn encode_briefly(&self, value: &T) -> Result<Bytes, BoxError> {
+        let Some(write) = self.write else { return (self.encode)(value) };
+        let (mut written, mut block) = BUFFERS.take();
+        written.clear();
+        write(value, &mut written)?;
+        let bytes = if written.len() > BLOCK_BYTES / 4 {
+            std::mem::take(&mut written).into()
+        } else {
+            if block.capacity() < written.len() {
+                block.reserve(BLOCK_BYTES);
+            }
+            block.extend_from_slice(&written);
+            block.split().freeze()
+        };
+        BUFFERS.set((written, block));
+        Ok(bytes)
     }
 }
 
@@ -101,6 +136,8 @@ raw!(
 pub struct Prost;
 
 impl<T: prost::Message + Default> Format<T> for Prost {
+    const WRITE: Option<Write<T>> = Some(|value, out| Ok(value.encode(out)?));
+
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Ok(value.encode_to_vec().into())
     }
@@ -124,11 +161,30 @@ pub struct Serde;
 
 #[cfg(feature = "serde")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Serde {
+    const WRITE: Option<Write<T>> = Some(|value, out| Ok(tagged::write_to(value, out)?));
+
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Ok(tagged::write(value)?.into())
     }
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
         Ok(tagged::read(&bytes)?)
+    }
+}
+
+#[cfg(all(test, feature = "serde"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_that_share_a_block_keep_their_bytes() {
+        let values = (0..300).map(|count| "raftwire".repeat(count * count % 700));
+        let values: Vec<String> = values.collect();
+        for coder in
+            [Coder::of::<Strict<Serde>>(), Coder::of::<Strict<Prost>>(), Coder::of::<Raw>()]
+        {
+            let brief: Vec<_> = values.iter().map(|it| coder.encode_briefly(it).unwrap()).collect();
+            assert!(values.iter().map(|it| (coder.encode)(it).unwrap()).eq(brief));
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The formats that refuse a field which the reader does not know.
 
-use super::{BoxError, Format, Prost};
+use super::{BoxError, Format, Prost, Write};
 #[cfg(feature = "serde")]
 use super::{Serde, tagged};
 use bytes::Bytes;
@@ -22,6 +22,8 @@ impl Prost {
 }
 
 impl<T: prost::Message + Default> Format<T> for Strict<Prost> {
+    const WRITE: Option<Write<T>> = <Prost as Format<T>>::WRITE;
+
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Prost::encode(value)
     }
@@ -68,6 +70,8 @@ impl Serde {
 
 #[cfg(feature = "serde")]
 impl<T: Serialize + DeserializeOwned> Format<T> for Strict<Serde> {
+    const WRITE: Option<Write<T>> = <Serde as Format<T>>::WRITE;
+
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Serde::encode(value)
     }

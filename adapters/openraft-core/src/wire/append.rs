@@ -138,7 +138,7 @@ impl<R: Release> Codec<R> {
         let (entry_type, data) = match content {
             Content::Blank => (EntryType::NORMAL, None),
             Content::Command(command) => {
-                let data = (self.commands.encode)(command);
+                let data = self.commands.encode_briefly(command);
                 let data = data.map_err(|error| format!("cannot encode entry {index}: {error}"))?;
                 (EntryType::NORMAL, Some(data))
             }

@@ -12,7 +12,7 @@ mod write;
 
 pub(super) use read::{read, read_strictly};
 use serde::de::value::Error;
-pub(super) use write::{write, write_within};
+pub(super) use write::{write, write_to, write_within};
 
 /// Limits the stack of the reader. `serde_json` reads up to 128 levels, and a command may wrap such a value.
 pub(super) const DEPTH_MAX: usize = 256;

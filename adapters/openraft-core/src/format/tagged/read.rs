@@ -103,14 +103,21 @@ impl<'a> Reader<'a> {
         Err(Error::custom("a number has more than 128 bits"))
     }
 
+    #[inline]
     fn slice(&mut self) -> Result<&'a [u8]> {
-        let parts =
-            usize::try_from(self.number()?).ok().and_then(|len| self.bytes.split_at_checked(len));
+        let parts = match self.bytes {
+            // All names are this short.
+            [len @ ..0x80, rest @ ..] => rest.split_at_checked(usize::from(*len)),
+            _ => {
+                usize::try_from(self.number()?).ok().and_then(|it| self.bytes.split_at_checked(it))
+            }
+        };
         let (slice, rest) = parts.ok_or_else(|| Error::custom(TRUNCATED))?;
         self.bytes = rest;
         Ok(slice)
     }
 
+    #[inline]
     fn string(&mut self) -> Result<&'a str> {
         str::from_utf8(self.slice()?).map_err(Error::custom)
     }

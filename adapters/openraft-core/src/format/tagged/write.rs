@@ -15,6 +15,15 @@ pub(in crate::format) fn write_within(value: &impl Serialize, depth_max: usize) 
     Ok(writer.bytes)
 }
 
+/// Appends a value to `out`, which is empty after an error.
+pub(in crate::format) fn write_to(value: &impl Serialize, out: &mut Vec<u8>) -> Result {
+    let mut writer =
+        Writer { bytes: std::mem::take(out), run: None, depth: 0, depth_max: DEPTH_MAX };
+    value.serialize(&mut writer)?;
+    *out = writer.bytes;
+    Ok(())
+}
+
 struct Writer {
     bytes: Vec<u8>,
     /// The position of the count, while the bytes end with a run.
@@ -24,6 +33,7 @@ struct Writer {
 }
 
 impl Writer {
+    #[inline]
     fn put(&mut self, tag: u8, rest: &[u8]) -> Result {
         self.run = None;
         self.bytes.push(tag);
@@ -41,8 +51,12 @@ impl Writer {
         Ok(())
     }
 
+    #[inline]
     fn slice(&mut self, tag: u8, bytes: &[u8]) -> Result {
-        self.number(tag, bytes.len() as u128)?;
+        match u8::try_from(bytes.len()) {
+            Ok(len @ ..0x80) => self.put(tag, &[len])?,
+            _ => self.number(tag, bytes.len() as u128)?,
+        }
         self.bytes.extend_from_slice(bytes);
         Ok(())
     }
@@ -135,6 +149,7 @@ impl Serializer for &mut Writer {
         self.serialize_str(value.encode_utf8(&mut [0; 4]))
     }
 
+    #[inline]
     fn serialize_str(self, value: &str) -> Result {
         self.slice(STRING, value.as_bytes())
     }
