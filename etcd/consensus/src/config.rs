@@ -40,8 +40,9 @@ pub struct NodeConfig {
     pub tick: Duration,
     /// How many ticks a follower waits for a leader before it starts an election.
     ///
-    /// The default is 10, as in etcd. A random time is added, so that a wait is up to twice as
-    /// long.
+    /// The default is 10, as in etcd. With pre-vote, the follower of a silent leader waits 1.4 times as long, and
+    /// almost twice as long if a leader has stalled lately. Otherwise a random time is added, so that a wait is up to
+    /// twice as long. With pre-vote and check-quorum, a follower does not wait if the leader's process has ended.
     pub election_ticks: u32,
     /// Seed for election timeouts. Set it to make a run reproducible.
     pub election_seed: Option<u64>,

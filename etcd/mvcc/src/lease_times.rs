@@ -75,7 +75,7 @@ impl Store {
 
     /// Records that a quorum has confirmed the leader of `term`, who asked at the time `asked`.
     ///
-    /// `valid_for` must be shorter than the time in which the others can elect another leader.
+    /// `valid_for` must be shorter than the time that the next leader adds to each lease.
     pub fn confirm_leases(&self, term: u64, asked: Duration, valid_for: Duration) {
         if let Ok(clock) = in_term(&mut self.shared.clock(), Some(term)) {
             clock.confirm(asked, valid_for);

@@ -112,6 +112,7 @@ errors! {
     NoLeader = Unavailable "etcdserver: no leader";
     Unhealthy = Unavailable "etcdserver: unhealthy cluster";
     Timeout = Unavailable "etcdserver: request timed out";
+    LeaderFailed = Unavailable "etcdserver: request timed out, possibly due to previous leader failure";
     TransferTimeout = Unavailable "etcdserver: request timed out, leader transfer took too long";
     Damaged = Unavailable "etcdserver: the data of this member is damaged; use another member";
     Stopped = Unavailable "etcdserver: server stopped";

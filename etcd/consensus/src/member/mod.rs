@@ -12,6 +12,7 @@ mod kept_entries;
 mod late_writes;
 mod losses;
 mod open;
+mod patience;
 mod propose;
 mod reads;
 mod receive;

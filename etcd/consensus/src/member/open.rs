@@ -165,7 +165,7 @@ impl<S: StateMachine> Member<S> {
             notices: CommitNotices::default(),
             acks: Acks::default(),
             reads: Reads::default(),
-            succession: Succession::default(),
+            succession: Succession::new(config.election_ticks),
             losses: Losses::new(options.answers_each_request),
             snapshot_dir,
             snapshot,

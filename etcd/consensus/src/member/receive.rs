@@ -123,7 +123,7 @@ impl<S: StateMachine> Member<S> {
         self.acks.receive(&message, self.raft.log().committed());
         let (term, index) = (message.term, message.index);
         let conflict = self.find_conflict(&message);
-        self.give_way_to(&message);
+        self.watch_succession(&message);
         let stepped = self.raft.step(message);
         let is_from_leader = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(index) = conflict.filter(|_| stepped.is_ok() && is_from_leader) {

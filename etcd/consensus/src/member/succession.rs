@@ -11,8 +11,12 @@
 //!
 //! A false suspicion does no harm. Members that hear the leader ignore the pre-votes, and its next message ends the
 //! suspicion. Time only decides when a member asks. Raft's rules for votes stay as they are.
+//!
+//! A leader that hangs leaves no evidence. Its followers [wait for a fixed time](super::patience). If two members ask
+//! at once, the one with the shorter log or the higher id gives way.
 
 use super::Member;
+use super::patience::Patience;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
@@ -26,9 +30,21 @@ const SLOTS_PER_TICK: u32 = 5;
 /// How many slots each voter gets. After them the others are members of etcd, or they still hear the leader.
 const ROUNDS: usize = 4;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Succession {
     suspicion: Option<Suspicion>,
+    patience: Patience,
+    has_random_timeouts: bool,
+}
+
+impl Succession {
+    pub(super) const fn new(election_ticks: u32) -> Self {
+        Self {
+            suspicion: None,
+            patience: Patience::new(election_ticks),
+            has_random_timeouts: false,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -118,8 +134,20 @@ impl<S: StateMachine> Member<S> {
         self.successors(leader).filter(|id| *id < self.config.id).count()
     }
 
+    /// Lets the followers of a leader draw their election timeouts as etcd does. Simulations compare with that.
+    #[doc(hidden)]
+    pub fn use_random_timeouts(&mut self, are_random: bool) {
+        self.succession.has_random_timeouts = are_random;
+    }
+
     /// Call it before each tick of raft.
     pub(super) fn tick_succession(&mut self) {
+        self.succession.patience.tick();
+        // Without pre-vote, only random timeouts keep two candidates apart.
+        let is_fixed = self.config.pre_vote && !self.succession.has_random_timeouts;
+        if is_fixed && self.raft.role() == Role::Follower && self.raft.leader().is_some() {
+            self.raft.set_election_timeout(self.succession.patience.timeout_ticks());
+        }
         // A member of etcd protects its leader for an election timeout. So a suspicion lasts a little longer.
         let ticks_max = self.config.election_ticks + 1;
         let older = self.suspicion().map(|it| Suspicion { ticks: it.ticks + 1, ..it });
@@ -129,8 +157,14 @@ impl<S: StateMachine> Member<S> {
         }
     }
 
+    /// Looks at a message before raft gets it.
+    pub(super) fn watch_succession(&mut self, message: &Message) {
+        self.succession.patience.hear(message);
+        self.give_way_to(message);
+    }
+
     /// Stops asking for pre-votes if a better candidate asks too. Otherwise both could win them, and split the votes.
-    pub(super) fn give_way_to(&mut self, request: &Message) {
+    fn give_way_to(&mut self, request: &Message) {
         if request.message_type != MessageType::PRE_VOTE || request.term <= self.raft.term() {
             return;
         }

@@ -2,7 +2,7 @@
 
 use super::handle::Member;
 use super::leadership::{confirm_term, led_term};
-use super::propose::with_leader;
+use super::propose::{explain, with_leader};
 use crate::error::Error;
 use raftwire::MemberId;
 use raftwire_consensus::{ChangeRefused, MemberChange, ProposeError};
@@ -35,11 +35,13 @@ pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), 
     {
         return Err(Error::MemberNotFound);
     }
-    let changed = with_leader(&member.server, || member.server.node.change(change.clone()));
+    let node = &member.server.node;
+    let term = node.with_status(|status| status.term);
+    let changed = with_leader(&member.server, || node.change(change.clone()));
     match (member.in_time(changed).await?, &change) {
         (Err(ProposeError::Refused(ChangeRefused::TooMany)), MemberChange::AddLearner { .. }) => {
             Err(Error::TooManyLearners)
         }
-        (changed, _) => Ok(changed?),
+        (changed, _) => changed.map_err(|error| node.with_status(|now| explain(error, term, now))),
     }
 }

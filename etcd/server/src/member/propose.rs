@@ -5,7 +5,7 @@ use super::handle::Member;
 use super::server::Server;
 use crate::error::Error;
 use crate::state::{Proposal, Success, User};
-use raftwire_consensus::ProposeError;
+use raftwire_consensus::{ProposeError, Status};
 use std::pin::pin;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -26,14 +26,25 @@ pub(crate) async fn propose(
     request: impl Into<Proposal>,
 ) -> Result<(u64, Success), Error> {
     let (server, proposal) = (&member.server, request.into());
+    let term = server.node.with_status(|status| status.term);
     let applied = match proposal.encoded_len() {
         ..LARGE_BYTES => {
             let submit = || server.submit(user, proposal.clone());
-            member.in_time(with_leader(server, submit)).await??
+            member.in_time(with_leader(server, submit)).await.unwrap_or(Err(ProposeError::Timeout))
         }
-        bytes => submit_large(member, user.cloned(), proposal, bytes).await?,
+        bytes => submit_large(member, user.cloned(), proposal, bytes).await,
     };
+    let applied =
+        applied.map_err(|error| server.node.with_status(|now| explain(error, term, now)))?;
     Ok((applied.index, applied.into_outcome()?))
+}
+
+/// Returns the error for a request that began in `term`. As in etcd, a timeout names a change of the leader.
+pub(super) fn explain(error: ProposeError, term: u64, now: &Status) -> Error {
+    match error {
+        ProposeError::Timeout if now.term != term && now.leader.is_some() => Error::LeaderFailed,
+        error => error.into(),
+    }
 }
 
 /// Submits a request as soon as the budget for large ones has room.
@@ -119,6 +130,17 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftwire::MemberId;
+
+    #[test]
+    fn only_a_timeout_under_a_new_leader_blames_the_old_one() {
+        let status = |term, leader| Status { term, leader, ..Status::default() };
+        let (timeout, leader) = (ProposeError::Timeout, Some(MemberId(1)));
+        assert_eq!(explain(timeout, 4, &status(5, leader)), Error::LeaderFailed);
+        assert_eq!(explain(timeout, 4, &status(4, leader)), Error::Timeout);
+        assert_eq!(explain(timeout, 4, &status(5, None)), Error::Timeout);
+        assert_eq!(explain(ProposeError::Stopped, 4, &status(5, leader)), Error::Stopped);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_stays_in_line_while_the_member_applies_entries() {

@@ -8,6 +8,7 @@ mod auth;
 mod cluster;
 mod cold_reads;
 mod damage;
+mod failover;
 mod founding;
 mod gateway;
 mod handover;

@@ -15,6 +15,14 @@ const ELECTION_STEPS: u64 = 10 * TICK_STEPS;
 
 /// Returns a cluster with clients and a leader. A message takes up to two steps, and a sync up to one.
 fn start(seed: u64, adjust: impl FnOnce(&mut Plan)) -> World {
+    let mut world = found(seed, adjust);
+    world.steps_until(|world| world.agreed_leader().is_some());
+    world.serve(ELECTION_STEPS + seed);
+    world
+}
+
+/// Returns such a cluster before its first election.
+fn found(seed: u64, adjust: impl FnOnce(&mut Plan)) -> World {
     let mut random = Rng::with_seed(seed);
     let mut plan = Plan::of(&mut random, false);
     (plan.pre_vote, plan.check_quorum) = (true, true);
@@ -25,8 +33,7 @@ fn start(seed: u64, adjust: impl FnOnce(&mut Plan)) -> World {
     let mut world = World::with_plan(plan, random, Arc::default(), false);
     // This turns off the faults that a start or a snapshot provokes.
     world.is_healed = true;
-    world.steps_until(|world| world.agreed_leader().is_some());
-    world.serve(ELECTION_STEPS + seed);
+    world.run_step().unwrap();
     world
 }
 
@@ -58,6 +65,11 @@ impl World {
             self.serve(1);
         }
         self.now() - begin
+    }
+
+    /// Stops the thread of a member, as a disk that hangs does.
+    fn pause(&mut self, id: u64, until: u64) {
+        self.processes.get_mut(&id).and_then(Process::running).unwrap().paused_until = until;
     }
 
     /// Kills the leader for good. Each other member gets the evidence after the last message of the leader.
@@ -156,4 +168,60 @@ fn a_member_without_a_quorum_admits_that_it_has_no_leader() {
     world.kill_leader();
     let steps = world.steps_until(|world| world.statuses().all(|it| it.leader.is_none()));
     assert!(steps < 2 * ELECTION_STEPS, "{steps} steps");
+}
+
+#[test]
+fn one_election_replaces_a_silent_leader_after_14_ticks() {
+    for seed in 0..SEEDS {
+        let mut world = start(seed, |_| {});
+        let (leader, term) =
+            (world.agreed_leader().unwrap(), world.statuses().next().unwrap().term);
+        world.pause(leader, u64::MAX);
+        let steps = world.steps_until(|world| world.statuses().any(|it| it.leader.is_none()));
+        // The last heartbeat may have left a tick before the pause, or may still be on its way.
+        assert!((12 * TICK_STEPS..15 * TICK_STEPS).contains(&steps), "seed {seed}: {steps} steps");
+        // A member with a longer log may have to win, and may time out a tick later.
+        let steps = world.steps_until(|world| world.agreed_leader().is_some());
+        assert!(steps < 6 * TICK_STEPS, "seed {seed}: {steps} steps");
+        assert!(world.statuses().all(|status| status.term == term + 1), "seed {seed}");
+    }
+}
+
+/// Returns how many elections a cluster has with jitter on its links, and with disks that stall.
+fn elections_with_stalls(seed: u64, minutes: u64, has_random_timeouts: bool) -> u64 {
+    let mut world = found(seed, |plan| {
+        plan.founders = [3, 5][usize::from(seed == 3)];
+        (plan.load, plan.reads, plan.sync_steps_max) = (5_000, 5_000, 2);
+        (plan.snapshot_entries, plan.kept_segments, plan.segment_bytes) = (20, 1, 4 << 10);
+    });
+    for running in world.processes.values_mut().filter_map(Process::running) {
+        running.member.use_random_timeouts(has_random_timeouts);
+    }
+    world.steps_until(|world| world.agreed_leader().is_some());
+    let (before, mut random) = (world.judge.counts.elections, Rng::with_seed(seed));
+    // A disk stalls every 4 s, which is 200 steps.
+    for _ in 0..minutes * 15 {
+        let ids = world.running();
+        for (from, to) in ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))) {
+            world.network.set_delay(from, to, random.u64(1..=4));
+        }
+        // Shorter stalls than 0.7 s cause no election. Longer ones are rarer by half for each 0.2 s.
+        let steps = 7 * TICK_STEPS + (0..).take_while(|_| random.u32(..15) > 0).count() as u64;
+        let any = ids[random.usize(..ids.len())];
+        let stalled = if random.u32(..4) == 0 { None } else { world.agreed_leader() };
+        world.pause(stalled.unwrap_or(any), world.now() + steps);
+        world.serve(200);
+    }
+    world.judge.counts.elections - before
+}
+
+/// `RAFTWIRE_MINUTES` is the simulated time of each kind of timeouts.
+#[test]
+fn jitter_and_slow_disks_cause_no_more_elections_than_random_timeouts_do() {
+    let minutes = super::variable("RAFTWIRE_MINUTES").unwrap_or(20);
+    let [fixed, random]: [u64; 2] = [false, true].map(|is_random| {
+        (0..4).map(|seed| elections_with_stalls(seed, minutes.div_ceil(4), is_random)).sum()
+    });
+    println!("{minutes} minutes: {fixed} elections with fixed timeouts, {random} with random ones");
+    assert!((1..=random).contains(&fixed));
 }

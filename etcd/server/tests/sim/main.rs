@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `RAFTWIRE_SIMS` | the number of seeds to run, 60 by default |
 //! | `RAFTWIRE_SEED` | the first seed; without `RAFTWIRE_SIMS`, runs only this seed and logs every step |
+//! | `RAFTWIRE_MINUTES` | the simulated time in which `failover.rs` counts elections, 20 by default |
 //!
 //! ```text
 //! sim/

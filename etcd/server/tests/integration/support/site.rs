@@ -149,13 +149,18 @@ impl Site {
         Some(status)
     }
 
+    /// Sends a signal to the process, and does not wait.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let (_, child) = self.running.as_ref().expect("the member runs");
+        kill_process(Pid::from_child(child), signal).unwrap();
+    }
+
     /// Ends the process with a signal, and returns its program. It must not have ended by itself.
     #[track_caller]
     pub(crate) fn end(&mut self, signal: Signal) -> Program {
         assert_eq!(self.exit_status(), None, "{} has ended", self.name);
-        let (program, child) = self.running.as_ref().expect("the member runs");
-        let program = *program;
-        kill_process(Pid::from_child(child), signal).unwrap();
+        let program = self.program().expect("the member runs");
+        self.signal(signal);
         until("a member ends", || self.exit_status());
         program
     }

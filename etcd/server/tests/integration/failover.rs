@@ -1,0 +1,222 @@
+//! The leader fails under load, and no call at another member does.
+//!
+//! The tests measure no times, because the machine may be busy. The simulation checks those.
+
+#![cfg(unix)]
+
+use crate::support::load::StopOnDrop;
+use crate::support::process::wait;
+use crate::support::site::{Program, Site, lead};
+use crate::support::until;
+use prost::Message;
+use raftwire_etcd::messages::LeaseGrantRequest;
+use raftwire_memberkit::client::Client;
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchResponse};
+use rustix::process::Signal;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{OnceLock, RwLock};
+use std::thread;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::{Status, Streaming};
+
+/// Each client has a key. The clients are assigned to the members in turn.
+const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+const LEASE: i64 = 7;
+/// How long a client waits for the four answers of a round.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Three members, with clients at those of raftwire.
+struct Scene {
+    /// Each member, and how often it was restarted. A member's clients wait while it has a fault.
+    sites: [RwLock<(Site, u32)>; 3],
+    rounds: AtomicU64,
+    failure: OnceLock<String>,
+    is_over: AtomicBool,
+}
+
+/// Starts the members, and runs `faults` under load.
+fn under_load(mut sites: [Site; 3], programs: [Program; 3], faults: impl FnOnce(&Scene)) {
+    sites.iter_mut().zip(programs).for_each(|(site, program)| site.start(program));
+    lead(&sites, 0);
+    until("the lease exists", || {
+        let granted =
+            sites[0].call::<()>("Lease/LeaseGrant", LeaseGrantRequest { ttl: 3600, id: LEASE });
+        granted.map_or_else(|error| error.message().contains("exists"), |()| true).then_some(())
+    });
+    let scene = &Scene {
+        sites: sites.map(|site| RwLock::new((site, 0))),
+        rounds: AtomicU64::new(0),
+        failure: OnceLock::new(),
+        is_over: AtomicBool::new(false),
+    };
+    thread::scope(|scope| {
+        let _stop = StopOnDrop(&scene.is_over);
+        for (key, at) in KEYS.into_iter().zip((0..3).cycle()) {
+            if programs[at] == Program::Raftwire {
+                scope.spawn(move || scene.run_client(key, at));
+            }
+        }
+        scene.await_rounds();
+        faults(scene);
+        scene.await_rounds();
+    });
+    assert_eq!(scene.failure.get(), None);
+    for site in &scene.sites {
+        let (site, _) = &mut *site.write().unwrap();
+        assert_eq!(site.exit_status(), None, "{} has ended", site.name);
+    }
+}
+
+impl Scene {
+    fn run_client(&self, key: &'static str, at: usize) {
+        let (mut connection, mut version) = (None, 0);
+        while !self.is_over.load(Ordering::Relaxed) {
+            let (site, restarts) = &*self.sites[at].read().unwrap();
+            connection.take_if(|(_, _, since)| since != restarts);
+            let (client, watch, _) = connection.get_or_insert_with(|| {
+                let client = site.client();
+                let watch = wait(client.watch(key));
+                (client, watch, *restarts)
+            });
+            version += 1;
+            let seen = wait(async { timeout(ROUND_TIME_MAX, round(client, watch, key)).await });
+            if !matches!(seen, Ok(Ok(versions)) if versions == [version; 2]) {
+                self.failure.get_or_init(|| format!("put {version} at {}: {seen:?}", site.name));
+                return;
+            }
+            self.rounds.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[track_caller]
+    fn await_rounds(&self) {
+        let goal = self.rounds.load(Ordering::Relaxed) + 30;
+        until("the clients get answers", || {
+            assert_eq!(self.failure.get(), None);
+            (self.rounds.load(Ordering::Relaxed) >= goal).then_some(())
+        });
+    }
+
+    fn lead(&self, at: usize) {
+        let sites = self.sites.each_ref().map(|site| site.read().unwrap());
+        lead(&sites.each_ref().map(|site| &site.0), at);
+        self.await_rounds();
+    }
+
+    /// Ends a member, and starts it again when the others have gone on without it.
+    fn restart(&self, at: usize, signal: Signal) {
+        let (site, restarts) = &mut *self.sites[at].write().unwrap();
+        let program = site.end(signal);
+        self.await_rounds();
+        site.start(program);
+        *restarts += 1;
+        site.ask::<()>("KV/Range", &RangeRequest { key: "a".into(), ..Default::default() });
+    }
+
+    /// Pauses a member until the others have gone on without it. It then gets the proposals of its old term.
+    fn pause(&self, at: usize) {
+        let (site, _) = &*self.sites[at].write().unwrap();
+        site.signal(Signal::STOP);
+        let resume = Resume(site);
+        self.await_rounds();
+        drop(resume);
+    }
+}
+
+/// Lets a paused member go on, also after a panic.
+struct Resume<'a>(&'a Site);
+
+impl Drop for Resume<'_> {
+    fn drop(&mut self) {
+        self.0.signal(Signal::CONT);
+    }
+}
+
+/// Puts a key and renews the lease. Returns the versions of the key that a read and the watch then see.
+async fn round(
+    client: &Client,
+    watch: &mut Streaming<WatchResponse>,
+    key: &'static str,
+) -> Result<[i64; 2], Status> {
+    client.put(PutRequest { key: key.into(), lease: LEASE, ..Default::default() }).await?;
+    let (found, ttl) = tokio::try_join!(client.range(key, false), client.renew(LEASE))?;
+    assert_eq!(ttl, 3600);
+    let watched = watch.message().await?.ok_or_else(|| Status::unknown("the watch has ended"))?;
+    let pairs = [found.kvs[0].clone(), watched.events[0].kv.clone()];
+    Ok(pairs.map(|pair| KeyValue::decode(pair).unwrap().version))
+}
+
+fn founders() -> [Site; 3] {
+    Site::founders(["m0", "m1", "m2"], &[])
+}
+
+const OURS: [Program; 3] = [Program::Raftwire; 3];
+
+#[test]
+fn a_killed_leader_is_replaced_without_an_election_timeout() {
+    let mut sites = founders();
+    // This is longer than a client waits.
+    sites[1..].iter_mut().for_each(|site| site.flags.push("--election-timeout=50000".into()));
+    under_load(sites, OURS, |scene| scene.restart(0, Signal::KILL));
+}
+
+#[test]
+fn no_call_fails_if_the_leader_is_paused() {
+    under_load(founders(), OURS, |scene| scene.pause(0));
+}
+
+#[test]
+fn no_call_fails_in_a_rolling_restart() {
+    under_load(founders(), OURS, |scene| {
+        // The first member is a follower. Each of the others leads when it stops.
+        scene.restart(2, Signal::TERM);
+        for at in 0..3 {
+            scene.lead(at);
+            scene.restart(at, Signal::TERM);
+        }
+    });
+}
+
+/// A follower of etcd panics if it forwards a proposal with a term. Here etcd gets such proposals after it has led.
+fn fail_over_beside(release: &'static str) {
+    let programs = [Program::Raftwire, Program::Etcd(release), Program::Raftwire];
+    under_load(founders(), programs, |scene| {
+        for at in [1, 0, 1, 2] {
+            scene.lead(at);
+        }
+        for at in [1, 0] {
+            scene.lead(at);
+            scene.pause(at);
+            for signal in [Signal::KILL, Signal::TERM] {
+                scene.lead(at);
+                scene.restart(at, signal);
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn no_call_fails_and_no_member_ends_beside_etcd_3_4() {
+    fail_over_beside("3.4");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn no_call_fails_and_no_member_ends_beside_etcd_3_5() {
+    fail_over_beside("3.5");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn no_call_fails_and_no_member_ends_beside_etcd_3_6() {
+    fail_over_beside("3.6");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn no_call_fails_and_no_member_ends_beside_etcd_3_7() {
+    fail_over_beside("3.7");
+}
