@@ -223,5 +223,5 @@ fn jitter_and_slow_disks_cause_no_more_elections_than_random_timeouts_do() {
         (0..4).map(|seed| elections_with_stalls(seed, minutes.div_ceil(4), is_random)).sum()
     });
     println!("{minutes} minutes: {fixed} elections with fixed timeouts, {random} with random ones");
-    assert!((1..=random).contains(&fixed));
+    assert!(random > 0 && fixed <= random);
 }

@@ -66,14 +66,16 @@ fn a_committed_change_that_cannot_be_read_ends_the_member() {
 }
 
 #[test]
-fn a_follower_forwards_messages_with_a_term() {
+fn a_follower_forwards_a_read_with_a_term_and_drops_such_a_proposal() {
     let mut cluster = Cluster::new(3);
     let follower = &mut cluster.members[1];
-    for kind in [MessageType::PROP, MessageType::READ_INDEX] {
+    // Without its term, a proposal could reach a later leader after its member has declared it lost.
+    for (kind, term) in [(MessageType::PROP, None), (MessageType::READ_INDEX, Some(0))] {
         let mut forwarded = message(kind, 3, 2, follower.raft.term());
         forwarded.entries.push(Entry { data: Some(put(1)), ..Entry::default() });
         follower.receive(forwarded).unwrap();
-        assert!(turns(follower).iter().any(|sent| (sent.message_type, sent.term) == (kind, 0)));
+        let sent = turns(follower).into_iter().find(|sent| sent.message_type == kind);
+        assert_eq!(sent.map(|sent| sent.term), term);
     }
 }
 
