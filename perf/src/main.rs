@@ -8,6 +8,7 @@ mod member;
 mod ports;
 mod replace;
 mod streams;
+mod svg;
 
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;

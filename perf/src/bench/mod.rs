@@ -10,6 +10,7 @@ mod database;
 mod embed;
 pub(crate) mod error;
 mod etcd;
+mod failover;
 mod leftovers;
 pub(crate) mod machine;
 pub(crate) mod medium;
@@ -45,7 +46,7 @@ pub(crate) use stream::end::{Args as EndArgs, run as run_end};
 
 /// Measures a cluster, the transport, the codec, and the database
 ///
-/// Without a command it measures all except `snapshot` and `embed`, but the database only with `--full` or
+/// Without a command it measures all except `snapshot`, `embed` and `failover`, but the database only with `--full` or
 /// `--against`, and prints one screen. Each command prints its tables, and has options of its own.
 ///
 /// The codec is measured beside a plain prost codec. The transport is measured beside a tonic
@@ -106,6 +107,8 @@ enum PartArgs {
     Database(database::Options),
     /// Measures clusters of openraft and of raft-rs, on raftwire and on other networks, and many groups
     Embed(embed::Options),
+    /// Measures what clients notice when the leader is killed, is stopped, or hangs
+    Failover(failover::Options),
 }
 
 impl PartArgs {
@@ -118,6 +121,7 @@ impl PartArgs {
             Self::Client(_) => "client",
             Self::Database(_) => "database",
             Self::Embed(_) => "embed",
+            Self::Failover(_) => "failover",
         }
     }
 }
@@ -173,6 +177,7 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
             PartArgs::Client(options) => client::measure(settings, options, &mut report),
             PartArgs::Database(options) => database::measure(settings, options, &mut report),
             PartArgs::Embed(options) => embed::measure(settings, options, &mut report),
+            PartArgs::Failover(options) => failover::measure(settings, options, &mut report),
         }?;
         run.elapsed_s = began.elapsed().as_secs_f64();
         report.parts.push(run);

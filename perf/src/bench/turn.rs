@@ -21,13 +21,13 @@ pub(crate) struct Settings {
     pub(crate) full: bool,
 
     /// Time of one measurement: one contender, operation, input and repetition [default: codec
-    /// 40ms, stream 60ms, commit 150ms, client 250ms, database 3s, embed 500ms; with --against stream 100ms,
-    /// commit 300ms, client 1s; with --full codec 250ms, stream 1s, others 3s. Slow loads of
+    /// 40ms, stream 60ms, commit 150ms, client 250ms, database 3s, embed 500ms, failover 8s; with --against stream 100ms,
+    /// commit 300ms, client 1s; with --full codec 250ms, stream 1s, failover 8s, others 3s. Slow loads of
     /// clients take twice as long]
     #[arg(long, global = true, value_name = "TIME", value_parser = time)]
     duration: Option<Duration>,
 
-    /// How often the contenders take turns [default: 3; with --full codec 7, stream and commit 5,
+    /// How often the contenders take turns [default: 3, failover 1; with --full codec 7, stream, commit and failover 5,
     /// database 3]
     #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     repetitions: Option<u32>,

@@ -24,22 +24,26 @@ pub(super) async fn all(
     screen.say("\nCHECKS");
     let acknowledged = timeline.puts.iter().filter(|put| put.outcome.is_ok()).count();
     for member in members {
-        for client in 0..timeline.clients() {
-            let puts: Vec<_> = timeline.puts.iter().filter(|put| put.client == client).collect();
-            for (first, puts) in (0..).step_by(PAGE_KEYS).zip(puts.chunks(PAGE_KEYS)) {
-                let pairs =
-                    read(member, key(client, first), key(client, first + puts.len())).await?;
-                compare(puts, first, &pairs).map_err(|what| {
-                    ReplaceError::Check(format!("member {} {what}", member.number))
-                })?;
-            }
-        }
+        writes(member, timeline).await?;
         let number = member.number;
         screen.say(&format!("member {number} has all {acknowledged} acknowledged writes"));
     }
     let revision = timeline.last_revision();
     let hash = hashes(members, revision).await?;
     screen.say(&format!("all members have the hash {hash} at revision {revision}"));
+    Ok(())
+}
+
+/// Checks that a member has each acknowledged write, and no write twice.
+pub(crate) async fn writes(member: &Member, timeline: &Timeline) -> Result<(), ReplaceError> {
+    for client in 0..timeline.clients() {
+        let puts: Vec<_> = timeline.puts.iter().filter(|put| put.client == client).collect();
+        for (first, puts) in (0..).step_by(PAGE_KEYS).zip(puts.chunks(PAGE_KEYS)) {
+            let pairs = read(member, key(client, first), key(client, first + puts.len())).await?;
+            compare(puts, first, &pairs)
+                .map_err(|what| ReplaceError::Check(format!("member {} {what}", member.number)))?;
+        }
+    }
     Ok(())
 }
 
@@ -78,7 +82,7 @@ fn compare(puts: &[&Put], first: usize, pairs: &[KeyValue]) -> Result<(), String
 }
 
 /// Checks that all members have the same hash at a revision, and returns it.
-pub(super) async fn hashes(members: &[Member], revision: i64) -> Result<u32, ReplaceError> {
+pub(crate) async fn hashes(members: &[Member], revision: i64) -> Result<u32, ReplaceError> {
     let hash_of = async |member: &Member| {
         // The request fails until the member has applied the revision.
         let attempt = async || {

@@ -9,7 +9,7 @@ use crate::bench::error::BenchError;
 const QUOTED_CHARS_MAX: usize = 400;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReplaceError {
+pub(crate) enum ReplaceError {
     /// A program, a file or a folder cannot be used.
     #[error("{0}")]
     Setup(String),

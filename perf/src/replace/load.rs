@@ -25,7 +25,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(25);
 
 const VALUE_BYTES: usize = 256;
 /// About how much of the disk a put takes on each member, in the log and in the database.
-pub(super) const STORED_BYTES: u64 = 1024;
+pub(crate) const STORED_BYTES: u64 = 1024;
 
 /// Returns the key of a client's put. The keys of a client are in the order of its puts.
 pub(super) fn key(client: usize, count: usize) -> Bytes {
@@ -37,27 +37,33 @@ pub(super) fn value(key: &[u8]) -> Bytes {
     key.iter().copied().cycle().take(VALUE_BYTES).collect()
 }
 
-pub(super) struct Load {
+pub(crate) struct Load {
     clients_per_member: usize,
     rate: u32,
+    put_time_max: Duration,
     is_stopped: Cell<bool>,
 }
 
 impl Load {
-    pub(super) fn new(clients_per_member: usize, rate: u32) -> Self {
-        Self { clients_per_member, rate, is_stopped: Cell::new(false) }
+    pub(crate) fn new(clients_per_member: usize, rate: u32) -> Self {
+        Self { clients_per_member, rate, put_time_max: PUT_TIME_MAX, is_stopped: Cell::new(false) }
     }
 
-    pub(super) fn clients(&self) -> usize {
+    /// Lets a put fail after another time.
+    pub(crate) fn waiting_for(self, put_time_max: Duration) -> Self {
+        Self { put_time_max, ..self }
+    }
+
+    pub(crate) fn clients(&self) -> usize {
         self.clients_per_member * MEMBERS
     }
 
     /// Lets each client finish its put, and then ends [`run`](Self::run).
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.is_stopped.set(true);
     }
 
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         members: &[Member],
         timeline: &RefCell<Timeline>,
@@ -89,9 +95,10 @@ impl Load {
             let key = key(client, count);
             let request = frame(&PutRequest { value: value(&key), key, ..PutRequest::default() });
             let began = timeline.borrow().now();
-            let answer = timeout(PUT_TIME_MAX, method.call(request)).await;
+            let answer = timeout(self.put_time_max, method.call(request)).await;
             let time = began..timeline.borrow().now();
-            let answer = answer.unwrap_or_else(|_| Err(format!("no answer in {PUT_TIME_MAX:?}")));
+            let answer =
+                answer.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.put_time_max)));
             let outcome = answer.and_then(revision_in).map_err(|why| printable(&why).into());
             if outcome.is_err() {
                 due = Instant::now() + FAILURE_PAUSE;

@@ -25,7 +25,7 @@ use crate::member::{Addresses, founder_flags};
 /// How long a member may take to start, to stop, or to answer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// The pause before a question is asked again.
-pub(super) const PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 const ALIVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// An error quotes so many lines from so many bytes at the end of a log.
@@ -35,7 +35,7 @@ const LOG_BYTES: u64 = 64 << 10;
 /// The flags of all members. No run reaches the quota.
 const FLAGS: [&str; 2] = ["--log-level=error", "--quota-backend-bytes=68719476736"];
 
-pub(super) struct Member {
+pub(crate) struct Member {
     pub(super) number: u64,
     pub(super) id: u64,
     pub(super) addresses: Addresses,
@@ -53,7 +53,7 @@ pub(super) struct Member {
 
 impl Member {
     /// Returns the members of a new cluster, which do not run yet.
-    pub(super) fn founders(count: u64, scratch: &Scratch) -> Result<Vec<Self>, ReplaceError> {
+    pub(crate) fn founders(count: u64, scratch: &Scratch) -> Result<Vec<Self>, ReplaceError> {
         let addresses = Addresses::find(count).map_err(ReplaceError::system)?;
         let flags = founder_flags(&addresses, "http", Self::data_dir);
         // The token makes the ids unique, so that no other member can be mistaken for one of these.
@@ -103,7 +103,7 @@ impl Member {
             + self.process.borrow_mut().as_mut().map_or(Duration::ZERO, Process::cpu)
     }
 
-    pub(super) fn start(&self, program: &Program) -> Result<(), ReplaceError> {
+    pub(crate) fn start(&self, program: &Program) -> Result<(), ReplaceError> {
         let failed = |path, error| ReplaceError::Setup(format!("{}: {error}", quoted(path)));
         let log = File::create(&self.log).map_err(|error| failed(&self.log, error))?;
         let mut command = process::command(&program.path);
@@ -116,6 +116,11 @@ impl Member {
         self.kind.set(program.kind);
         self.is_stopping.set(false);
         Ok(())
+    }
+
+    /// Calls `act` with the process, if one was started.
+    pub(crate) fn with_process<T>(&self, act: impl FnOnce(&Process) -> T) -> Option<T> {
+        self.process.borrow().as_ref().map(act)
     }
 
     /// Stops the member with SIGTERM, as a service manager does.
@@ -182,7 +187,7 @@ impl Member {
 }
 
 /// Runs `work`, but fails as soon as a member dies.
-pub(super) async fn while_alive<T>(
+pub(crate) async fn while_alive<T>(
     members: &[Member],
     work: impl Future<Output = Result<T, ReplaceError>>,
 ) -> Result<T, ReplaceError> {
@@ -197,7 +202,7 @@ pub(super) async fn while_alive<T>(
 }
 
 /// Repeats `attempt` until it succeeds. After [`PATIENCE`], the error begins with `failure`.
-pub(super) async fn patiently<T>(
+pub(crate) async fn patiently<T>(
     failure: &str,
     attempt: impl AsyncFn() -> Result<T, String>,
 ) -> Result<T, ReplaceError> {
@@ -215,13 +220,13 @@ pub(super) async fn patiently<T>(
 
 /// The member that leads, as an index, and its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Leadership {
+pub(crate) struct Leadership {
     pub(super) leader: usize,
     pub(super) term: u64,
 }
 
 /// Waits until all members serve clients and name the same leader.
-pub(super) async fn leadership(members: &[Member]) -> Result<Leadership, ReplaceError> {
+pub(crate) async fn leadership(members: &[Member]) -> Result<Leadership, ReplaceError> {
     patiently("the members agree on no leader", async || agreed(members).await).await
 }
 
@@ -236,7 +241,7 @@ async fn agreed(members: &[Member]) -> Result<Leadership, String> {
 }
 
 /// Moves the leadership to a member, as `etcdctl move-leader` does.
-pub(super) async fn make_leader(members: &[Member], wanted: usize) -> Result<(), ReplaceError> {
+pub(crate) async fn make_leader(members: &[Member], wanted: usize) -> Result<(), ReplaceError> {
     let request = MoveLeaderRequest { target_id: members[wanted].id };
     let attempt = async || {
         let leader = agreed(members).await?.leader;

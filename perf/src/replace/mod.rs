@@ -1,6 +1,7 @@
 //! `raftwire replace`: replaces the members of a real etcd cluster under load, and puts etcd back.
 //!
-//! One thread runs the steps, the clients and the screen. Each member is a process.
+//! One thread runs the steps, the clients and the screen. Each member is a process. `bench failover` uses the
+//! members, the clients and the checks too.
 //!
 //! | file | content |
 //! |---|---|
@@ -17,18 +18,18 @@
 //! | `plot.rs` | the plot |
 //! | `join.rs` | `replace join`: a new member receives a snapshot |
 
-mod check;
-mod error;
+pub(crate) mod check;
+pub(crate) mod error;
 mod goals;
 mod join;
-mod load;
-mod member;
-mod plot;
-mod process;
-mod programs;
+pub(crate) mod load;
+pub(crate) mod member;
+pub(crate) mod plot;
+pub(crate) mod process;
+pub(crate) mod programs;
 mod screen;
 mod steps;
-mod timeline;
+pub(crate) mod timeline;
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -146,7 +147,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 
 /// Replaces all members there and back. Returns whether all figures meet their goals.
 async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool, ReplaceError> {
-    let plot_file = PlotFile::reserve(&args.out)?;
+    let plot_file = PlotFile::reserve(&args.out, "--out")?;
     let puts = u64::from(args.rate * args.seconds) * steps::COUNT;
     let data_bytes = puts * load::STORED_BYTES * MEMBERS as u64;
     expect_room_for_data(folder, MEMBERS as u64, data_bytes)?;

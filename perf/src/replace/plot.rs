@@ -1,6 +1,4 @@
 //! The plot of a run over time, as SVG.
-//!
-//! The plot has its own background. So it is legible on any page, whichever colours the reader prefers.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -9,7 +7,7 @@ use std::time::Duration;
 use super::error::{ReplaceError, quoted};
 use super::programs::Kind;
 use super::timeline::{MEMBERS, Sample, Timeline};
-use crate::bench::report::escape;
+use crate::svg::{Span, Svg};
 
 const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 690.0;
@@ -24,39 +22,34 @@ const BOTTOM: f64 = 634.0;
 
 /// People who confuse red and green can tell these colours apart.
 const COLOURS: [&str; MEMBERS] = ["#2f81f7", "#d98a00", "#b765c9"];
-const FAILED_COLOUR: &str = "#e5484d";
-
-const STYLE: &str = "text{font-family:system-ui,Helvetica,Arial,sans-serif;fill:#1f2328}\
-    .page{fill:#fff}.step{fill:#eff2f5}.grid{stroke:#d1d9e0}.note{fill:#59636e}\
-    .etcd{fill:#656d76}.raftwire{fill:#13795b}.name{fill:#fff}\
-    @media(prefers-color-scheme:dark){text{fill:#f0f6fc}\
-    .page{fill:#0d1117}.step{fill:#1c222b}.grid{stroke:#3d444d}.note{fill:#9198a1}}";
 
 /// The file for the plot. A run that fails leaves an old plot as it is, and no empty file.
-pub(super) struct PlotFile {
+pub(crate) struct PlotFile {
     path: PathBuf,
+    /// The flag that names the file.
+    flag: &'static str,
     is_placeholder: bool,
 }
 
 impl PlotFile {
     /// Checks that the file can be written, so that no run is in vain.
-    pub(super) fn reserve(path: &Path) -> Result<Self, ReplaceError> {
+    pub(crate) fn reserve(path: &Path, flag: &'static str) -> Result<Self, ReplaceError> {
         let is_placeholder = path.symlink_metadata().is_err();
         let opened = OpenOptions::new().write(true).create(true).truncate(false).open(path);
-        opened.map_err(|error| Self::failed(path, &error))?;
-        Ok(Self { path: path.to_owned(), is_placeholder })
+        opened.map_err(|error| Self::failed(path, flag, &error))?;
+        Ok(Self { path: path.to_owned(), flag, is_placeholder })
     }
 
-    pub(super) fn write(mut self, plot: &str) -> Result<(), ReplaceError> {
-        fs::write(&self.path, plot).map_err(|error| Self::failed(&self.path, &error))?;
+    pub(crate) fn write(mut self, plot: &str) -> Result<(), ReplaceError> {
+        fs::write(&self.path, plot).map_err(|error| Self::failed(&self.path, self.flag, &error))?;
         self.is_placeholder = false;
         Ok(())
     }
 
-    fn failed(path: &Path, error: &std::io::Error) -> ReplaceError {
+    fn failed(path: &Path, flag: &str, error: &std::io::Error) -> ReplaceError {
         let path = quoted(path);
         ReplaceError::Setup(format!(
-            "cannot write the plot to {path}: {error}; name another file with --out"
+            "cannot write the plot to {path}: {error}; name another file with {flag}"
         ))
     }
 }
@@ -73,12 +66,8 @@ impl Drop for PlotFile {
 pub(super) fn draw(timeline: &Timeline, about: &[String; 2]) -> String {
     let end =
         timeline.stages.last().map_or_else(|| Duration::from_secs(1), |stage| stage.phase.end);
-    let mut plot = Plot { timeline, end, elements: Vec::new() };
-    plot.rect("page", 0.0..WIDTH, 0.0..HEIGHT);
     let title = "Replacing each member of an etcd cluster under load, and putting etcd back";
-    plot.text(16.0, 26.0, r#"font-size="17" font-weight="600""#, title);
-    plot.text(16.0, 46.0, r#"class="note""#, &about[0]);
-    plot.text(16.0, 63.0, r#"class="note""#, &about[1]);
+    let mut plot = Plot { timeline, end, svg: Svg::new(WIDTH, HEIGHT, title, about) };
     plot.programs();
     plot.panel("p50 of a put, ms", 184.0..344.0, Scale::Linear, |sample, at| {
         sample.figures[at].p50_ms
@@ -90,11 +79,7 @@ pub(super) fn draw(timeline: &Timeline, about: &[String; 2]) -> String {
         Some(sample.cpu_percent(at))
     });
     plot.footer();
-    format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" width=\"{WIDTH}\" \
-         height=\"{HEIGHT}\" font-size=\"12\" role=\"img\">\n<title>{title}</title>\n<style>{STYLE}</style>\n{}\n</svg>\n",
-        plot.elements.join("\n")
-    )
+    plot.svg.finish()
 }
 
 #[derive(Clone, Copy)]
@@ -140,40 +125,15 @@ fn round_up(value: f64) -> f64 {
     [1.0, 2.0, 5.0].into_iter().find(|factor| factor * power >= value).unwrap_or(10.0) * power
 }
 
-type Span = std::ops::Range<f64>;
-
 struct Plot<'a> {
     timeline: &'a Timeline,
     end: Duration,
-    elements: Vec<String>,
+    svg: Svg,
 }
 
 impl Plot<'_> {
     fn x(&self, time: Duration) -> f64 {
         LEFT + (RIGHT - LEFT) * time.div_duration_f64(self.end).min(1.0)
-    }
-
-    fn text(&mut self, x: f64, y: f64, attributes: &str, text: &str) {
-        let text = escape(text);
-        self.elements.push(format!(r#"<text x="{x:.1}" y="{y:.1}" {attributes}>{text}</text>"#));
-    }
-
-    fn rect(&mut self, class: &str, x: Span, y: Span) {
-        let (width, height) = ((x.end - x.start).max(1.0), y.end - y.start);
-        self.elements.push(format!(
-            r#"<rect class="{class}" x="{:.1}" y="{:.1}" width="{width:.1}" height="{height:.1}"/>"#,
-            x.start, y.start
-        ));
-    }
-
-    fn line(&mut self, colour: &str, path: &str) {
-        self.elements.push(format!(
-            r#"<path d="{path}" fill="none" stroke="{colour}" stroke-width="1.8" stroke-linejoin="round" stroke-linecap="round"/>"#
-        ));
-    }
-
-    fn cross(&mut self, x: f64, y: f64) {
-        self.line(FAILED_COLOUR, &format!("M{:.1} {:.1}l7 7m0 -7l-7 7", x - 3.5, y - 3.5));
     }
 
     /// Draws the steps, and a row for each member with its program and its failed puts.
@@ -183,12 +143,12 @@ impl Plot<'_> {
         for (at, stage) in timeline.stages.iter().enumerate() {
             let phase = self.x(stage.phase.start)..self.x(stage.phase.end);
             if at > 0 {
-                self.rect("step", self.x(stage.began)..phase.start, ROWS_TOP..BOTTOM);
+                self.svg.rect("step", self.x(stage.began)..phase.start, ROWS_TOP..BOTTOM);
             }
             for (member, kind) in stage.kinds.into_iter().enumerate() {
                 let y = middle_of(member);
                 let class = if kind == Kind::Etcd { "etcd" } else { "raftwire" };
-                self.rect(class, phase.start..phase.end - 1.0, y - 9.5..y + 9.5);
+                self.svg.rect(class, phase.start..phase.end - 1.0, y - 9.5..y + 9.5);
                 let name =
                     format!("{kind}{}", if stage.leader == Some(member) { " ★" } else { "" });
                 let middle = phase.start.midpoint(phase.end);
@@ -196,13 +156,13 @@ impl Plot<'_> {
                 let size = ((phase.end - phase.start) / 6.2).min(12.0);
                 let attributes =
                     format!(r#"class="name" font-size="{size:.1}" text-anchor="middle""#);
-                self.text(middle, y + size / 3.0, &attributes, &name);
+                self.svg.text(middle, y + size / 3.0, &attributes, &name);
             }
         }
         for (member, colour) in COLOURS.into_iter().enumerate() {
             let attributes =
                 format!(r#"style="fill:{colour}" font-weight="600" text-anchor="end""#);
-            self.text(
+            self.svg.text(
                 LEFT - 8.0,
                 middle_of(member) + 4.0,
                 &attributes,
@@ -211,7 +171,7 @@ impl Plot<'_> {
         }
         for put in timeline.puts.iter().filter(|put| put.outcome.is_err()) {
             // Halfway to the failure, so that the cross is not hidden in the phase before.
-            self.cross(self.x((put.time.start + put.time.end) / 2), middle_of(put.member()));
+            self.svg.cross(self.x((put.time.start + put.time.end) / 2), middle_of(put.member()));
         }
     }
 
@@ -236,12 +196,12 @@ impl Plot<'_> {
                 - (y.end - y.start)
                     * ((scale.position(value) - low) / (high - low)).clamp(0.0, 1.03)
         };
-        self.text(LEFT, y.start - 9.0, r#"font-weight="600""#, title);
+        self.svg.text(LEFT, y.start - 9.0, r#"font-weight="600""#, title);
         for tick in ticks {
             let y = y_of(tick);
-            self.elements.push(format!(r#"<path class="grid" d="M{LEFT} {y:.1}H{RIGHT}"/>"#));
+            self.svg.grid_line(LEFT..RIGHT, y);
             let label = ((tick * 1e3).round() / 1e3).to_string();
-            self.text(LEFT - 8.0, y + 4.0, r#"class="note" text-anchor="end""#, &label);
+            self.svg.text(LEFT - 8.0, y + 4.0, r#"class="note" text-anchor="end""#, &label);
         }
         for (member, colour) in COLOURS.into_iter().enumerate() {
             let (mut path, mut pen) = (String::new(), 'M');
@@ -252,7 +212,7 @@ impl Plot<'_> {
                 pen = if point.is_some() { 'L' } else { 'M' };
                 path.extend(point);
             }
-            self.line(colour, &path);
+            self.svg.line(colour, &path);
         }
     }
 
@@ -262,15 +222,20 @@ impl Plot<'_> {
         let end = self.end;
         for time in (0..).map(|at| step * at).take_while(|time| *time <= end) {
             let label = format!("{} s", time.as_secs());
-            self.text(self.x(time), BOTTOM + 17.0, r#"class="note" text-anchor="middle""#, &label);
+            self.svg.text(
+                self.x(time),
+                BOTTOM + 17.0,
+                r#"class="note" text-anchor="middle""#,
+                &label,
+            );
         }
         let (all, y) = (self.timeline.puts.len(), HEIGHT - 14.0);
         let failed = self.timeline.puts.iter().filter(|put| put.outcome.is_err()).count();
-        self.text(LEFT, y, "", "★ leader");
-        self.rect("step", LEFT + 90.0..LEFT + 110.0, y - 11.0..y + 3.0);
-        self.text(LEFT + 116.0, y, "", "a member is replaced, or the leader changes");
-        self.cross(LEFT + 420.0, y - 4.0);
-        self.text(LEFT + 430.0, y, "", &format!("failed put: {failed} of {all}"));
+        self.svg.text(LEFT, y, "", "★ leader");
+        self.svg.rect("step", LEFT + 90.0..LEFT + 110.0, y - 11.0..y + 3.0);
+        self.svg.text(LEFT + 116.0, y, "", "a member is replaced, or the leader changes");
+        self.svg.cross(LEFT + 420.0, y - 4.0);
+        self.svg.text(LEFT + 430.0, y, "", &format!("failed put: {failed} of {all}"));
     }
 }
 

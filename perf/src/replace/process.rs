@@ -13,7 +13,7 @@ use crate::bench::process::supervised;
 const FOREIGN_VARIABLES: [&str; 3] = ["ETCD_", "RAFTWIRE_CLUSTER_VERSION", "NOTIFY_SOCKET"];
 
 /// Returns a command for `program` without the user's settings for other clusters.
-pub(super) fn command(program: &Path) -> Command {
+pub(crate) fn command(program: &Path) -> Command {
     let mut command = supervised(program);
     for (name, _) in std::env::vars_os() {
         let bytes = name.as_encoded_bytes();
@@ -25,7 +25,7 @@ pub(super) fn command(program: &Path) -> Command {
 }
 
 /// A process. Dropping it kills its process group.
-pub(super) struct Process {
+pub(crate) struct Process {
     child: Child,
     /// Once this is set, another process may have the same id.
     status: Option<ExitStatus>,
@@ -33,15 +33,19 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn start(command: &mut Command) -> io::Result<Self> {
+    pub(crate) fn start(command: &mut Command) -> io::Result<Self> {
         Ok(Self { child: command.spawn()?, status: None, cpu: Duration::ZERO })
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
     }
 
     pub(super) fn take_stdout(&mut self) -> Option<ChildStdout> {
         self.child.stdout.take()
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         if self.status.is_none() {
             // An error means that the process has ended.
             let _ = kill_process_group(Pid::from_child(&self.child), signal);
@@ -49,7 +53,7 @@ impl Process {
     }
 
     /// Returns the exit status if the process has ended.
-    pub(super) fn status(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
         // The kernel forgets the processor time when it reports the status.
         self.cpu();
         self.status = self.child.try_wait().ok().flatten();

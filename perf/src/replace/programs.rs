@@ -26,7 +26,7 @@ const VERSION_TIME_MAX: Duration = Duration::from_secs(10);
 const VERSION_BYTES_MAX: u64 = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Etcd,
     Raftwire,
 }
@@ -37,13 +37,13 @@ impl fmt::Display for Kind {
     }
 }
 
-pub(super) struct Program {
-    pub(super) kind: Kind,
+pub(crate) struct Program {
+    pub(crate) kind: Kind,
     /// The name and the version.
-    pub(super) label: String,
+    pub(crate) label: String,
     /// An absolute path.
-    pub(super) path: PathBuf,
-    pub(super) subcommand: Option<&'static str>,
+    pub(crate) path: PathBuf,
+    pub(crate) subcommand: Option<&'static str>,
 }
 
 pub(super) struct Programs {

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 
 use super::programs::Kind;
 
-pub(super) const MEMBERS: usize = 3;
+pub(crate) const MEMBERS: usize = 3;
 
 /// A request of a client.
 #[derive(Clone, Debug)]
-pub(super) struct Put {
+pub(crate) struct Put {
     /// The client, from 0. Clients are assigned to the members in turn.
-    pub(super) client: usize,
-    pub(super) time: Range<Duration>,
+    pub(crate) client: usize,
+    pub(crate) time: Range<Duration>,
     /// The revision in the answer, or the reason for the failure.
-    pub(super) outcome: Result<i64, Box<str>>,
+    pub(crate) outcome: Result<i64, Box<str>>,
 }
 
 impl Put {
@@ -87,12 +87,12 @@ impl Figures {
     }
 }
 
-pub(super) struct Timeline {
+pub(crate) struct Timeline {
     began: Instant,
     /// All puts, in the order in which they ended.
-    pub(super) puts: Vec<Put>,
+    pub(crate) puts: Vec<Put>,
     /// For each client, when its last acknowledged put began.
-    pub(super) served: Vec<Option<Duration>>,
+    pub(crate) served: Vec<Option<Duration>>,
     pub(super) stages: Vec<Stage>,
     pub(super) samples: Vec<Sample>,
     /// The leader, unless a step may be changing it.
@@ -100,7 +100,7 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    pub(super) fn new(clients: usize) -> Self {
+    pub(crate) fn new(clients: usize) -> Self {
         Self {
             began: Instant::now(),
             puts: Vec::new(),
@@ -111,7 +111,7 @@ impl Timeline {
         }
     }
 
-    pub(super) fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.began.elapsed()
     }
 
@@ -127,7 +127,7 @@ impl Timeline {
     }
 
     /// Returns the highest revision that was acknowledged.
-    pub(super) fn last_revision(&self) -> i64 {
+    pub(crate) fn last_revision(&self) -> i64 {
         self.puts.iter().filter_map(|put| put.outcome.as_ref().ok().copied()).max().unwrap_or(1)
     }
 

@@ -37,6 +37,25 @@ fn expect(row: &Value, name: &str) -> f64 {
 }
 
 #[test]
+fn measures_and_plots_the_failure_of_a_leader() {
+    let folder = tempfile::tempdir().unwrap();
+    let plot = folder.path().join("plot.svg");
+    let options = ["--duration", "50ms", "--fault", "kill", "--fault", "hung-log"];
+    let report = measure("failover", &[&options[..], &["--plot", plot.to_str().unwrap()]].concat());
+    // Not each machine lets strace trace a member.
+    let has_strace = !list(&report, "notes")[0].to_string().contains("not measured");
+    let faults = &["killed", "log hangs"][..1 + usize::from(has_strace)];
+    let rows = list(&report, "rows");
+    assert_eq!(rows.iter().map(|row| text(row, "input")).collect::<Vec<_>>(), faults);
+    for row in rows {
+        assert!(expect(row, "gap") > 0.0 && metric(row, "slowest").is_some(), "{row}");
+        assert_eq!(expect(row, "failed"), 0.0, "{row}");
+    }
+    let plot = std::fs::read_to_string(plot).unwrap();
+    assert_eq!(plot.matches(" s, 0 failed").count(), faults.len());
+}
+
+#[test]
 fn measures_every_transport_between_two_processes() {
     let report = measure("stream", &["--shape", "1x64", "--duration", "5ms"]);
     let all = [

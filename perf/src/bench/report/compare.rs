@@ -1,7 +1,8 @@
 //! The change between two reports, row by row.
 
 use super::row::{
-    ALLOCATIONS, Better, CPU, FIRST_READ, Measure, P50, Part, RATE, Row, TIME, TRACED,
+    ALLOCATIONS, Better, CPU, FAILED, FIRST_READ, Measure, P50, Part, RATE, Row, SLOWEST, TIME,
+    TRACED,
 };
 use super::table::{Table, figure};
 use super::{PartRun, Report, Run};
@@ -25,7 +26,9 @@ impl Comparison {
 }
 
 /// The figures that decide, with the word for a change to the worse.
-const COMPARED: [(&Measure, &str); 5] = [
+const COMPARED: [(&Measure, &str); 7] = [
+    (&FAILED, "fails"),
+    (&SLOWEST, "slower"),
     (&TIME, "slower"),
     (&RATE, "slower"),
     (&FIRST_READ, "slower"),
@@ -50,8 +53,10 @@ pub(crate) fn compare(old: &Report, new: &Report, threshold_percent: f64) -> Com
         worse += usize::from(decides && mark.is_some());
         let mut cells = vec![row.operation.clone(), row.place(), row.contender.clone()];
         // A row has either a time or a rate.
-        let speed =
-            [&TIME, &FIRST_READ].into_iter().find(|it| row.get(it).is_some()).unwrap_or(&RATE);
+        let speed = [&TIME, &FIRST_READ, &SLOWEST]
+            .into_iter()
+            .find(|it| row.get(it).is_some())
+            .unwrap_or(&RATE);
         cells.extend([speed, &P50, &CPU].map(|measure| {
             change_percent(before, row, measure)
                 .map_or_else(String::new, |percent| format!("{percent:+.0} %"))
@@ -91,7 +96,7 @@ pub(crate) fn compare(old: &Report, new: &Report, threshold_percent: f64) -> Com
 fn judge(old: &Row, new: &Row, threshold_percent: f64) -> Option<&'static str> {
     // A stream's pool may grow once more, and proposers share a batch or not: neither is a change.
     let (least, part) = match new.part {
-        Part::Codec => (0.0, 0.0),
+        Part::Codec | Part::Failover => (0.0, 0.0),
         Part::Stream => (0.01, 0.0),
         Part::Snapshot | Part::Commit | Part::Client | Part::Database | Part::Embed => (0.1, 0.1),
     };

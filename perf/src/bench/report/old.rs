@@ -61,7 +61,9 @@ fn row(part: Part, old: &Value) -> Option<Row> {
             };
             Row::new(part, &operation, text("input")?, "memory", contender)
         }
-        Part::Snapshot | Part::Client | Part::Database | Part::Embed => return None,
+        Part::Snapshot | Part::Client | Part::Database | Part::Embed | Part::Failover => {
+            return None;
+        }
         Part::Stream => {
             let operation = match text("answers")? {
                 "every" => EVERY,

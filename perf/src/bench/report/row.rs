@@ -55,6 +55,7 @@ pub(crate) const WATCH: &str = "watch";
 pub(crate) const KEEP_ALIVE: &str = "lease keep-alive";
 pub(crate) const KUBERNETES: &str = "kubernetes";
 pub(crate) const LIST: &str = "list";
+pub(crate) const FAILOVER: &str = "put while the leader fails";
 /// The processor time of the leader's threads for one put.
 pub(crate) const THREADS: &str = "threads of the leader";
 
@@ -93,6 +94,7 @@ pub(crate) enum Part {
     Client,
     Database,
     Embed,
+    Failover,
 }
 
 /// What one contender took for one operation on one input.
@@ -196,6 +198,12 @@ pub(crate) const CEILING: Measure = higher("computed_ceiling", "1/s");
 pub(crate) const FIRST_READ: Measure = lower("first_read", "ms");
 /// The time of a compaction or of a snapshot.
 pub(crate) const UPKEEP: Measure = lower("upkeep", "ms");
+/// The longest time without an acknowledged put.
+pub(crate) const GAP: Measure = lower("gap", "ms");
+/// The longest time until a put had its answer or had failed.
+pub(crate) const SLOWEST: Measure = lower("slowest", "ms");
+/// The failed puts of all repetitions together.
+pub(crate) const FAILED: Measure = lower("failed", "count");
 
 /// The latency of commits that were sampled.
 pub(crate) const LATENCY: Measure = lower("latency", "us");
@@ -289,7 +297,9 @@ impl Row {
             Part::Commit | Part::Client | Part::Stream => {
                 format!("{}, {}", self.input, self.medium)
             }
-            Part::Codec | Part::Snapshot | Part::Database | Part::Embed => self.input.clone(),
+            Part::Codec | Part::Snapshot | Part::Database | Part::Embed | Part::Failover => {
+                self.input.clone()
+            }
         }
     }
 }

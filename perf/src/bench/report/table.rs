@@ -7,12 +7,12 @@ use comfy_table::{CellAlignment, TableStyle};
 use super::row::{
     ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_RAFT, BARE_SOCKET, CEILING, CLOSED_BY_LEADER,
     COLD_RESTART, COPIED, CPU, CPU_ABOVE_RAFT, DURING_COMPACTION, DURING_FIRST_COMPACTION,
-    DURING_SNAPSHOT, ETCD, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, FOLLOWER_WRITES,
-    IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS,
-    LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES, MAX, MEMORY, Measure, Metric, OFF_FOLLOWER,
-    OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET, RATE, RESTART,
-    Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU, SHARE_OF_TONIC, SWITCHES, SYSCALLS, THREAD_CPU,
-    THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations, ratio,
+    DURING_SNAPSHOT, ETCD, FAILED, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, FOLLOWER_WRITES,
+    GAP, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU,
+    LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES, MAX, MEMORY, Measure, Metric,
+    OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, Part, QUIET,
+    RATE, RESTART, Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU, SHARE_OF_TONIC, SLOWEST, SWITCHES,
+    SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -39,7 +39,7 @@ pub(crate) const SCREEN_COLUMNS: usize = 100;
 const UPKEEPS: [&str; 4] = [QUIET, DURING_FIRST_COMPACTION, DURING_COMPACTION, DURING_SNAPSHOT];
 
 /// The columns in their order, and whether a terminal shows them.
-const COLUMNS: [(&str, &Measure, bool); 34] = [
+const COLUMNS: [(&str, &Measure, bool); 37] = [
     ("ns", &TIME, true),
     ("first read ms", &FIRST_READ, true),
     ("per s", &RATE, true),
@@ -74,6 +74,9 @@ const COLUMNS: [(&str, &Measure, bool); 34] = [
     ("CPU us", &THREAD_CPU, true),
     ("serial us", &SERIAL_CPU, true),
     ("ceiling", &CEILING, true),
+    ("no write for ms", &GAP, true),
+    ("slowest ms", &SLOWEST, true),
+    ("failed", &FAILED, true),
 ];
 
 /// The columns after the phases of a commit.
@@ -85,7 +88,7 @@ const OFF_PATH: [(&str, &Measure); 4] = [
 ];
 
 /// The columns of the table of ratios.
-const RATIOS: [(&str, &Measure); 15] = [
+const RATIOS: [(&str, &Measure); 16] = [
     ("time", &TIME),
     ("first read", &FIRST_READ),
     ("rate", &RATE),
@@ -101,6 +104,7 @@ const RATIOS: [(&str, &Measure); 15] = [
     ("written", &WRITTEN),
     ("same work memory", &SAME_WORK_MEMORY),
     ("memory", &MEMORY),
+    ("slowest", &SLOWEST),
 ];
 
 /// Returns a table for each operation, and a table of ratios for each part.
@@ -195,6 +199,10 @@ fn note(part: Part, operation: &str) -> &'static str {
              nodes on one thread and no network, so its CPU time is that of the library itself. \
              Above raft: what a network adds to that time. Share: the same, divided by what tonic \
              adds. The goal is a share of at most 0.5. \"bare socket\" shows the least that sockets cost."
+        }
+        Part::Failover => {
+            "What the clients of the two other members notice. The input is the fault of the leader. \
+             Slowest: until the answer or the failure. Failed: the puts of all repetitions."
         }
         Part::Codec => {
             "For one message. etcd's decoder copies out of a reader, so compare it with \"decode \

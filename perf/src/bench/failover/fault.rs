@@ -1,0 +1,96 @@
+//! What happens to the leader. Each fault affects only its process, and ends with this command.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{fmt, fs, io};
+
+use rustix::process::Signal;
+use tokio::time::{sleep, timeout};
+
+use crate::replace::error::ReplaceError;
+use crate::replace::member::{Member, PAUSE};
+use crate::replace::process::{self, Process};
+
+/// raftwire syncs its log with `pwritev2` and `RWF_DSYNC`.
+const SYNCS: &str = "fsync,fdatasync,pwritev2";
+/// strace delays each sync by so many microseconds, which is longer than any measurement.
+const DELAY_US: u32 = 1_000_000_000;
+const ATTACH_TIME_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Fault {
+    /// SIGKILL
+    Kill,
+    /// SIGTERM
+    Stop,
+    /// SIGSTOP, as if its host were gone
+    Pause,
+    /// No sync returns. Needs strace, and the permission to trace
+    HungLog,
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Kill => "killed",
+            Self::Stop => "stopped",
+            Self::Pause => "paused",
+            Self::HungLog => "log hangs",
+        })
+    }
+}
+
+impl Fault {
+    /// Causes the fault. If it returns a process, the fault lasts until that is dropped.
+    pub(super) async fn cause(self, leader: &Member) -> Result<Option<Process>, ReplaceError> {
+        let signal = match self {
+            Self::Kill => Signal::KILL,
+            Self::Stop => Signal::TERM,
+            Self::Pause => Signal::STOP,
+            Self::HungLog => {
+                let hung = leader.with_process(Process::id).map(hang_syncs);
+                let hung =
+                    hung.ok_or_else(|| ReplaceError::Member("the leader has ended".into()))?;
+                return hung.await.map(Some).map_err(ReplaceError::Setup);
+            }
+        };
+        leader.with_process(|process| process.signal(signal));
+        Ok(None)
+    }
+}
+
+/// Checks that strace may trace a process that is not its child.
+pub(super) async fn check_strace() -> Result<(), String> {
+    let sleeper = Process::start(process::command(Path::new("sleep")).arg("60"));
+    let sleeper = sleeper.map_err(|error| format!("cannot run sleep: {error}"))?;
+    hang_syncs(sleeper.id()).await.map(drop)
+}
+
+/// Lets strace hold each sync of a process. The file system stays as it is, so nothing can remain blocked.
+async fn hang_syncs(id: u32) -> Result<Process, String> {
+    let mut command = process::command(Path::new("strace"));
+    command.args(["-f", "-qq", "-o", "/dev/null", "-p", &id.to_string()]);
+    command.args([format!("-etrace={SYNCS}"), format!("-einject={SYNCS}:delay_enter={DELAY_US}")]);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut strace =
+        Process::start(&mut command).map_err(|error| format!("cannot run strace: {error}"))?;
+    let attached = async {
+        while !is_traced(id).unwrap_or(false) && strace.status().is_none() {
+            sleep(PAUSE).await;
+        }
+    };
+    let is_attached = timeout(ATTACH_TIME_MAX, attached).await.is_ok() && strace.status().is_none();
+    let refused = "strace cannot trace a member; run as root, or set kernel.yama.ptrace_scope to 0";
+    is_attached.then_some(strace).ok_or_else(|| refused.to_owned())
+}
+
+/// Returns whether all threads of a process have a tracer.
+fn is_traced(id: u32) -> io::Result<bool> {
+    for thread in fs::read_dir(format!("/proc/{id}/task"))? {
+        if fs::read_to_string(thread?.path().join("status"))?.contains("TracerPid:\t0\n") {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,135 @@
+//! Causes one fault in a new cluster under load, and computes what its clients have noticed.
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::fault::Fault;
+use crate::bench::scratch::Scratch;
+use crate::replace::check;
+use crate::replace::error::ReplaceError;
+use crate::replace::load::{Load, STORED_BYTES};
+use crate::replace::member::{Member, leadership, make_leader, patiently, while_alive};
+use crate::replace::programs::Program;
+use crate::replace::timeline::{MEMBERS, Put, Timeline};
+
+/// How long the load runs before the fault.
+pub(super) const BEFORE: Duration = Duration::from_secs(1);
+/// Puts per second of all clients together.
+const RATE: u32 = 600;
+/// A client waits longer than a member does. So a failed put is the member's own answer.
+const PUT_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Returns the load: three clients at each follower.
+pub(super) fn load() -> Load {
+    Load::new(2, RATE).waiting_for(PUT_TIME_MAX)
+}
+
+/// Returns how much a cluster stores if it is measured for this long after the fault.
+pub(super) fn data_bytes(time: Duration) -> u64 {
+    (BEFORE + time).as_secs() * u64::from(RATE) * STORED_BYTES * MEMBERS as u64
+}
+
+pub(super) struct Outage {
+    /// From the fault until the clients begin no more puts.
+    pub(super) time: Range<Duration>,
+    /// All puts, in the order in which they ended.
+    pub(super) puts: Vec<Put>,
+}
+
+impl Outage {
+    pub(super) async fn measure(
+        program: &Program,
+        fault: Fault,
+        folder: &Path,
+        time: Duration,
+    ) -> Result<Self, ReplaceError> {
+        let scratch = Scratch::inside(folder)?;
+        let members = Member::founders(MEMBERS as u64, &scratch)?;
+        members.iter().try_for_each(|member| member.start(program))?;
+        while_alive(&members, make_leader(&members, 0)).await?;
+        let (leader, healthy, load) = (&members[0], &members[1..], load());
+        let timeline = RefCell::new(Timeline::new(load.clients()));
+        let disturb = async {
+            sleep(BEFORE).await;
+            // On a busy machine the leader may have changed.
+            make_leader(&members, 0).await?;
+            let began = timeline.borrow().now();
+            let lasting = fault.cause(leader).await?;
+            let since = Some(timeline.borrow().now());
+            sleep(time).await;
+            let are_served = async || {
+                let are_served = timeline.borrow().served.iter().all(|at| *at > since);
+                are_served.then_some(()).ok_or_else(|| "no put succeeds".to_owned())
+            };
+            patiently("a client is not served again", are_served).await?;
+            load.stop();
+            Ok((began..timeline.borrow().now(), lasting))
+        };
+        let run = async { tokio::try_join!(disturb, load.run(healthy, &timeline)) };
+        let ((time, _lasting), ()) = while_alive(healthy, run).await?;
+        let timeline = timeline.into_inner();
+        let check = async {
+            // This also shows that the fault has had its effect.
+            leadership(healthy).await?;
+            for member in healthy {
+                check::writes(member, &timeline).await?;
+            }
+            check::hashes(healthy, timeline.last_revision()).await
+        };
+        while_alive(healthy, check).await?;
+        Ok(Self { time, puts: timeline.puts })
+    }
+
+    /// Returns the puts that ended after the fault.
+    fn affected(&self) -> impl Iterator<Item = &Put> {
+        self.puts.iter().filter(|put| put.time.end > self.time.start)
+    }
+
+    /// Returns the longest time in which no put was acknowledged.
+    pub(super) fn gap(&self) -> Duration {
+        let acknowledged = self.affected().filter(|put| put.outcome.is_ok());
+        let ends = acknowledged.map(|put| put.time.end.min(self.time.end)).chain([self.time.end]);
+        let gaps = ends.scan(self.time.start, |last, end| Some(end - std::mem::replace(last, end)));
+        gaps.max().unwrap_or_default()
+    }
+
+    /// Returns the longest time that a put has taken, whether it has failed or not.
+    pub(super) fn slowest(&self) -> Duration {
+        self.affected().map(|put| put.time.end - put.time.start).max().unwrap_or_default()
+    }
+
+    pub(super) fn failed(&self) -> usize {
+        self.affected().filter(|put| put.outcome.is_err()).count()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// Returns an outage from 1 s to 9 s. Each put has its times in ms, and says whether it has succeeded.
+    pub(in super::super) fn outage(puts: &[(Range<u64>, bool)]) -> Outage {
+        let ms = Duration::from_millis;
+        let put = |(time, is_ok): &(Range<u64>, bool)| Put {
+            client: 0,
+            time: ms(time.start)..ms(time.end),
+            outcome: if *is_ok { Ok(1) } else { Err("timeout".into()) },
+        };
+        Outage { time: ms(1000)..ms(9000), puts: puts.iter().map(put).collect() }
+    }
+
+    #[test]
+    fn a_failed_put_is_slow_and_ends_no_gap() {
+        let figures = |puts| {
+            let outage = outage(puts);
+            (outage.gap().as_millis(), outage.slowest().as_millis(), outage.failed())
+        };
+        assert_eq!(figures(&[(0..900, false), (990..1030, true)]), (7970, 40, 0));
+        assert_eq!(figures(&[(990..7990, false), (8000..8010, true)]), (7010, 7000, 1));
+        assert_eq!(figures(&[(990..9500, true)]), (8000, 8510, 0));
+    }
+}
