@@ -104,7 +104,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Writes all entries to the files that were applied before the call, and makes them durable.
     ///
-    /// Another thread calls this method in each tick while entries are applied, and before each snapshot. The member
+    /// Another thread calls this method in each tick, by default, and before each snapshot. The member
     /// then drops the entries of its log, so no call may skip the work.
     ///
     /// A call never overlaps another one, or [`install`](Self::install). But [`apply`](Self::apply) may run meanwhile.

@@ -211,7 +211,7 @@ impl RangeReader {
         Ok(parts.finish())
     }
 
-    /// Passes over some pairs, and returns their [encoded](Self::next_encoded) length. It reads no large pair.
+    /// Passes over some pairs, and returns their [encoded](Self::next_encoded) length. It seldom reads a large pair.
     ///
     /// # Errors
     ///

@@ -36,15 +36,15 @@ impl Ticks {
         self.late_ticks = if self.may_wait { LATE_TICKS_MAX } else { 0 };
     }
 
-    /// Returns how many ticks to make now. Those that were missed during a long fsync are not repeated.
+    /// Returns how many ticks to make now. After a long fsync, only those that were allowed to wait are made up for.
     pub(super) fn take(&mut self) -> u32 {
         let now = Instant::now();
         if now < self.due {
             return 0;
         }
-        let counts = 1..=1 + std::mem::take(&mut self.late_ticks);
-        let mut next = counts.map(|count| (count, after(self.due, self.period, count)));
-        let stalled = || (1, after(now, self.period, 1));
+        let count_max = 1 + std::mem::take(&mut self.late_ticks);
+        let mut next = (1..=count_max).map(|count| (count, after(self.due, self.period, count)));
+        let stalled = || (count_max, after(now, self.period, 1));
         let (count, due) = next.find(|(_, due)| now < *due).unwrap_or_else(stalled);
         self.due = due;
         count
@@ -100,12 +100,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stall_counts_as_one_tick() {
+    async fn a_stall_counts_as_few_ticks() {
         let mut ticks = Ticks::new(PERIOD, 10);
         ticks.heard_heartbeat();
         advance(20 * PERIOD).await;
-        assert_eq!([ticks.take(), ticks.take()], [1, 0]);
-        advance(PERIOD).await;
+        assert_eq!([ticks.take(), ticks.take()], [1 + LATE_TICKS_MAX, 0]);
+        advance(20 * PERIOD).await;
         assert_eq!(ticks.take(), 1);
     }
 }

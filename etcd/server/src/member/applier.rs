@@ -40,6 +40,8 @@ pub struct Applier {
     pub(super) pace: CommitPace,
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
+    /// How long applying has taken since the last commit began.
+    work: Mutex<Duration>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
     /// Since when the next entry has been waiting for a commit, if it does.
@@ -93,6 +95,7 @@ impl Applier {
             disk,
             pace: CommitPace::default(),
             applied,
+            work: Mutex::default(),
             cleaning: Mutex::default(),
             waiting_since: Mutex::default(),
             started,
@@ -101,15 +104,16 @@ impl Applier {
         })
     }
 
-    /// Sets the longest time between two commits of the database.
+    /// Sets the time between two commits of the database. No commit then depends on how fast the machine is.
     #[doc(hidden)]
     #[must_use]
     pub fn with_commit_interval(mut self, interval: Duration) -> Self {
-        self.pace.interval = interval;
+        (self.pace.interval, self.pace.work) = (interval, Duration::MAX);
         self
     }
 
     fn commit_store(&self) -> io::Result<()> {
+        *lock(&self.work) = Duration::ZERO;
         let _timer = self.commit_seconds.start_timer();
         self.store().commit().map_err(|error| io_error(&self.state.file, &error))
     }
@@ -216,7 +220,9 @@ impl StateMachine for Applier {
             }
             *applied = committed.index;
         }
-        self.slow_log.applied(self.now() - begin, count, last);
+        let took = self.now() - begin;
+        *lock(&self.work) += took;
+        self.slow_log.applied(took, count, last);
         Ok(())
     }
 
@@ -247,7 +253,11 @@ impl StateMachine for Applier {
 
     fn is_commit_due(&self, waited: Duration) -> bool {
         // A start of etcd, and its tools, read the members, the version and the users from the file alone.
-        let is_due = |size| self.state.take_cluster_change() || self.pace.is_due(waited, size);
+        let is_due = |size| {
+            self.state.take_cluster_change()
+                || self.pace.is_due(waited, size)
+                || *lock(&self.work) >= self.pace.work
+        };
         self.store().needs_commit(is_due)
     }
 
@@ -369,11 +379,14 @@ mod tests {
         }
     }
 
-    fn only_member(dir: &Path) -> Member<Applier> {
+    fn only_member(dir: &Path, work: Duration) -> Member<Applier> {
         let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
         config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
+        let open = |dir: &Path| {
+            let pace = CommitPace { work, ..CommitPace::default() };
+            Ok(Applier { pace, ..Applier::open(disk.clone(), dir, Options::default())? })
+        };
         let mut member = Member::open(config, open, &disk, 1).unwrap();
         turns(&mut member);
         member.campaign();
@@ -406,7 +419,7 @@ mod tests {
     #[test]
     fn the_database_is_committed_by_age_by_size_and_for_urgent_changes() {
         let dir = tempfile::tempdir().unwrap();
-        let member = &mut only_member(dir.path());
+        let member = &mut only_member(dir.path(), Duration::MAX);
         assert_eq!(ticks_with_jobs(member, 1), [1], "the members have changed");
         propose(member, put(10));
         let syncs = member.syncs();
@@ -423,9 +436,19 @@ mod tests {
     }
 
     #[test]
+    fn entries_that_took_long_are_committed_early() {
+        let dir = tempfile::tempdir().unwrap();
+        let member = &mut only_member(dir.path(), Duration::from_nanos(1));
+        for _ in 0..2 {
+            propose(member, put(10));
+            assert_eq!(ticks_with_jobs(member, 3), [1]);
+        }
+    }
+
+    #[test]
     fn the_thread_of_the_member_never_commits() {
         let dir = tempfile::tempdir().unwrap();
-        let mut member = only_member(dir.path());
+        let mut member = only_member(dir.path(), Duration::MAX);
         // The last one has to wait.
         for _ in 0..5 {
             propose(&mut member, put(UNSAVED_BYTES_MAX / 4));

@@ -1,5 +1,6 @@
 //! How long changes may stay in memory before the database gets them. The log has them already.
 
+use crate::config::ServiceConfig;
 use std::time::Duration;
 
 /// The limits at which the database is committed. The member looks at them in each tick.
@@ -7,10 +8,12 @@ use std::time::Duration;
 pub(crate) struct CommitPace {
     /// The time since the last commit. Even the smallest commit takes two flushes and several pages.
     pub(crate) interval: Duration,
-    /// The number of changes. This and `bytes` limit the memory, and the work of the next start.
+    /// The number of changes. This and `bytes` limit the memory.
     pub(crate) changes: usize,
     /// The size of the changed keys and values.
     pub(crate) bytes: usize,
+    /// The time that applying the entries has taken. The next start may have to spend it again.
+    pub(crate) work: Duration,
 }
 
 /// Only a commit shows how many pages the changes take. So they may have at most this part of the quota.
@@ -18,23 +21,55 @@ const QUOTA_PARTS: u64 = 64;
 
 impl Default for CommitPace {
     fn default() -> Self {
-        Self { interval: Duration::from_secs(5), changes: 10_000, bytes: 4 << 20 }
+        let (interval, work) = (Duration::from_secs(5), Duration::from_millis(500));
+        Self { interval, changes: 10_000, bytes: 4 << 20, work }
     }
 }
 
 impl CommitPace {
     /// Takes the settings of the operator. As in etcd, 0 stands for the default.
-    pub(crate) fn new(interval: Duration, changes: usize, quota_bytes: u64) -> Self {
+    pub(crate) fn of(config: &ServiceConfig) -> Self {
+        let (interval, changes) =
+            (config.upkeep.backend_batch_interval, config.upkeep.backend_batch_limit);
         let default = Self::default();
         Self {
             interval: if interval.is_zero() { default.interval } else { interval },
-            changes: if changes == 0 { default.changes } else { changes },
-            bytes: default.bytes.min((quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX)),
+            changes: changes.try_into().ok().filter(|it| *it > 0).unwrap_or(default.changes),
+            bytes: default
+                .bytes
+                .min((config.quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX)),
+            ..default
         }
     }
 
     /// Returns whether changes of this number and size need a commit, if the last one began `waited` ago.
     pub(super) fn is_due(self, waited: Duration, (changes, bytes): (usize, usize)) -> bool {
         waited >= self.interval || changes >= self.changes || bytes > self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Values;
+    use clap::{Args, Command, FromArgMatches};
+
+    #[test]
+    fn the_flags_set_the_pace() {
+        let default = CommitPace::default();
+        for (flag, pace) in [
+            (
+                "--backend-batch-interval=1s",
+                CommitPace { interval: Duration::from_secs(1), ..default },
+            ),
+            ("--backend-batch-interval=-1s", default),
+            ("--backend-batch-limit=7", CommitPace { changes: 7, ..default }),
+            ("--backend-batch-limit=-1", default),
+            ("--quota-backend-bytes=6400", CommitPace { bytes: 100, ..default }),
+        ] {
+            let matches = Values::augment_args(Command::new("")).get_matches_from(["", flag]);
+            let values = Values::from_arg_matches(&matches).unwrap();
+            assert_eq!(CommitPace::of(&values.service), pace, "{flag}");
+        }
     }
 }

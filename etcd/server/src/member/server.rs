@@ -5,7 +5,6 @@ use super::applier::Applier;
 use super::commit_pace::CommitPace;
 use super::patch;
 use crate::config::ServiceConfig;
-use crate::config::values::upkeep::UpkeepConfig;
 use crate::state::{Operation, Proposal, State, User, cluster_id, database_options, io_error};
 use bytes::{Bytes, BytesMut};
 use raftwire::transport::TransportConfig;
@@ -57,9 +56,7 @@ impl Server {
         let (open, files) = (Self::opener(&config, disk.clone()), disk.clone());
         let open = |dir: &Path| {
             let mut applier = create_database(&*files, dir).and_then(|()| open(dir))?;
-            let UpkeepConfig { backend_batch_interval, backend_batch_limit, .. } = service.upkeep;
-            applier.pace =
-                CommitPace::new(backend_batch_interval, backend_batch_limit, service.quota_bytes);
+            applier.pace = CommitPace::of(service);
             let state = &applier.state;
             state.tokens().ttl = service.auth.token_ttl;
             state.set_bcrypt_cost(service.auth.bcrypt_cost);

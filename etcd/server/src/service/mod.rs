@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! decode, encode   messages from and to bytes
+//! read_ahead       frees the store from a slow client
 //! range, events    read the store without blocking
 //! defragment       shrinks the file
 //! kv, watch, lease, keep_alive, cluster, maintenance, auth, election, lock, health     the services
@@ -28,6 +29,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod range;
+mod read_ahead;
 mod scrape;
 mod services;
 mod table;

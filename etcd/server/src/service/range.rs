@@ -4,6 +4,7 @@
 //! long for its budget, or has large values, is read while it is sent.
 
 use super::encode::Prepared;
+use super::read_ahead::read_ahead;
 use crate::error::Error;
 use crate::member::{Member, Permit, Share};
 use bytes::Bytes;
@@ -251,12 +252,15 @@ impl LongRange {
     }
 
     /// Returns one response.
-    async fn encode(self) -> Result<Prepared<RangeResponse>, Error> {
+    async fn encode(mut self) -> Result<Prepared<RangeResponse>, Error> {
         let head = self.head();
         let len = match self.len {
             Some(len) => len,
             None => encoded_len(&self.member, self.reader.clone()).await?,
         };
+        let (budget, mib) = (&self.member.budgets.range_mib, (len >> 20) + 1);
+        let fits = self.len.is_none() && mib <= budget.size as usize / 4;
+        let room = fits.then(|| budget.try_take(mib)).flatten().map(|it| (it, self._place.take()));
         let parts = stream::try_unfold(self, |range| async {
             if range.reader.is_at_end() {
                 return Ok(None);
@@ -264,7 +268,11 @@ impl LongRange {
             let (parts, range) = range.next(RangeReader::next_encoded).await?;
             Ok::<_, Error>(Some((stream::iter(parts).map(Ok), range)))
         });
-        Prepared::long(head.encoded_len() + len, &head, parts.try_flatten())
+        let parts = match room {
+            Some(room) => read_ahead(parts.try_flatten(), room).left_stream(),
+            None => parts.try_flatten().right_stream(),
+        };
+        Prepared::long(head.encoded_len() + len, &head, parts)
     }
 
     /// Returns the range as several responses. Only the last one has the header and the count.

@@ -9,7 +9,8 @@ use tokio::time::sleep;
 
 /// The shortest pause between two looks for expired leases.
 const PERIOD: Duration = Duration::from_millis(100);
-/// The longest one. A lease that is granted meanwhile lives at least as long.
+/// The pause while no lease ends soon. It may last 0.5 s longer, and a lease lives at least 1 s.
+/// So none is found more than 0.5 s late, as in etcd.
 const PERIOD_MAX: Duration = Duration::from_secs(1);
 /// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
 const REVOKED_MAX: usize = 100;
@@ -21,7 +22,7 @@ pub(super) async fn run(member: &Member) {
     loop {
         tokio::select! {
             () = node.wait_for(|status| led(status) != seen_term) => {}
-            () = pause(member, timed_term), if seen_term.is_some() => {}
+            () = pause(member, timed_term), if seen_term.or(timed_term).is_some() => {}
         }
         seen_term = node.with_status(led);
         let term = led_term(member).await.ok();

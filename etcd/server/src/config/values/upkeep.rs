@@ -22,11 +22,11 @@ const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct UpkeepConfig {
     /// The longest time between two commits of the database. The log has each write before that. 0 is 5s
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = batch_interval)]
     pub(crate) backend_batch_interval: Duration,
     /// After how many changes the database is committed earlier. 0 is 10000
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
-    pub(crate) backend_batch_limit: usize,
+    pub(crate) backend_batch_limit: i64,
     /// Whether --auto-compaction-retention is a time or a number of revisions
     #[arg(long, value_enum, value_name = "MODE", default_value = "periodic")]
     auto_compaction_mode: Mode,
@@ -77,6 +77,12 @@ pub(crate) enum Retention {
     All,
     Time(Duration),
     Revisions(i64),
+}
+
+/// A negative interval counts as the default, because etcd starts with one.
+fn batch_interval(text: &str) -> Result<Duration, &'static str> {
+    text.strip_prefix('-')
+        .map_or_else(|| duration(text), |rest| duration(rest).and(Ok(Duration::ZERO)))
 }
 
 impl UpkeepConfig {
