@@ -18,8 +18,8 @@ fn main() -> io::Result<()> {
     let lock = if packaged { "Cargo.lock" } else { "../Cargo.lock" };
     println!("cargo::rerun-if-changed={lock}");
     let lock = fs::read_to_string(lock).unwrap_or_default();
-    for (crate_name, variable) in CONTENDERS {
-        if let Some(version) = locked(&lock, crate_name) {
+    for (crate_name, release, variable) in CONTENDERS {
+        if let Some(version) = locked(&lock, crate_name, release) {
             println!("cargo::rustc-env={variable}={crate_name} {version}");
         }
     }
@@ -53,22 +53,23 @@ fn main() -> io::Result<()> {
     fs::write(out.join("go_sources.rs"), format!("&[\n{list}]\n"))
 }
 
-/// The crates of the other contenders, and the variables for their versions.
-const CONTENDERS: [(&str, &str); 7] = [
-    ("hyper", "RAFTWIRE_HYPER"),
-    ("openraft", "RAFTWIRE_OPENRAFT"),
-    ("prost", "RAFTWIRE_PROST"),
-    ("raft", "RAFTWIRE_RAFT_RS"),
-    ("tokio", "RAFTWIRE_TOKIO"),
-    ("tokio-util", "RAFTWIRE_TOKIO_UTIL"),
-    ("tonic", "RAFTWIRE_TONIC"),
+/// The crates of the other contenders, how their versions begin, and the variables for their versions.
+const CONTENDERS: [(&str, &str, &str); 8] = [
+    ("hyper", "", "RAFTWIRE_HYPER"),
+    ("openraft", "0.10.", "RAFTWIRE_OPENRAFT"),
+    ("openraft", "0.9.", "RAFTWIRE_OPENRAFT_09"),
+    ("prost", "", "RAFTWIRE_PROST"),
+    ("raft", "", "RAFTWIRE_RAFT_RS"),
+    ("tokio", "", "RAFTWIRE_TOKIO"),
+    ("tokio-util", "", "RAFTWIRE_TOKIO_UTIL"),
+    ("tonic", "", "RAFTWIRE_TONIC"),
 ];
 
-/// Returns the version of a crate in the lock file.
-fn locked<'a>(lock: &'a str, crate_name: &str) -> Option<&'a str> {
+/// Returns the first version of a crate in the lock file that begins with `release`.
+fn locked<'a>(lock: &'a str, crate_name: &str, release: &str) -> Option<&'a str> {
     let entry = format!("name = \"{crate_name}\"\nversion = \"");
-    let (_, version) = lock.split_once(&entry)?;
-    version.split('"').next()
+    let mut versions = lock.split(entry.as_str()).skip(1).filter_map(|rest| rest.split('"').next());
+    versions.find(|version| version.starts_with(release))
 }
 
 /// Returns the commit that `cargo package` has recorded, in the form of `git describe`.

@@ -453,11 +453,15 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
         .map(|row| ["operation", "input", "contender"].map(|key| text(row, key)))
         .collect();
     let mut expected = Vec::new();
-    for operation in ["commit with openraft", "commit with raft-rs"] {
-        let contenders = ["raftwire", "tonic", "JSON over HTTP", "bare socket", "bare raft"];
+    let all = ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket", "bare raft"];
+    for (operation, left_out) in [
+        ("commit with openraft", &[][..]),
+        ("commit with openraft 0.9", &["tonic", "JSON over HTTP", "bare socket"]),
+        ("commit with raft-rs", &["JSON over HTTP"]),
+    ] {
+        let contenders = all.into_iter().filter(|name| !left_out.contains(name));
         expected.extend(contenders.map(|name| [operation, "4 proposers of 65536", name]));
     }
-    expected.retain(|row| (row[0], row[2]) != ("commit with raft-rs", "JSON over HTTP"));
     let contenders = ["raftwire", "raftwire, 1 group", "raftwire, no groups"];
     expected.extend(contenders.map(|name| ["send in groups", "50 groups", name]));
     assert_eq!(measured, expected);

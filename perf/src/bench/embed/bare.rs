@@ -40,8 +40,12 @@ pub(super) trait Flat: Sized + Send + 'static {
 
     fn payloads(&self) -> impl Iterator<Item = &Bytes>;
 
-    fn get(head: &mut &[u8]) -> Outcome<Self>;
+    /// Reads the head. `payload` returns the next payload, which has the given length.
+    fn get(head: &mut &[u8], payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self>;
 }
+
+/// Turns a connection into its messages: [`read`], or that of the plain socket.
+pub(super) type Read<T> = fn(OwnedReadHalf) -> BoxStream<'static, T>;
 
 pub(super) fn put<const N: usize>(numbers: [u64; N], head: &mut Vec<u8>) {
     numbers.into_iter().for_each(|number| encode_varint(number, head));
@@ -58,7 +62,7 @@ pub(super) fn get<const N: usize>(head: &mut &[u8]) -> Outcome<[u64; N]> {
 /// Returns what stands for a received payload.
 ///
 /// It counts its references, as a value of `bare raft` does. Static bytes would make raft itself faster.
-pub(super) fn payload(bytes: u64) -> Outcome<Bytes> {
+fn payload(bytes: u64) -> Outcome<Bytes> {
     static VALUE: LazyLock<Bytes> =
         LazyLock::new(|| vec![VALUE_BYTE; VALUE_BYTES_MAX as usize].into());
     let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes <= VALUE.len());
@@ -68,6 +72,7 @@ pub(super) fn payload(bytes: u64) -> Outcome<Bytes> {
 /// Opens a connection, and returns its answers. The requests are sent while the answers are polled.
 pub(super) async fn call<T: Flat>(
     url: &str,
+    read: Read<T>,
     requests: impl Stream<Item = T> + Send + 'static,
 ) -> Outcome<BoxStream<'static, T>> {
     let (from, to) = socket::connect(&url.parse()?).await?.0.into_split();
@@ -83,6 +88,7 @@ pub(super) async fn call<T: Flat>(
 /// Answers each connection with the stream that `answer` returns for its requests.
 pub(super) fn serve<T: Flat>(
     listener: TcpListener,
+    read: Read<T>,
     mut answer: impl FnMut(BoxStream<'static, T>) -> BoxStream<'static, T> + Send + 'static,
 ) -> Outcome<()> {
     let mut sockets = socket::accept(listener)?;
@@ -160,7 +166,7 @@ impl Batch {
 }
 
 /// Returns a stream of the received messages. The stream ends at the first error.
-fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
+pub(super) fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
     let reader = Reader { socket, buffer: vec![0; READ_ROOM.end], unread: 0..0 };
     let next = |(mut reader, mut head): (Reader, Vec<u8>)| async move {
         Some((reader.message(&mut head).await.ok()?, (reader, head)))
@@ -182,7 +188,7 @@ impl Reader {
         let (head_bytes, payload_bytes) = (length(0)?, length(4)?);
         self.take(head_bytes as usize, |bytes| head.extend_from_slice(bytes)).await?;
         self.take(payload_bytes as usize, |_| {}).await?;
-        T::get(&mut &head[8..])
+        T::get(&mut &head[8..], payload)
     }
 
     /// Passes the next `count` bytes to `each`, in pieces.
@@ -216,7 +222,7 @@ mod tests {
             self.iter()
         }
 
-        fn get(head: &mut &[u8]) -> Outcome<Self> {
+        fn get(head: &mut &[u8], mut payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self> {
             let next = || (!head.is_empty()).then(|| payload(get::<1>(head)?[0]));
             std::iter::from_fn(next).collect()
         }
@@ -224,9 +230,14 @@ mod tests {
 
     #[tokio::test]
     async fn all_payloads_cross_the_socket_and_messages_keep_their_order() {
+        echo(read).await;
+        echo(super::super::plain::read).await;
+    }
+
+    async fn echo(read: Read<Vec<Bytes>>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        serve::<Vec<Bytes>>(listener, |requests| requests).unwrap();
+        serve(listener, read, |requests| requests).unwrap();
         let lengths =
             [vec![], vec![1, 4096, 4095, 65_536], vec![5000; 2000], vec![3], vec![256; 9000]];
         let messages: Vec<Vec<Bytes>> = lengths
@@ -234,7 +245,7 @@ mod tests {
             .map(|all| all.iter().map(|it| payload(*it).unwrap()).collect())
             .collect();
         let before = socket::Writes::counted();
-        let answers = call(&url, stream::iter(messages.clone())).await.unwrap();
+        let answers = call(&url, read, stream::iter(messages.clone())).await.unwrap();
         assert!(answers.collect::<Vec<_>>().await == messages);
         let sent = socket::Writes::counted().since(before).bytes;
         assert!(sent > 2 * lengths.concat().iter().sum::<u64>(), "{sent}");

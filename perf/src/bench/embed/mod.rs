@@ -5,6 +5,8 @@ mod groups;
 mod grpc;
 pub(super) mod node;
 mod openraft;
+mod openraft_09;
+mod plain;
 mod raft_rs;
 mod socket;
 
@@ -16,8 +18,8 @@ use super::error::BenchError;
 use super::process::{Consumed, Contender, Nothing, Process};
 use super::report::row::{
     BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IN_GROUPS, JSON_HTTP,
-    LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OURS, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC,
-    TONIC,
+    LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PLAIN_SOCKET, Part, RAFT_RS,
+    Row, SENT, SHARE_OF_TONIC, TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::turn::{Plan, Settings, Turn, summarize, take_turns};
@@ -46,10 +48,11 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many appends of the groups are on their way at a time.
 const GROUPS_WINDOW: usize = 256;
 
-const NETWORKS: [(&str, Network); 5] = [
+const NETWORKS: [(&str, Network); 6] = [
     (OURS, Network::Raftwire),
     (TONIC, Network::Tonic),
     (JSON_HTTP, Network::Json),
+    (PLAIN_SOCKET, Network::PlainSocket),
     (BARE_SOCKET, Network::BareSocket),
     (BARE_RAFT, Network::None),
 ];
@@ -64,8 +67,13 @@ pub(crate) fn measure(
     let about = About::new(OURS, env!("CARGO_PKG_VERSION"), "its adapters with their defaults");
     let contender = Contender { about, program, arguments: vec!["bench-embedded"] };
     let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
-    for (operation, kind) in [(OPENRAFT, openraft), (RAFT_RS, &Kind::RaftRs)] {
-        let networks = NETWORKS.iter().filter(|it| it.0 != JSON_HTTP || operation == OPENRAFT);
+    let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, options.bytes);
+    for (operation, kind, left_out) in [
+        (OPENRAFT, openraft, &[][..]),
+        (OPENRAFT_09, openraft_09, &[TONIC, JSON_HTTP, BARE_SOCKET]),
+        (RAFT_RS, &Kind::RaftRs, &[JSON_HTTP]),
+    ] {
+        let networks = NETWORKS.iter().filter(|it| !left_out.contains(&it.0));
         let clusters = networks.map(|&(name, it)| Cluster::start(&contender, name, kind(it)));
         let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
         for &proposers in &options.proposers {
@@ -83,18 +91,24 @@ pub(crate) fn measure(
     add_rows(&mut pairs, IN_GROUPS, &format!("{} groups", options.groups), load, plan, report)?;
 
     let version = |version: Option<&str>| version.unwrap_or("unknown").to_owned();
-    let libraries = [option_env!("RAFTWIRE_OPENRAFT"), option_env!("RAFTWIRE_RAFT_RS")];
+    let libraries = [
+        option_env!("RAFTWIRE_OPENRAFT"),
+        option_env!("RAFTWIRE_OPENRAFT_09"),
+        option_env!("RAFTWIRE_RAFT_RS"),
+    ];
     let tonic = About::new(TONIC, &version(option_env!("RAFTWIRE_TONIC")), grpc::ABOUT);
     let json =
         About::new(JSON_HTTP, &version(option_env!("RAFTWIRE_HYPER")), openraft::json::ABOUT);
-    let bare = About::new(BARE_SOCKET, &version(option_env!("RAFTWIRE_TOKIO")), bare::ABOUT);
+    let tokio = version(option_env!("RAFTWIRE_TOKIO"));
+    let plain = About::new(PLAIN_SOCKET, &tokio, plain::ABOUT);
+    let bare = About::new(BARE_SOCKET, &tokio, bare::ABOUT);
     Ok(PartRun {
         part: Part::Embed,
         elapsed_s: 0.0,
         repetitions: plan.repetitions,
         measurement_ms: plan.budget.as_secs_f64() * 1e3,
         conditions: [("openraft, raft-rs".to_owned(), libraries.map(version).join(", "))].into(),
-        contenders: vec![contender.about, tonic, json, bare],
+        contenders: vec![contender.about, tonic, json, plain, bare],
     })
 }
 
@@ -145,12 +159,13 @@ fn set_writes(row: &mut Row, turns: &[TurnWrites]) {
 /// Sets what each network of one load adds to the CPU time of `bare raft`, also as a share of what tonic adds.
 fn set_shares(rows: &mut [Row]) {
     let cpu = |name: &str| rows.iter().find(|row| row.contender == name)?.value(&CPU);
-    let Some((raft, tonic)) = cpu(BARE_RAFT).zip(cpu(TONIC)) else { return };
+    let (Some(raft), tonic) = (cpu(BARE_RAFT), cpu(TONIC)) else { return };
+    // In a very short run, noise can put tonic below `bare raft`.
+    let tonic_above = tonic.map(|tonic| tonic - raft).filter(|above| *above > 0.0);
     for row in rows.iter_mut().filter(|row| row.contender != BARE_RAFT) {
         let above = row.value(&CPU).map(|cpu| cpu - raft);
         row.set(&CPU_ABOVE_RAFT, above);
-        // In a very short run, noise can put tonic below `bare raft`.
-        row.set(&SHARE_OF_TONIC, above.filter(|_| tonic > raft).map(|it| it / (tonic - raft)));
+        row.set(&SHARE_OF_TONIC, above.zip(tonic_above).map(|(above, tonic)| above / tonic));
     }
 }
 
@@ -170,7 +185,9 @@ impl Cluster {
     fn connect(contender: &Contender, kind: Kind) -> Result<Vec<Process>, String> {
         let (nodes, count) = match kind {
             Kind::Groups(_) => (2, 2),
-            Kind::Openraft(Network::None, _) | Kind::RaftRs(Network::None) => (3, 1),
+            Kind::Openraft(Network::None, _)
+            | Kind::Openraft09(Network::None, _)
+            | Kind::RaftRs(Network::None) => (3, 1),
             _ => (3, 3),
         };
         let started = (0..count).map(|_| Process::start(contender, None));
@@ -231,7 +248,8 @@ mod tests {
             let mut report = Report { rows: rows.to_vec(), ..Report::default() };
             report.conclude();
             let mut lines = report.verdicts.iter().map(|verdict| verdict.line(true));
-            let line = lines.find(|line| line.starts_with(RAFT_RS)).unwrap();
+            let line =
+                lines.find(|line| line.starts_with(RAFT_RS) && line.contains(TONIC)).unwrap();
             (
                 rows.map(|row| row.value(&SHARE_OF_TONIC)),
                 line.rsplit(": ").next().unwrap().to_owned(),

@@ -12,8 +12,9 @@ use futures_util::future::BoxFuture;
 use raftwire::transport::{Driver, PeerStats};
 use serde::{Deserialize, Serialize};
 
+use super::bare::{self, Flat};
 use super::socket::Writes;
-use super::{groups, openraft, raft_rs};
+use super::{groups, openraft, openraft_09, plain, raft_rs};
 use crate::bench::process::{Request, serve, write};
 
 pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -31,15 +32,35 @@ pub(super) enum Network {
     Tonic,
     /// Only for openraft.
     Json,
+    PlainSocket,
     BareSocket,
     /// All nodes are in this process, and call each other.
     None,
+}
+
+impl Network {
+    /// Returns the reader of the plain or the bare socket. Other networks have none.
+    pub(super) fn reader<T: Flat>(self) -> Option<bare::Read<T>> {
+        match self {
+            Self::PlainSocket => Some(plain::read),
+            Self::BareSocket => Some(bare::read),
+            _ => None,
+        }
+    }
+}
+
+/// Returns how many entries a node of openraft keeps for a slow follower.
+///
+/// The limits are high, because only the contender `raftwire` can send snapshots.
+pub(super) fn kept_entries(value_bytes: u32) -> u64 {
+    20_000.min((256 << 20) / u64::from(value_bytes.max(1)))
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Kind {
     /// The number is the length of a value. It decides how many entries the log keeps.
     Openraft(Network, u32),
+    Openraft09(Network, u32),
     RaftRs(Network),
     /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
     Groups(u32),
@@ -151,6 +172,9 @@ async fn start(id: u64, kind: Kind, listener: TcpListener) -> Outcome<Arc<dyn No
     Ok(match kind {
         Kind::Openraft(network, bytes) => {
             Arc::new(openraft::start(id, network, bytes, listener).await?)
+        }
+        Kind::Openraft09(network, bytes) => {
+            Arc::new(openraft_09::start(id, network, bytes, listener).await?)
         }
         Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, listener)?),
         Kind::Groups(count) => Arc::new(groups::start(id, count, listener)?),

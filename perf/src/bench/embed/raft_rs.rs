@@ -75,13 +75,13 @@ impl Flat for Message {
         self.entries.iter().map(|entry| &entry.data)
     }
 
-    fn get(head: &mut &[u8]) -> Outcome<Self> {
+    fn get(head: &mut &[u8], mut payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self> {
         let [msg_type, from, to, term, log_term, index, commit] = bare::get(head)?;
         let [reject, reject_hint, count] = bare::get(head)?;
         let mut entries = Vec::with_capacity(head.len().min(usize::try_from(count)?));
         for _ in 0..count {
             let [term, index, bytes] = bare::get(head)?;
-            entries.push(Entry { term, index, data: bare::payload(bytes)?, ..Entry::default() });
+            entries.push(Entry { term, index, data: payload(bytes)?, ..Entry::default() });
         }
         let msg_type = MessageType::from_i32(msg_type.try_into()?).ok_or("unknown message type")?;
         let (reject, entries) = (reject == 1, entries.into());
@@ -95,7 +95,7 @@ pub(super) struct RaftRs {
     network: Network,
     transport: Option<Transport<Message>>,
     work: UnboundedSender<Work>,
-    /// What a follower sends back on the leader's bare socket.
+    /// What a follower sends back on the leader's socket.
     answers: UnboundedSender<Message>,
 }
 
@@ -130,9 +130,9 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
             stream::pending().boxed()
         })?,
         Network::Json => return Err("JSON over HTTP is a network for openraft only".into()),
-        Network::BareSocket => {
-            let mut unsent = Some(unsent);
-            bare::serve(listener, move |messages| {
+        Network::PlainSocket | Network::BareSocket => {
+            let (mut unsent, read) = (Some(unsent), network.reader().ok_or("it is no socket")?);
+            bare::serve(listener, read, move |messages| {
                 deliver(messages, sender.clone());
                 unsent.take().unwrap_or_else(|| stream::empty().boxed())
             })?;
@@ -167,11 +167,11 @@ impl RaftRs {
             tokio::spawn(grpc::call(channel, messages).await?.count());
             return Ok(Box::new(move |message| drop(sender.send(message))));
         }
-        if let Network::BareSocket = self.network {
+        if let Some(read) = self.network.reader() {
             // A follower sends only to the leader.
             let sender = if self.id == LEADER && id != LEADER {
                 let (sender, messages) = outgoing();
-                deliver(bare::call(url, messages).await?, self.work.clone());
+                deliver(bare::call(url, read, messages).await?, self.work.clone());
                 sender
             } else {
                 self.answers.clone()

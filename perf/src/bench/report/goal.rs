@@ -5,8 +5,9 @@ use super::row::{
     CPU_ABOVE_RAFT, DECODE, DURING_COMPACTION, DURING_SNAPSHOT, ENCODE, ETCD, EVERY, FIRST_READ,
     FOLLOWER_ALLOCATIONS, FOLLOWER_CPU, FROM_ETCD, IN_GROUPS, KUBERNETES, LEADER_ALLOCATIONS,
     LEADER_CPU, LIST, MEMORY, MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, Measure, ONE_GROUP,
-    OPENRAFT, OURS, P50, P99, PLAIN, PUT, Part, QUIET, RAFT_RS, RANGE, RATE, RESTART, ROUND_TRIP,
-    SAME_WORK_MEMORY, SERIAL_CPU, SNAPSHOT, SYSCALLS, TIME, TLS, TO_ETCD, TONIC, WATCH, WRITTEN,
+    OPENRAFT, OPENRAFT_09, OURS, P50, P99, PLAIN, PLAIN_SOCKET, PUT, Part, QUIET, RAFT_RS, RANGE,
+    RATE, RESTART, ROUND_TRIP, SAME_WORK_MEMORY, SERIAL_CPU, SNAPSHOT, SYSCALLS, TIME, TLS,
+    TO_ETCD, TONIC, WATCH, WRITTEN,
 };
 use super::verdict::Bound::{self, AtLeast, AtMost};
 
@@ -128,6 +129,12 @@ pub(super) const GOALS: &[Goal] = &[
     goal(Part::Client, "", &[], &SAME_WORK_MEMORY, ETCD, AtMost(0.5)),
     goal(Part::Embed, OPENRAFT, &[], &CPU_ABOVE_RAFT, TONIC, AtMost(0.5)),
     goal(Part::Embed, RAFT_RS, &[], &CPU_ABOVE_RAFT, TONIC, AtMost(0.5)),
+    goal(Part::Embed, OPENRAFT, &[], &RATE, PLAIN_SOCKET, AtLeast(1.15)),
+    goal(Part::Embed, OPENRAFT, &[], &CPU, PLAIN_SOCKET, AtMost(0.85)),
+    goal(Part::Embed, OPENRAFT_09, &[], &RATE, PLAIN_SOCKET, AtLeast(1.15)),
+    goal(Part::Embed, OPENRAFT_09, &[], &CPU, PLAIN_SOCKET, AtMost(0.85)),
+    goal(Part::Embed, RAFT_RS, &[], &RATE, PLAIN_SOCKET, AtLeast(1.15)),
+    goal(Part::Embed, RAFT_RS, &[], &CPU, PLAIN_SOCKET, AtMost(0.85)),
     goal(Part::Embed, IN_GROUPS, &[], &ALLOCATIONS, "", AtMost(0.01)),
     goal(Part::Embed, IN_GROUPS, &[], &CPU, ONE_GROUP, AtMost(1.3)),
     goal(Part::Database, BOLT_PUT, &["2000x300"], &CPU, ETCD, AtMost(0.25)),

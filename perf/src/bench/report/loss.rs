@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::{
     ALLOCATIONS, Better, CPU, ETCD, FIRST_READ, JSON_HTTP, MEMORY, Measure, Metric, OURS, P50, P99,
-    PLAIN, Part, RATE, Row, SAME_WORK_MEMORY, SYSCALLS, TIME, TONIC, WRITTEN, best,
+    PLAIN, PLAIN_SOCKET, Part, RATE, Row, SAME_WORK_MEMORY, SYSCALLS, TIME, TONIC, WRITTEN, best,
 };
 use super::table::figure;
 
@@ -46,7 +46,7 @@ const ALLOCATIONS_SPREAD: f64 = 0.01;
 pub(super) fn losses(rows: &[Row]) -> Vec<Loss> {
     let mut losses = Vec::new();
     for row in rows.iter().filter(|row| row.contender == OURS) {
-        for against in [ETCD, TONIC, PLAIN, JSON_HTTP] {
+        for against in [ETCD, TONIC, PLAIN, PLAIN_SOCKET, JSON_HTTP] {
             losses.extend(COMPARED.iter().filter_map(|&(measure, _, spread)| {
                 // Memory is compared only with etcd, which stores the same data. Rows of clients use the memory for the same work.
                 if *measure == MEMORY && (against != ETCD || row.get(&SAME_WORK_MEMORY).is_some()) {

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 /// The contenders, as tables and reports call them.
 pub(crate) const OURS: &str = "raftwire";
 pub(crate) const PLAIN: &str = "plain prost";
+/// The network that an application writes for itself.
+pub(crate) const PLAIN_SOCKET: &str = "plain socket";
 pub(crate) const TONIC: &str = "tonic";
 /// The network of openraft's examples.
 pub(crate) const JSON_HTTP: &str = "JSON over HTTP";
@@ -44,6 +46,7 @@ pub(crate) const PHASES_P99: &str = "phases of a commit, p99";
 
 /// The operations of other raft libraries, and of many groups.
 pub(crate) const OPENRAFT: &str = "commit with openraft";
+pub(crate) const OPENRAFT_09: &str = "commit with openraft 0.9";
 pub(crate) const RAFT_RS: &str = "commit with raft-rs";
 pub(crate) const IN_GROUPS: &str = "send in groups";
 

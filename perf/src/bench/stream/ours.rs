@@ -22,7 +22,7 @@ use super::tls::tls;
 use super::transport::{Driver, Transport};
 use crate::bench::shape::TERM;
 
-pub(crate) const ABOUT: &str = "raftwire's transport in its default configuration, with every \
+pub(crate) const ABOUT: &str = "raftwire's transport with its defaults and `is_duplex`, with every \
     check, on its own Driver. Messages are sent by reference.";
 pub(crate) const ABOUT_POLLING: &str = "as raftwire, but a reader without data busy-polls for 1 ms \
     before it sleeps, which takes a core.";
@@ -125,6 +125,7 @@ impl Ours {
         let cluster = u64::from_str_radix(start.cluster, 16);
         let cluster = ClusterId(cluster.map_err(|error| format!("the cluster: {error}"))?);
         let mut config = TransportConfig::new(MemberId(start.id), cluster);
+        config.is_duplex = true;
         adjust(&mut config);
         config.tls = start.tls.map(|certificates| tls(certificates.auto)).transpose()?;
         let scheme = if config.tls.is_some() { "https" } else { "http" };

@@ -96,7 +96,7 @@ impl Flat for Frame {
         self.entries.iter().filter_map(|entry| entry.data.as_ref())
     }
 
-    fn get(head: &mut &[u8]) -> Outcome<Self> {
+    fn get(head: &mut &[u8], mut payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self> {
         let mut id = || {
             bare::get(head)
                 .map(|[has, term, node, index]| (has == 1).then_some(Id { term, node, index }))
@@ -106,7 +106,7 @@ impl Flat for Frame {
         let mut entries = Vec::with_capacity(head.len().min(usize::try_from(count)?));
         for _ in 0..count {
             let [term, node, index, bytes, members] = bare::get(head)?;
-            let data = (bytes > 0).then(|| bare::payload(bytes)).transpose()?;
+            let data = (bytes > 0).then(|| payload(bytes)).transpose()?;
             let members = vec![String::new(); u8::try_from(members)?.into()];
             entries.push(Entry { id: Id { term, node, index }, data, members });
         }

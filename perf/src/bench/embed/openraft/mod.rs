@@ -24,7 +24,7 @@ use raftwire::raftpb::Message;
 use raftwire::transport::{PeerStats, Transport, TransportConfig};
 use raftwire_openraft::{ClusterId, GroupId, Host, MemoryLog, Payload, member_id};
 
-use super::node::{LEADER, Load, Network, Node, Outcome, streams_open};
+use super::node::{LEADER, Load, Network, Node, Outcome, kept_entries, streams_open};
 
 openraft::declare_raft_types!(pub(super) Types: D = Payload, R = ());
 
@@ -32,19 +32,13 @@ type Raft = openraft::Raft<Types, Machine>;
 
 pub(super) struct Openraft(u64, Raft, Option<Transport<Message>>);
 
-/// How much of its log a node keeps for a slow follower.
-///
-/// The limits are high, because only the contender `raftwire` can send snapshots.
-const KEPT_ENTRIES_MAX: u64 = 20_000;
-const KEPT_BYTES_MAX: u64 = 256 << 20;
-
 pub(super) async fn start(
     id: u64,
     network: Network,
     value_bytes: u32,
     listener: TcpListener,
 ) -> Outcome<Openraft> {
-    let kept = KEPT_ENTRIES_MAX.min(KEPT_BYTES_MAX / u64::from(value_bytes.max(1)));
+    let kept = kept_entries(value_bytes);
     // On a busy machine, the defaults would cause timeouts and elections.
     let config = Arc::new(Config {
         heartbeat_interval: 2000,

@@ -1,4 +1,4 @@
-//! The networks that openraft is compared on: tonic, JSON over HTTP, a bare socket, and calls within one process.
+//! The networks that openraft is compared on: tonic, JSON over HTTP, a plain and a bare socket, and calls within one process.
 //!
 //! They have what a cluster with one leader needs: appends and votes.
 
@@ -27,7 +27,7 @@ use super::frame::Frame;
 use super::{Raft, Types, failed, json};
 use crate::bench::embed::node::{Network, Outcome};
 use crate::bench::embed::socket::Connector;
-use crate::bench::embed::{bare, grpc};
+use crate::bench::embed::{bare, grpc, plain};
 use crate::bench::stream::tonic::tuned_endpoint;
 
 /// The nodes of this process.
@@ -40,9 +40,9 @@ pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener
         return json::serve(raft, listener);
     }
     let answer = move |frames| stream::once(answer(raft.clone(), frames)).flatten().boxed();
-    match network {
-        Network::BareSocket => bare::serve(listener, answer),
-        _ => grpc::serve(listener, answer),
+    match network.reader() {
+        Some(read) => bare::serve(listener, read, answer),
+        None => grpc::serve(listener, answer),
     }
 }
 
@@ -64,6 +64,7 @@ pub(super) enum Client {
     Json(Box<json::Client>),
     /// Each call has a connection of its own to this URL. Under load, all appends are one call.
     BareSocket(String),
+    PlainSocket(String),
     Local(Raft),
     Missing,
 }
@@ -78,6 +79,7 @@ impl RaftNetworkFactory<Types> for Factory {
                 .map(|it| Client::Tonic(it.connect_with_connector_lazy(Connector))),
             Network::Json => Some(Client::Json(json::Client::new(node.addr.clone()).into())),
             Network::BareSocket => Some(Client::BareSocket(node.addr.clone())),
+            Network::PlainSocket => Some(Client::PlainSocket(node.addr.clone())),
             Network::Raftwire | Network::None => LOCAL
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
@@ -112,7 +114,11 @@ impl NetStreamAppend<Types> for Client {
                     let needed = input.enumerate().filter_map(|(at, request)| {
                         ready((at == 0 || !request.entries.is_empty()).then_some(request))
                     });
-                    let answers = bare::call(url, needed.map(Frame::of_append)).await;
+                    let answers = bare::call(url, bare::read, needed.map(Frame::of_append)).await;
+                    Ok(answers.map_err(failed)?.map(|frame| Ok(frame.result())).boxed())
+                }
+                Self::PlainSocket(url) => {
+                    let answers = bare::call(url, plain::read, input.map(Frame::of_append)).await;
                     Ok(answers.map_err(failed)?.map(|frame| Ok(frame.result())).boxed())
                 }
                 Self::Local(raft) => {
@@ -137,7 +143,9 @@ impl NetVote<Types> for Client {
                 let answer = client.post(json::VOTE, Frame::of_vote_request(&request)).await;
                 return Ok(answer.map_err(failed)?.ballot());
             }
-            Self::BareSocket(url) => bare::call(url, frames).await,
+            Self::BareSocket(url) | Self::PlainSocket(url) => {
+                bare::call(url, plain::read, frames).await
+            }
             Self::Local(raft) => return raft.vote(request).await.map_err(failed),
             Self::Missing => return Err(failed("no such node")),
         };
