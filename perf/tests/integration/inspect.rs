@@ -303,8 +303,8 @@ fn ends_without_an_error_when_its_output_is_closed() {
 #[cfg(target_os = "linux")]
 fn memory_does_not_grow_with_the_stream() {
     const STREAM_BYTES: usize = 64 << 20;
-    // A debug build of the command alone takes 15 MiB.
-    const PEAK_KIB_MAX: u64 = 32 << 10;
+    // A debug build of the command alone takes 4 MiB, besides the pages of its own file.
+    const PEAK_KIB_MAX: u64 = 16 << 10;
     let data = "61".repeat(1000);
     let line = serde_json::json!({"type": "MsgApp", "term": 1, "entries": [{"data": data}]});
     let first = run(["craft"], line.to_string().as_bytes()).stdout;
@@ -329,7 +329,10 @@ fn memory_does_not_grow_with_the_stream() {
     drop(stdin);
     assert!(child.wait().unwrap().success());
     reader.join().unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    let peak_kib: u64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
+    let kib = |field: &str| -> u64 {
+        let value = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+        value.trim().trim_end_matches(" kB").parse().unwrap()
+    };
+    let peak_kib = kib("VmHWM:").saturating_sub(kib("RssFile:"));
     assert!(peak_kib < PEAK_KIB_MAX, "{peak_kib} KiB");
 }
