@@ -1,4 +1,4 @@
-//! Counts the instructions of encoding and decoding with callgrind.
+//! Counts the instructions of the codec, and of a whole append with its answer, with callgrind.
 //!
 //! The counts are the same in every run, so CI can check them. `icount.sh` runs this and compares
 //! the counts with the expected ones. Each bench does one operation on [`MESSAGES`] messages. Setup
@@ -7,8 +7,11 @@
 
 #![allow(unused_qualifications, reason = "what gungraun's macros expand to")]
 
+#[path = "support/exchange.rs"]
+mod exchange;
 mod support;
 
+use exchange::Exchange;
 use gungraun::{
     Callgrind, LibraryBenchmarkConfig, library_benchmark, library_benchmark_group, main,
 };
@@ -210,6 +213,16 @@ fn message_drop(
     decoded
 }
 
+// Measures all from `send` to the handler of the answer, with tokio's share, and without the kernel.
+#[library_benchmark(setup = Exchange::new)]
+#[bench::etcd(false, false)]
+#[bench::duplex(false, true)]
+#[bench::duplex_groups(true, true)]
+fn append_and_answer(mut exchange: Exchange) -> Exchange {
+    exchange.run(MESSAGES);
+    exchange
+}
+
 library_benchmark_group!(
     name = icount,
     benchmarks = [
@@ -218,7 +231,8 @@ library_benchmark_group!(
         msgappv2_drop,
         message_encode,
         message_decode,
-        message_drop
+        message_drop,
+        append_and_answer
     ]
 );
 
