@@ -23,6 +23,10 @@ impl World {
         for _ in 0..QUIET_TICKS * (TICK_STEPS + self.plan.sync_steps_max) {
             self.run_step()?;
         }
+        // The ledger must have the entries that the members have applied meanwhile.
+        for id in self.running() {
+            self.audit(id)?;
+        }
         for (id, applied) in applied {
             if self.operator.members().any(|member| member == id) && !self.has_failed_disk(id) {
                 self.force_survivor(id, applied)?;
