@@ -37,7 +37,15 @@ pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), 
     }
     let node = &member.server.node;
     let term = node.with_status(|status| status.term);
-    let changed = with_leader(&member.server, || node.change(change.clone()));
+    let moves_quorum =
+        !matches!(change, MemberChange::AddLearner { .. } | MemberChange::Update { .. });
+    let changed = with_leader(&member.server, || async {
+        // The caller has checked the quorum with the old leader among the living.
+        if moves_quorum && node.with_status(|status| status.term) != term {
+            return Err(ProposeError::Timeout);
+        }
+        node.change(change.clone()).await
+    });
     match (member.in_time(changed).await?, &change) {
         (Err(ProposeError::Refused(ChangeRefused::TooMany)), MemberChange::AddLearner { .. }) => {
             Err(Error::TooManyLearners)

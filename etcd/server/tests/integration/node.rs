@@ -109,9 +109,10 @@ fn key(number: usize) -> Bytes {
 
 /// Makes member 1 the only possible leader, so that no election fails a put.
 fn steady(config: &mut NodeConfig) {
-    match config.id.0 {
-        1 => config.check_quorum = false,
-        _ => config.election_ticks = 1_000_000,
+    // With this check, the others would also stand when member 1 stops.
+    config.check_quorum = false;
+    if config.id.0 != 1 {
+        config.election_ticks = 1_000_000;
     }
 }
 
