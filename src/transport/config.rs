@@ -331,9 +331,6 @@ impl Default for QueueLimits {
 }
 
 /// The timeouts of a transport, and its heartbeat period.
-///
-/// The read and write timeouts are checked only 20 times within their length. So they expire up to a twentieth of
-/// their length early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Timeouts {

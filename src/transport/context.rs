@@ -113,6 +113,20 @@ impl<M: 'static> TaskContext<M> {
         if is_peer { self.config.pool.clone() } else { self.unknown_pool.clone() }
     }
 
+    /// Returns the memory for the answers on a duplex connection.
+    ///
+    /// A peer behind NAT has an unknown address, and strangers must not stop its answers. So such a connection gets
+    /// a few blocks of its own. Each peer has only one of these connections.
+    pub(crate) fn pool_for_answers(&self, is_peer: bool) -> Pool {
+        const BLOCKS: usize = 4;
+        if is_peer {
+            return self.config.pool.clone();
+        }
+        let mut config = *self.config.pool.config();
+        config.budget_bytes = config.budget_bytes.min(config.block_bytes.saturating_mul(BLOCKS));
+        Pool::new(config)
+    }
+
     /// Logs an event and reports it to the handler. A panic there does not end the calling task.
     pub(crate) fn emit(&self, event: &Event<'_>) {
         self.log(event);

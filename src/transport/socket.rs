@@ -88,7 +88,7 @@ pub(crate) fn limit_unsent(socket: &BoxSocket, bytes: u32) {
 
 /// Delays TCP acknowledgements, so that one of them covers several reads.
 ///
-/// A stream only carries data in one direction. On such a connection Linux sends an acknowledgement with each
+/// Most streams carry data in one direction only. On such a connection Linux sends an acknowledgement with each
 /// read that empties the socket, which costs a packet and the reader's time. After this call it waits for two
 /// full segments or 40 ms. The effect ends when these 40 ms have passed once.
 pub(crate) fn delay_acks(socket: &BoxSocket) {

@@ -2,10 +2,12 @@
 
 use crate::types::RaftTypes;
 use crate::wire::Nine;
+use futures_util::FutureExt;
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use raftwire::raftpb::{Message, MessageType};
 use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, Received, failure};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -64,7 +66,10 @@ impl<C: RaftTypes> Follower<C> {
 impl<C: RaftTypes> Shared<C> {
     async fn answer_in_order(self: Arc<Self>, mut queued: mpsc::UnboundedReceiver<Queued<C>>) {
         while let Some((caller, append, _place)) = queued.recv().await {
-            self.answer(caller, append).await;
+            // A panic in the code of a user's type must not end the task for all later appends.
+            if AssertUnwindSafe(self.answer(caller, append)).catch_unwind().await.is_err() {
+                self.link.answer(caller, failure("the node panicked"));
+            }
             self.unanswered.fetch_sub(1, Relaxed);
         }
     }

@@ -54,7 +54,8 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
         }
         None => return,
     };
-    let (from, pool) = (slot.from.map(|from| from.ip()), context.pool_for(slot.is_peer));
+    let from = slot.from.map(|from| from.ip());
+    let pool = (carriage == Carriage::Appends).then(|| context.pool_for_answers(slot.is_peer));
     drop(slot);
     let kind = codec.kind();
     let socket = connection.socket;
@@ -80,8 +81,7 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
     // The writer counts its unwritten messages as lost when it is dropped, and `open` then reports them. So
     // declare the writer last, to drop it first.
     let (mut socket, mut writer) = (socket, writer);
-    let mut answers =
-        Answers::new(&context, &peer, (carriage == Carriage::Appends).then_some(pool));
+    let mut answers = Answers::new(&context, &peer, pool);
     open.error = writer.run(&mut socket, |socket, cx| answers.poll(socket, cx)).await;
 }
 

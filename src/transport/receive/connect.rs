@@ -41,11 +41,18 @@ pub(super) async fn connect<M: 'static>(
             client = HttpClient::dial(context, peer, url).await?;
         }
     }
-    let request = match asks_for_duplex {
-        true => duplex_request(identity, peer.id, url),
-        false => stream_request(identity, codec, peer.id, url),
+    let mut head = loop {
+        let request = match asks_for_duplex {
+            true => duplex_request(identity, peer.id, url),
+            false => stream_request(identity, codec, peer.id, url),
+        };
+        let head = client.get(&request, &config.head, config.timeouts.head).await?;
+        if !asks_for_duplex || matches!(head.status, 101 | 200) {
+            break head;
+        }
+        // A proxy may refuse an upgrade that it does not know. Envoy does.
+        (client, asks_for_duplex) = (HttpClient::dial(context, peer, url).await?, false);
     };
-    let mut head = client.get(&request, &config.head, config.timeouts.head).await?;
     let is_duplex = asks_for_duplex && head.status == 101 && names_duplex(&head.headers);
     if is_duplex {
         // The checks are those of any stream.

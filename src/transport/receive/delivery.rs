@@ -170,7 +170,14 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         }
         (self.is_idle, self.since_yield) = (false, SinceYield::default());
         let delivered = match if was_idle { Ok(Delivered::Nothing) } else { self.deliver(cx) } {
-            Ok(Delivered::Nothing) => ready!(self.poll_reads(socket, was_idle, cx)),
+            Ok(Delivered::Nothing) => match self.poll_reads(socket, was_idle, cx) {
+                Poll::Ready(delivered) => delivered,
+                // An answer has begun in this turn, so no timer runs for it yet.
+                Poll::Pending if self.is_answers && !self.may_be_silent() => {
+                    return self.timeout.poll_expired(cx).map(ConnectionError::ReadTimeout);
+                }
+                Poll::Pending => return Poll::Pending,
+            },
             delivered => delivered,
         };
         match delivered {

@@ -28,13 +28,20 @@ async fn start(network: &Network, is_duplex: [bool; 2], has_groups: bool) -> [Me
 
 /// Opens a duplex connection to a member, as its follower 2.
 async fn open_duplex() -> (Member, Client) {
-    let member = Member::with_peer_and(|config| config.is_duplex = true);
-    let mut client = member.connect();
+    // No link heartbeat wakes the connection's task.
+    let member = Member::with_peer_and(|config| {
+        (config.is_duplex, config.timeouts.heartbeat) = (true, ms(4900));
+    });
+    let client = upgrade(member.connect()).await;
+    (member, client)
+}
+
+async fn upgrade(mut client: Client) -> Client {
     let request = stream_request(MSGAPP, 2, 1, "HTTP/1.1");
     client.send(&request.replacen("\r\n", UPGRADE, 1)).await;
     let head = client.head().await;
     assert!(head.starts_with(&format!("HTTP/1.1 101 Switching Protocols{UPGRADE}")), "{head}");
-    (member, client)
+    client
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,6 +87,10 @@ async fn serve_without_duplex(mut socket: DuplexStream, probed: String) -> Optio
         socket.write_all(probed.as_bytes()).await.unwrap();
         request = read_head(&mut socket).await;
     }
+    if request.contains(UPGRADE) && probed.contains("envoy") {
+        socket.write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+        return None;
+    }
     if !request.starts_with("GET /raft/stream/msgapp/") {
         return None;
     }
@@ -113,6 +124,7 @@ async fn an_older_leader_gets_no_answer_on_its_stream_and_etcd_gets_its_own_requ
     assert_eq!(request(true, "").await, usual);
     assert_eq!(request(true, "Connection: close\r\n").await, usual);
     assert!(request(true, "X-Raftwire-Duplex: 1\r\n").await.contains(UPGRADE));
+    assert_eq!(request(true, "X-Raftwire-Duplex: 1\r\nServer: envoy\r\n").await, usual);
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,6 +154,30 @@ async fn an_incomplete_or_invalid_answer_ends_the_connection() {
         assert!(client.read_for(ms(5100)).await.1);
         assert_eq!(member.recorder.events(&format!("msgapp to 2 ended: {error}")).len(), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn strangers_do_not_stop_the_answers_of_a_follower_behind_nat() {
+    let mut pool = raftwire::buf::PoolConfig::default();
+    pool.budget_bytes = 16 << 20;
+    let member = Member::with_peer_and(|config| {
+        (config.is_duplex, config.pool) = (true, raftwire::buf::Pool::new(pool));
+    });
+    let head =
+        stream_request(MSGAPP, 2, 1, "HTTP/1.1").replace("GET /raft/stream/msgapp/2", "POST /raft");
+    let mut strangers = Vec::new();
+    for number in 0..40 {
+        let mut client = member.connect_from(Some(&format!("10.1.0.{number}")));
+        client.send(&head.replace("Host", "Content-Length: 4194304\r\nHost")).await;
+        // The start of a field with 4 MB of data.
+        client.0.write_all(b"\x3a\xf0\xff\xff\x01\x22\xe0\xff\xff\x01").await.unwrap();
+        strangers.push(client);
+    }
+    settle().await;
+    let mut follower = upgrade(member.connect_from(Some("10.2.0.1"))).await;
+    follower.0.write_all(ANSWER_CHUNK).await.unwrap();
+    settle().await;
+    assert_eq!(member.recorder.messages(), [answer(9)]);
 }
 
 #[tokio::test(start_paused = true)]
