@@ -1,7 +1,7 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
 use super::applied::Applied;
-use super::commit_pace::CommitPace;
+use super::commit_pace::{Backlog, CommitPace};
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
@@ -40,8 +40,7 @@ pub struct Applier {
     pub(super) pace: CommitPace,
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
-    /// How long applying has taken since the last commit began.
-    work: Mutex<Duration>,
+    backlog: Mutex<Backlog>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
     /// Since when the next entry has been waiting for a commit, if it does.
@@ -95,7 +94,7 @@ impl Applier {
             disk,
             pace: CommitPace::default(),
             applied,
-            work: Mutex::default(),
+            backlog: Mutex::default(),
             cleaning: Mutex::default(),
             waiting_since: Mutex::default(),
             started,
@@ -113,7 +112,7 @@ impl Applier {
     }
 
     fn commit_store(&self) -> io::Result<()> {
-        *lock(&self.work) = Duration::ZERO;
+        *lock(&self.backlog) = Backlog::default();
         let _timer = self.commit_seconds.start_timer();
         self.store().commit().map_err(|error| io_error(&self.state.file, &error))
     }
@@ -221,7 +220,7 @@ impl StateMachine for Applier {
             *applied = committed.index;
         }
         let took = self.now() - begin;
-        *lock(&self.work) += took;
+        lock(&self.backlog).work += took;
         self.slow_log.applied(took, count, last);
         Ok(())
     }
@@ -254,9 +253,7 @@ impl StateMachine for Applier {
     fn is_commit_due(&self, waited: Duration) -> bool {
         // A start of etcd, and its tools, read the members, the version and the users from the file alone.
         let is_due = |size| {
-            self.state.take_cluster_change()
-                || self.pace.is_due(waited, size)
-                || *lock(&self.work) >= self.pace.work
+            self.state.take_cluster_change() || lock(&self.backlog).is_due(self.pace, waited, size)
         };
         self.store().needs_commit(is_due)
     }
@@ -427,12 +424,14 @@ mod tests {
         assert_eq!(member.syncs(), syncs + 1, "the log gets the commit index once");
         propose(member, put(10));
         assert_eq!(ticks_with_jobs(member, 2), [1], "the last commit is old");
+        propose(member, put(200 << 10));
+        assert_eq!(ticks_with_jobs(member, 5), [4], "a burst has ended");
         propose(member, put(CommitPace::default().bytes));
         assert_eq!(ticks_with_jobs(member, 2), [1]);
-        propose(member, Operation::Compaction(CompactionRequest { revision: 4, physical: false }));
+        propose(member, Operation::Compaction(CompactionRequest { revision: 5, physical: false }));
         assert_eq!(ticks_with_jobs(member, 200), [1, 2]);
         let store = member.machine().store();
-        assert_eq!((store.unsaved(), store.hashed_compactions()), ((0, 0), vec![4]));
+        assert_eq!((store.unsaved(), store.hashed_compactions()), ((0, 0), vec![5]));
     }
 
     #[test]

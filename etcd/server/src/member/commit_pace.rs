@@ -19,6 +19,11 @@ pub(crate) struct CommitPace {
 /// Only a commit shows how many pages the changes take. So they may have at most this part of the quota.
 const QUOTA_PARTS: u64 = 64;
 
+/// Changes of this size are committed once none has followed for a moment. They outweigh the fixed cost of a commit,
+/// and whoever has made them may look at the file or its size next.
+const BURST_BYTES_MIN: usize = 128 << 10;
+const QUIET_TIME: Duration = Duration::from_millis(300);
+
 impl Default for CommitPace {
     fn default() -> Self {
         let (interval, work) = (Duration::from_secs(5), Duration::from_millis(500));
@@ -41,10 +46,36 @@ impl CommitPace {
             ..default
         }
     }
+}
 
+/// What has happened since the last commit began.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// The time that applying has taken.
+    pub(super) work: Duration,
+    /// The size of the changes at the last look, and since when they have had it.
+    bytes: usize,
+    since: Duration,
+}
+
+impl Backlog {
     /// Returns whether changes of this number and size need a commit, if the last one began `waited` ago.
-    pub(super) fn is_due(self, waited: Duration, (changes, bytes): (usize, usize)) -> bool {
-        waited >= self.interval || changes >= self.changes || bytes > self.bytes
+    pub(super) fn is_due(
+        &mut self,
+        pace: CommitPace,
+        waited: Duration,
+        (changes, bytes): (usize, usize),
+    ) -> bool {
+        if std::mem::replace(&mut self.bytes, bytes) != bytes {
+            self.since = waited;
+        }
+        let has_burst_ended =
+            bytes >= BURST_BYTES_MIN && waited.saturating_sub(self.since) >= QUIET_TIME;
+        has_burst_ended
+            || waited >= pace.interval
+            || changes >= pace.changes
+            || bytes > pace.bytes
+            || self.work >= pace.work
     }
 }
 
