@@ -28,9 +28,11 @@ impl Acks {
 
     /// Returns whether an answer that accepts entries must be sent.
     pub(super) fn is_needed(&mut self, answer: &Message) -> bool {
+        // This one tells a deposed leader the term. If it is lost, that leader sends nothing but heartbeats.
+        let is_term = answer.index == 0;
         let answer = Some((answer.to, answer.term, answer.index));
         let is_new = std::mem::replace(&mut self.last, answer) != answer;
-        std::mem::take(&mut self.is_owed) || is_new
+        std::mem::take(&mut self.is_owed) || is_new || is_term
     }
 }
 
@@ -38,6 +40,12 @@ impl Acks {
 mod tests {
     use super::*;
     use raftwire::raftpb::Entry;
+
+    #[test]
+    fn each_heartbeat_of_an_old_term_gets_an_answer() {
+        let (mut acks, answer) = (Acks::default(), Message { term: 7, ..Message::default() });
+        assert!(acks.is_needed(&answer) && acks.is_needed(&answer));
+    }
 
     #[test]
     fn only_the_first_notice_of_a_commit_gets_no_answer() {

@@ -27,6 +27,7 @@ pub(super) fn restart<S: StateMachine>(
     snapshot_dir: &SnapshotDir,
 ) -> Result<InitialState, NodeError> {
     let usable = wal::usable_snapshots(&**disk, dir)?;
+    let mut received = None;
     let (at, conf_state, members, data) = match snapshot_dir.newest(&usable)? {
         None => (Position::default(), ConfState::default(), Members::default(), Bytes::new()),
         Some(snapshot) => {
@@ -38,7 +39,7 @@ pub(super) fn restart<S: StateMachine>(
                 NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
             })?;
             machine.install_volatile(machine.load_volatile(&data).map_err(NodeError::OpenState)?);
-            install_received(machine, &**disk, &snapshot_dir.state_path(index), index)
+            received = load_received(machine, &**disk, &snapshot_dir.state_path(index), index)
                 .map_err(NodeError::OpenState)?;
             (Position { index, term }, conf_state, members, data)
         }
@@ -61,6 +62,8 @@ pub(super) fn restart<S: StateMachine>(
     if (member, cluster) != (config.id.0, config.cluster.0) {
         return Err(NodeError::OtherMember { dir: config.dir.clone(), member, cluster });
     }
+    // Only now is the record of the snapshot durable. Before, a crash could leave the state ahead of the log.
+    received.map(|state| machine.install(state)).transpose().map_err(NodeError::OpenState)?;
     let entries = replay.entries;
     let last = entries.last().map_or(at.index, |entry| entry.index);
     if entries.first().is_some_and(|entry| entry.index != at.index + 1) {
@@ -156,23 +159,23 @@ pub(super) fn review(
     referee.machine.review(&members, data, requests);
 }
 
-/// Installs the state that a leader sent with the snapshot at `index`, if the member stopped before
-/// it did that.
-fn install_received<S: StateMachine>(
+/// Loads the state that a leader sent with the snapshot at `index`, if the member stopped before
+/// it had installed it.
+fn load_received<S: StateMachine>(
     machine: &S,
     disk: &dyn Disk,
     state: &Path,
     index: u64,
-) -> io::Result<()> {
+) -> io::Result<Option<S::Loaded>> {
     let last = machine.durable_index()?;
     if last >= index {
-        return Ok(());
+        return Ok(None);
     }
     match disk.open_to_read(state) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let lost = format!("it ends at entry {last}, but the newest snapshot is at {index}");
             Err(io::Error::new(ErrorKind::InvalidData, lost))
         }
-        _ => machine.install(machine.load(state, index)?).map(drop),
+        _ => machine.load(state, index).map(Some),
     }
 }

@@ -70,7 +70,7 @@ const SIMS: u64 = 60;
 /// The number of seeds with disks that ignore syncs.
 const CANARY_SIMS: u64 = 20;
 /// Seeds that have found a fault. Add each new one.
-const FAILED_ONCE: [u64; 4] = [121, 1109, 91072, 91203];
+const FAILED_ONCE: [u64; 6] = [121, 1109, 91072, 91203, 700_138, 701_489];
 
 fn variable(name: &str) -> Option<u64> {
     let value = env::var(name).ok()?;
