@@ -78,15 +78,17 @@ impl Store {
         let count = request.pairs_max().unwrap_or(usize::MAX).min(SAMPLED_PAIRS);
         let places: Vec<_> =
             versions.take(count).map(|it| Place::of(&state, it.revision)).collect();
-        let (is_full, mut saved) =
-            (places.len() == SAMPLED_PAIRS, state.saved.clone().into_pairs());
+        if places.len() < SAMPLED_PAIRS {
+            return Ok(false);
+        }
+        let mut saved = state.saved.clone().into_pairs();
         drop(state);
         for place in places {
-            if !is_full || place.pair_bytes(&mut saved)? < PART_BYTES {
+            if place.pair_bytes(&mut saved)? < PART_BYTES {
                 return Ok(false);
             }
         }
-        Ok(is_full)
+        Ok(true)
     }
 
     /// Returns a reader for the pairs of a range.

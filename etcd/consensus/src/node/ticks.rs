@@ -4,7 +4,6 @@
 //! it makes its ticks then, before it reads the message. Its timer fires only if the heartbeats end.
 //! A tick may so be late by two periods, but it is never early.
 
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -57,7 +56,7 @@ impl Ticks {
             // After `reset`, tokio would still wake up at the old time.
             self.timer.set(sleep_until(deadline));
         }
-        poll_fn(|cx| self.timer.as_mut().poll(cx)).await;
+        self.timer.as_mut().await;
     }
 }
 

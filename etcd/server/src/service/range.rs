@@ -98,8 +98,11 @@ struct Memory(Option<Permit>);
 impl Memory {
     /// Reserves a quarter of the budget if that is free. Without it the range is read in parts, which is slower.
     fn take(member: &Member) -> Self {
-        let budget = &member.budgets.range_mib;
-        Self(budget.try_take(budget.size as usize / 4))
+        Self(member.budgets.range_mib.try_take(Self::mib_max(member)))
+    }
+
+    fn mib_max(member: &Member) -> usize {
+        member.budgets.range_mib.size as usize / 4
     }
 
     fn bytes(&self) -> usize {
@@ -259,7 +262,7 @@ impl LongRange {
             None => encoded_len(&self.member, self.reader.clone()).await?,
         };
         let (budget, mib) = (&self.member.budgets.range_mib, (len >> 20) + 1);
-        let fits = self.len.is_none() && mib <= budget.size as usize / 4;
+        let fits = self.len.is_none() && mib <= Memory::mib_max(&self.member);
         let room = fits.then(|| budget.try_take(mib)).flatten().map(|it| (it, self._place.take()));
         let parts = stream::try_unfold(self, |range| async {
             if range.reader.is_at_end() {

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::TcpListener;
+use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use raftwire::transport::{Driver, PeerStats};
+use raftwire::transport::{Driver, PeerStats, TransportConfig};
+use raftwire::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::bare::{self, Flat};
@@ -47,6 +49,17 @@ impl Network {
             _ => None,
         }
     }
+}
+
+/// The timeouts for both releases of openraft. On a busy machine, the defaults would cause elections.
+pub(super) const HEARTBEAT_MS: u64 = 2000;
+pub(super) const ELECTION_MS: Range<u64> = 20_000..21_000;
+
+/// Returns the settings of the transport for a node of openraft.
+pub(super) fn host_settings(id: MemberId, listener: &TcpListener) -> Outcome<TransportConfig> {
+    let mut settings = TransportConfig::new(id, ClusterId(1));
+    settings.urls = vec![format!("http://{}", listener.local_addr()?).parse()?];
+    Ok(settings)
 }
 
 /// Returns how many entries a node of openraft keeps for a slow follower.

@@ -24,12 +24,15 @@ use openraft_09::{
     StoredMembership, Vote,
 };
 use raftwire::raftpb::Message;
-use raftwire::transport::{PeerStats, Transport, TransportConfig};
-use raftwire_openraft_09::{ClusterId, GroupId, Host, MemoryLog, Serde, member_of};
+use raftwire::transport::{PeerStats, Transport};
+use raftwire_openraft_09::{GroupId, Host, MemoryLog, Serde, member_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::node::{LEADER, Load, Network, Node, Outcome, kept_entries, streams_open};
+use super::node::{
+    ELECTION_MS, HEARTBEAT_MS, LEADER, Load, Network, Node, Outcome, host_settings, kept_entries,
+    streams_open,
+};
 use super::plain::Typed;
 use super::socket;
 
@@ -57,20 +60,17 @@ pub(super) async fn start(
     listener: TcpListener,
 ) -> Outcome<Openraft> {
     let kept = kept_entries(value_bytes);
-    // On a busy machine, the defaults would cause timeouts and elections.
     let config = Arc::new(Config {
-        heartbeat_interval: 2000,
-        election_timeout_min: 20_000,
-        election_timeout_max: 21_000,
+        heartbeat_interval: HEARTBEAT_MS,
+        election_timeout_min: ELECTION_MS.start,
+        election_timeout_max: ELECTION_MS.end,
         max_in_snapshot_log_to_keep: kept,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(kept / 4),
         ..Config::default()
     });
     let (log, machine) = (MemoryLog::new(), Machine::default());
     if let Network::Raftwire = network {
-        let mut settings = TransportConfig::new(member_of(&id), ClusterId(1));
-        settings.urls = vec![format!("http://{}", listener.local_addr()?).parse()?];
-        let host = Host::start(settings, listener)?;
+        let host = Host::start(host_settings(member_of(&id), &listener)?, listener)?;
         let network = host.network_with(GroupId(0), Serde::STRICT);
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
