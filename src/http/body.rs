@@ -214,7 +214,7 @@ impl Body {
         Ok(Some(step))
     }
 
-    /// Does all steps at once if `raw` is exactly one chunk. Returns where its payload lies.
+    /// Decodes `raw` in one step if it is exactly one chunk. Returns the position of its payload.
     #[cfg(feature = "net")]
     #[inline]
     pub(crate) fn only_chunk(&mut self, raw: &[u8]) -> Option<std::ops::Range<usize>> {

@@ -13,9 +13,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// A tick that is later than this delays the next ones, as with tokio's `MissedTickBehavior::Delay`.
 const LATE: Duration = Duration::from_millis(5);
 
-/// Waits for a time that mostly moves on before it comes.
+/// Waits for a deadline that is usually postponed before it is reached.
 ///
-/// The timer stays at an earlier time. It wakes the task once in vain, and only then moves.
+/// Postponing does not touch the timer. It fires at the old deadline, and is then set to the new one.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Alarm(Option<(Pin<Box<Sleep>>, Waker)>);

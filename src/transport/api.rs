@@ -520,7 +520,7 @@ impl<M: TransportMessage> Transport<M> {
         for peer in self.peers.receivers() {
             peer.close(Close::WhenWritten);
         }
-        // The reader of a duplex connection writes its answers, and then ends by itself.
+        // On a duplex connection, the reading task also writes the answers. It ends after it has written them.
         for (peer, reader) in answering {
             if !self.peers.find(peer).is_some_and(|peer| peer.answers.is_open()) {
                 reader.abort();

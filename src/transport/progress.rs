@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How many checks the timeout is long.
+/// The time between two checks is the timeout divided by this number.
 const CHECKS: u32 = 20;
 
 /// A longer timeout could overflow the clock.
@@ -13,8 +13,8 @@ const LENGTH_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Expires if no progress was made for a given time.
 ///
-/// It sleeps through the first half of that time, so an idle stream seldom wakes its task. It counts the second half
-/// in checks. After a pause of the whole machine, the peer still gets that half.
+/// It sleeps for the first half of that time, so an idle stream seldom wakes its task. The second half is a number of short
+/// checks. So after a pause of the whole machine, the peer still has half of the timeout.
 #[derive(Debug)]
 pub(crate) struct ProgressTimeout {
     timeout: Duration,
@@ -49,7 +49,7 @@ impl ProgressTimeout {
         (self.checks.next, self.checks_left) = (now + self.first_half, CHECKS / 2);
     }
 
-    /// Begins again, because the peer owes nothing. The next check is soon, so that the caller can look again.
+    /// Restarts the timeout, because the peer is not the cause of the wait. The next check comes soon, and wakes the caller.
     pub(crate) fn excuse(&mut self, cx: &mut Context<'_>) {
         (self.checks.next, self.checks_left) = (Instant::now() + self.checks.period(), CHECKS - 1);
         let _ = self.poll_expired(cx);

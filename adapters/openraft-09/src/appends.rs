@@ -35,7 +35,7 @@ type Response<C> = Result<
 pub(crate) struct Appends<C: RaftTypes> {
     transfer: Option<Transfer<C>>,
     notices: Notices<C>,
-    /// Ends each call in time.
+    /// The timer for the deadline of each call.
     alarm: Alarm,
     pub(crate) pause: Pause,
 }

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-/// A request for the follower's task, with its place. The places limit the queue.
+/// A request for the follower's task, with a permit. The permits limit the length of the queue.
 type Queued<C> = (Caller, Received<Nine<C>>, OwnedSemaphorePermit);
 
-/// Passes requests to a task, which ends with this.
+/// Passes requests to a task. The task ends when this sender is dropped.
 pub(crate) struct Follower<C: RaftTypes> {
     shared: Arc<Shared<C>>,
     queue: mpsc::UnboundedSender<Queued<C>>,

@@ -26,7 +26,7 @@ const ANSWER_AGE_MAX: Duration = Duration::from_millis(2);
 pub(crate) struct Notices<C: RaftTypes> {
     pace: Pace,
     accepted: Option<Accepted<C>>,
-    /// It is created for the first notice that waits.
+    /// The state that is shared with the sending task. It is created when the first notice has to wait.
     waiting: Option<Arc<Mutex<Waiting>>>,
 }
 
@@ -36,7 +36,7 @@ struct Accepted<C: RaftTypes> {
     began: Instant,
     vote: Vote<C::NodeId>,
     last: Option<LogId<C::NodeId>>,
-    /// That of the request, or of a later notice.
+    /// The commit index of the request, or of a later notice.
     commit: Option<LogId<C::NodeId>>,
 }
 

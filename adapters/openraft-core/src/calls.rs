@@ -106,7 +106,7 @@ impl Calls {
         });
     }
 
-    /// Changes each call to a peer, and wakes the tasks that `change` returns.
+    /// Runs `change` on each open call to a peer, and wakes the tasks that it returns.
     fn tell(&self, peer: MemberId, change: impl FnMut(&mut Waiting) -> Option<Waker>) {
         let wakers: Vec<_> = self
             .state()
@@ -173,7 +173,7 @@ impl Drop for Call {
             answers.clear();
             state.spare.push(answers);
         }
-        // The last waker of a task may drop other calls.
+        // Dropping the last waker of a task may drop that task, and with it other calls.
         drop(state);
         drop(waker);
     }

@@ -9,10 +9,10 @@ use tokio::time::Instant;
 /// How long a notice may wait.
 pub const NOTICE_DELAY: Duration = Duration::from_millis(1);
 
-/// After this many merged notices in a row, waiting has paid off.
+/// Waiting counts as useful once an append has replaced this many notices in a row.
 const PAID_OFF: u32 = 2;
 
-/// A writer may wait until a follower has applied its write. Such a writer meets one delay in this many writes.
+/// A writer may wait until a follower has applied its write. Only one in this many of its writes is delayed.
 const QUICK_NEEDED_MAX: u32 = 64;
 
 /// How quickly appends follow the notices to one node.
@@ -22,7 +22,7 @@ pub struct Pace {
     due: Option<Instant>,
     /// How many notices in a row were followed by an append within their delay.
     quick: u32,
-    /// From this many on, notices wait. The number doubles each time that waiting has not paid off.
+    /// Notices wait once the count above has reached this number. It doubles each time that waiting was useless.
     quick_needed: u32,
 }
 

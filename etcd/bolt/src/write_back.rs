@@ -5,7 +5,7 @@
 
 const STEP_BYTES_MIN: usize = 256 << 10;
 const STEP_BYTES_MAX: usize = 2 << 20;
-/// A step has this part of the bytes before it.
+/// The size of a step is the bytes that were synced before it, divided by this number.
 const STEP_PARTS: usize = 8;
 /// A step has at most so many writes, because each takes time on the disk, however short it is.
 const STEP_WRITES_MAX: usize = 64;

@@ -127,7 +127,7 @@ impl Store {
         clock.as_mut().map_or_else(Vec::new, |clock| clock.expired(now, count_max))
     }
 
-    /// Returns from when on [`expired_leases`](Self::expired_leases) returns a lease, unless that is renewed.
+    /// Returns the earliest time at which [`expired_leases`](Self::expired_leases) will return a lease, if none is renewed.
     #[doc(hidden)]
     #[must_use]
     pub fn next_expiry(&self) -> Option<Duration> {

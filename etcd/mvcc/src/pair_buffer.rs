@@ -33,7 +33,7 @@ impl PairBuffer {
         self.last.extend_from_slice(pair);
     }
 
-    /// Adds a pair, and does not copy a large one. Its tag and length then become one part, and the pair the next.
+    /// Adds a pair. A large pair is not copied: its tag and length become one part, and the pair becomes the next part.
     pub(crate) fn lend(&mut self, pair: Bytes) {
         if pair.len() < PART_BYTES {
             return self.push(&pair);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::sync::{Arc, Weak};
 use std::{mem, vec};
 
-/// So many pairs at the start of a range stand for all of them.
+/// How many pairs at the start of a range are used to estimate the size of the others.
 const SAMPLED_PAIRS: usize = 8;
 
 /// Reads the pairs of a range in parts, all at one revision.
@@ -59,7 +59,7 @@ impl Place {
 }
 
 impl Store {
-    /// Returns whether a range begins with several pairs, each of which is a part of its own.
+    /// Returns whether the first eight pairs of a range each have at least 256 KiB.
     ///
     /// Such a range is read faster in parts than at once: new memory for all pairs costs more than reading them.
     ///
@@ -201,7 +201,7 @@ impl RangeReader {
 
     /// Returns the [next pairs](Self::next_part) as the encoded field `kvs` of a response.
     ///
-    /// A large pair is not copied. It is a part of its own, after one with its tag and length.
+    /// A large pair is not copied. The result has one part with its protobuf tag and length, and then one with the pair.
     ///
     /// # Errors
     ///
@@ -281,7 +281,7 @@ mod tests {
         Ok(parts)
     }
 
-    /// Returns the encoded pairs, whose length a second reader must have announced.
+    /// Returns the encoded pairs. Asserts that `skip_encoded` computes the same length.
     fn encoded(reader: &RangeReader) -> Vec<u8> {
         let (mut reader, mut skipper) = (reader.clone(), reader.clone());
         let (mut encoded, mut length) = (Vec::new(), 0);

@@ -154,7 +154,7 @@ impl State {
         self.saving.iter().map(|saving| &**saving).chain([&self.unsaved])
     }
 
-    /// Returns the number of those changes, and the size of their keys and values.
+    /// Returns the number of changes that are not in the file, and the size of their keys and values.
     pub(crate) fn unsaved_size(&self) -> (usize, usize) {
         let sizes = self.all_unsaved().map(Unsaved::size);
         sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))

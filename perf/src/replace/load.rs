@@ -49,7 +49,7 @@ impl Load {
         Self { clients_per_member, rate, put_time_max: PUT_TIME_MAX, is_stopped: Cell::new(false) }
     }
 
-    /// Lets a put fail after another time.
+    /// Sets the time after which a put fails.
     pub(crate) fn waiting_for(self, put_time_max: Duration) -> Self {
         Self { put_time_max, ..self }
     }

@@ -180,7 +180,8 @@ impl<M: RaftMessage> Decoder<M> {
         }
         let end = payload.map_or(PREFIX_BYTES, |span| span.end);
         let (commit, len) = (peek_length(input, end)?, end + LENGTH_BYTES);
-        // The entry is shorter than its frame. The general decoder compares its own length.
+        // An entry is shorter than its frame. If the frame exceeds the limit for entries, the general decoder checks the exact
+        // length.
         let Limits { frame_bytes_max, entry_bytes_max, entries_max, .. } = self.config.limits;
         let fits = len as u64 <= frame_bytes_max.min(entry_bytes_max) && entries_max > 0;
         fits.then_some((len, payload, commit))

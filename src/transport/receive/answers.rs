@@ -16,7 +16,7 @@ pub(crate) struct Answers<'a, M: TransportMessage> {
     peer: &'a Peer,
     /// The memory for the answers. Without it, any byte ends the stream.
     pool: Option<Pool>,
-    /// It begins with the first byte, so that only a leader needs a block of memory.
+    /// The decoder of the answers. It is created at the first byte, so only a leader needs a block of memory.
     delivery: Option<Box<Delivery<'a, M>>>,
 }
 

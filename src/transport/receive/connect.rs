@@ -33,7 +33,8 @@ pub(super) async fn connect<M: 'static>(
     let TaskContext { config, identity, .. } = context;
     let mut client = HttpClient::dial(context, peer, url).await?;
     let mut asks_for_duplex = identity.wants_duplex(codec);
-    // The peer may be etcd, which must get its own request. It also knows the probe, whose response tells them apart.
+    // The peer may be etcd, which must get only requests that it knows. It knows the probe, and the response shows whether the
+    // peer offers duplex.
     if asks_for_duplex && identity.dialect.is_none() {
         let head = client.get(&probe_request(url), &config.head, config.timeouts.head).await?;
         asks_for_duplex = head.headers.get(DUPLEX).is_some();
@@ -55,7 +56,7 @@ pub(super) async fn connect<M: 'static>(
     };
     let is_duplex = asks_for_duplex && head.status == 101 && names_duplex(&head.headers);
     if is_duplex {
-        // The checks are those of any stream.
+        // The remaining checks are the same as for a stream in one direction.
         head.status = 200;
     }
     let text = match head.status {

@@ -101,7 +101,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
     #[inline]
     fn next_payload(&mut self) -> Result<bool, ConnectionError> {
         let (bytes, _) = self.buffer.parts();
-        // A message alone arrives as one whole chunk.
+        // If the sender writes one message at a time, each read returns exactly one HTTP chunk.
         if self.payload + self.gap == 0 && self.body.is_between_chunks() {
             if bytes.is_empty() {
                 return Ok(false);

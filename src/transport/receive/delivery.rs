@@ -163,7 +163,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         {
             return Poll::Ready(ConnectionError::ReadTimeout(timeout));
         }
-        // On a duplex connection, half of all turns are for the writer.
+        // On a duplex connection, the task is often woken only to write. There is then nothing to read.
         let was_idle = self.is_idle && self.timeout.is_fresh();
         if was_idle && is_empty(socket, cx) {
             return Poll::Pending;

@@ -93,7 +93,7 @@ impl<M: TransportMessage> StreamReader<M> {
     async fn deliver(&self, stream: Connected, at: &[PeerUrl]) {
         let Self { context, peer, kind } = self;
         let (connection, _open) = peer.counters(*kind).open_incoming();
-        // The losses follow the end of the stream.
+        // This is dropped after `open`, so the lost answers are reported after the end of the stream.
         let _losses = stream.is_duplex.then(|| LostAnswers(self));
         let mut open = OpenStream::new(context, peer, *kind, Direction::Incoming, connection);
         #[cfg(feature = "etcd-2")]

@@ -69,7 +69,8 @@ pub(crate) struct SendQueue {
     limits: QueueLimits,
     /// The number of the attached connection, or 0. Readers do not need the lock.
     attached: AtomicU64,
-    /// A burst has queued a message. It changes only under the lock, so that other queues need none at its end.
+    /// Whether a burst has queued a message. The flag changes only under the lock, but the end of a burst reads it without
+    /// locking.
     owes_wake: AtomicBool,
     state: Mutex<State>,
 }

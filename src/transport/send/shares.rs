@@ -34,7 +34,7 @@ impl Share {
 /// The shares of all groups in one lane.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
-    /// One group that is not in `others`. A lane with one message at a time never needs the map.
+    /// The share of one group, which is kept outside of `others`. So a lane with one message at a time never uses that map.
     first: Option<(GroupId, Share)>,
     others: FxHashMap<GroupId, Share>,
 }

@@ -210,7 +210,7 @@ impl<'a> StreamWriter<'a> {
                             joined.advance(bytes);
                         }
                         self.counters.wrote(bytes);
-                        // TCP holds nothing back.
+                        // A plain TCP socket has no buffer of its own to flush.
                         (self.has_progressed, self.needs_flush) = (true, self.joined.is_none());
                         self.is_within_batch = !batch.buffer().is_empty();
                     }

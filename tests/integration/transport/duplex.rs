@@ -5,7 +5,7 @@ use tokio::io::{DuplexStream, duplex};
 
 const UPGRADE: &str = "\r\nConnection: Upgrade\r\nUpgrade: raftwire-duplex\r\n";
 
-/// A chunk with the answer of [`answer`]`(9)`, as `docs/wire.md` has it.
+/// The message [`answer`]`(9)` as an HTTP chunk, in the format that `docs/wire.md` describes.
 const ANSWER_CHUNK: &[u8] = b"12\r\n\0\0\0\0\0\0\0\x0a\x08\x04\x10\x01\x18\x02\x20\x03\x30\x09\r\n";
 
 fn answer(index: u64) -> Message {

@@ -49,7 +49,7 @@ type Write<T> = fn(&T, &mut Vec<u8>) -> Result<(), BoxError>;
 const BLOCK_BYTES: usize = 16 << 10;
 
 thread_local! {
-    /// Where a command is written, and the block to which it is then copied.
+    /// The buffer into which a command is encoded, and the shared block to which it is then copied.
     static BUFFERS: Cell<(Vec<u8>, BytesMut)> = Cell::default();
 }
 

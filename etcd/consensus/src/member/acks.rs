@@ -28,7 +28,7 @@ impl Acks {
 
     /// Returns whether an answer that accepts entries must be sent.
     pub(super) fn is_needed(&mut self, answer: &Message) -> bool {
-        // This one tells a deposed leader the term. If it is lost, that leader sends nothing but heartbeats.
+        // An answer with index 0 tells an old leader about the new term. It may be lost, so each heartbeat must get one.
         let is_term = answer.index == 0;
         let answer = Some((answer.to, answer.term, answer.index));
         let is_new = std::mem::replace(&mut self.last, answer) != answer;

@@ -18,7 +18,7 @@ pub(super) struct LateWrites {
     has_ticked: bool,
     /// The commit index that a start would find.
     synced_index: u64,
-    /// For how many ticks raft has had a higher one.
+    /// For how many ticks raft's commit index has been above `synced_index`.
     index_ticks: u32,
 }
 
@@ -44,7 +44,7 @@ impl LateWrites {
 }
 
 impl<S: StateMachine> Member<S> {
-    /// Asks the state machine whether it wants a commit, at most once in a tick.
+    /// Asks the state machine whether a commit is due. It asks at most once in a tick.
     pub(super) fn wants_commit(&mut self) -> bool {
         let waited = self.config.tick.saturating_mul(self.late_writes.state_ticks);
         // A job that applies entries may hold the state's locks for long.

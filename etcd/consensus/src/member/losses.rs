@@ -6,7 +6,7 @@
 //!    entries of T that will ever be committed.
 //! 3. If none of them has answered the proposal, it is lost for good.
 //!
-//! A snapshot breaks the third step, because its entries answer nobody. No step depends on a clock.
+//! The third step does not hold after a snapshot, because its entries are not applied one by one. No step depends on a clock.
 //!
 //! `docs/design.md` says why a member of etcd cannot panic at such a message.
 
@@ -28,7 +28,7 @@ impl Losses {
     }
 }
 
-/// When a proposal was made. See [`Member::ticket`].
+/// The term and the last installed snapshot at the time of a proposal. See [`Member::ticket`].
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ticket {
@@ -66,7 +66,8 @@ impl<S: StateMachine> Member<S> {
         Ticket { term: self.raft.term(), installed_index: self.losses.installed.index }
     }
 
-    /// Returns the terms whose outcomes the caller has taken, if the state machine answers each request.
+    /// Returns the terms in which no proposal can get an outcome any more. Returns `None` while outcomes wait for the caller,
+    /// or if the state machine does not answer each request.
     #[doc(hidden)]
     #[must_use]
     pub fn closed_terms(&self) -> Option<ClosedTerms> {

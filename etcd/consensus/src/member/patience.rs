@@ -1,10 +1,10 @@
 //! How long a follower waits for a leader that has fallen silent, without evidence that it is gone.
 //!
-//! etcd draws a time from one to two election timeouts, and the earlier of two draws averages 1.3. Here each follower
+//! etcd waits a random time of one to two election timeouts. The first of two followers waits 1.3 on average. Here each one
 //! waits 1.4. If two ask for pre-votes at once, one [gives way](super::succession).
 //!
-//! etcd keeps a draw until the next election. So a cluster whose leaders often stall ends up with long draws, and
-//! then has few elections. To have no more, a follower waits longer once it has seen a leader come back from a stall.
+//! etcd keeps its random time until the next election. So a cluster whose leaders often stall soon has long times, and
+//! few elections. To have equally few, our followers wait longer after they have seen a leader recover from a stall.
 
 use raftwire::raftpb::{Message, MessageType};
 
@@ -40,7 +40,7 @@ impl Patience {
             self.heard = [(message.term, now), self.heard[0]];
         }
         if let Some((_, last)) = self.heard.iter_mut().find(|(term, _)| *term == message.term) {
-            // After a longer silence, no timeout would have kept the leader.
+            // A longer silence causes an election with any timeout, so it is no reason to wait longer.
             if (election..=2 * election).contains(&(now - *last)) {
                 self.patient_until = now + MEMORY_ELECTIONS * election;
             }
@@ -51,7 +51,7 @@ impl Patience {
     /// Returns after how many ticks of silence the follower asks for pre-votes.
     pub(super) const fn timeout_ticks(&self) -> u32 {
         match self.now_ticks < self.patient_until {
-            // This is etcd's longest draw.
+            // This is the longest timeout that etcd can choose.
             true => 2 * self.election_ticks - 1,
             false => self.election_ticks + (2 * self.election_ticks).div_ceil(5),
         }

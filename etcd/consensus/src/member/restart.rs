@@ -62,7 +62,8 @@ pub(super) fn restart<S: StateMachine>(
     if (member, cluster) != (config.id.0, config.cluster.0) {
         return Err(NodeError::OtherMember { dir: config.dir.clone(), member, cluster });
     }
-    // Only now is the record of the snapshot durable. Before, a crash could leave the state ahead of the log.
+    // Opening the log has made the snapshot's record durable. If the state were installed earlier, a crash could leave it ahead
+    // of the log.
     received.map(|state| machine.install(state)).transpose().map_err(NodeError::OpenState)?;
     let entries = replay.entries;
     let last = entries.last().map_or(at.index, |entry| entry.index);

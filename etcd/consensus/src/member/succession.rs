@@ -27,7 +27,7 @@ use tracing::info;
 
 /// A tick should be at least a round trip, and usually is much more. With ticks of 100 ms a slot is 20 ms.
 const SLOTS_PER_TICK: u32 = 5;
-/// How many slots each voter gets. After them the others are members of etcd, or they still hear the leader.
+/// How many slots each voter gets. If no leader is elected by then, the other voters run etcd or still hear the leader.
 const ROUNDS: usize = 4;
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl<S: StateMachine> Member<S> {
     /// Tells the member that the process of `peer` seems to have ended. The evidence may be false.
     #[doc(hidden)]
     pub fn report_gone(&mut self, peer: MemberId) {
-        // Without these two, one member with false evidence could depose the leader.
+        // Without pre-vote and check-quorum, one member with false evidence could force the leader to step down.
         let is_harmless = self.config.pre_vote && self.config.check_quorum;
         if !is_harmless || (self.raft.role(), self.raft.leader()) != (Role::Follower, Some(peer)) {
             return;
@@ -134,13 +134,13 @@ impl<S: StateMachine> Member<S> {
         self.successors(leader).filter(|id| *id < self.config.id).count()
     }
 
-    /// Lets the followers of a leader draw their election timeouts as etcd does. Simulations compare with that.
+    /// Makes this member use random election timeouts, as etcd does. Simulations compare them with the fixed ones.
     #[doc(hidden)]
     pub fn use_random_timeouts(&mut self, are_random: bool) {
         self.succession.has_random_timeouts = are_random;
     }
 
-    /// Call it before each tick of raft.
+    /// Updates the election timeout and the suspicion. Call it before each tick of raft.
     pub(super) fn tick_succession(&mut self) {
         self.succession.patience.tick();
         // Without pre-vote, only random timeouts keep two candidates apart.
@@ -148,7 +148,8 @@ impl<S: StateMachine> Member<S> {
         if is_fixed && self.raft.role() == Role::Follower && self.raft.leader().is_some() {
             self.raft.set_election_timeout(self.succession.patience.timeout_ticks());
         }
-        // A member of etcd protects its leader for an election timeout. So a suspicion lasts a little longer.
+        // A member of etcd refuses votes for one election timeout after it has heard the leader. So a suspicion lasts one tick
+        // longer.
         let ticks_max = self.config.election_ticks + 1;
         let older = self.suspicion().map(|it| Suspicion { ticks: it.ticks + 1, ..it });
         self.succession.suspicion = older.filter(|it| it.ticks <= ticks_max);

@@ -73,7 +73,7 @@ pub(super) async fn run<S: StateMachine>(
             let committed = member.machine().commit().map_err(NodeError::State);
             member.close().and(committed)
         }
-        // The disk of the log may be lost. Then the state is all that an operator has.
+        // The disk of the log may be lost for good. The operator then has only the state's files, so bring them up to date.
         Err(error @ NodeError::Wal(_)) => {
             let _ = member.machine().commit();
             Err(error)

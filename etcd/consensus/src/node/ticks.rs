@@ -2,7 +2,7 @@
 //!
 //! On an idle member a wake-up costs more than the work of a tick. A leader's heartbeats wake a follower anyway, so
 //! it makes its ticks then, before it reads the message. Its timer fires only if the heartbeats end.
-//! A tick may so be late by two periods, but it is never early.
+//! So a tick may be up to two periods late, but it is never early.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Ticks {
         self.late_ticks = if self.may_wait { LATE_TICKS_MAX } else { 0 };
     }
 
-    /// Returns how many ticks to make now. After a long fsync, only those that were allowed to wait are made up for.
+    /// Returns how many ticks to make now. After a long fsync that is at most one, plus those that waited for a heartbeat.
     pub(super) fn take(&mut self) -> u32 {
         let now = Instant::now();
         if now < self.due {

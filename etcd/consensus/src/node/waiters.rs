@@ -146,7 +146,7 @@ impl<O: Send + 'static> Waiters<O> {
         self.closed == closed
     }
 
-    /// Answers the proposals of closed terms. Returns how many requests may have taken effect or not.
+    /// Answers the proposals of closed terms. Returns the number of requests whose effect is unknown.
     pub(super) fn close(&mut self, closed: ClosedTerms) -> u64 {
         self.closed = closed;
         self.changes.close(closed);

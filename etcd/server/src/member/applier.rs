@@ -103,7 +103,8 @@ impl Applier {
         })
     }
 
-    /// Sets the time between two commits of the database. No commit then depends on how fast the machine is.
+    /// Sets the time between two commits of the database. Also turns off the limit on the time spent applying, so that a
+    /// simulation is reproducible.
     #[doc(hidden)]
     #[must_use]
     pub fn with_commit_interval(mut self, interval: Duration) -> Self {

@@ -16,11 +16,12 @@ pub(crate) struct CommitPace {
     pub(crate) work: Duration,
 }
 
-/// Only a commit shows how many pages the changes take. So they may have at most this part of the quota.
+/// The space that changes take in the file is known only after a commit. So uncommitted changes may have at most the quota
+/// divided by this number.
 const QUOTA_PARTS: u64 = 64;
 
-/// Changes of this size are committed once none has followed for a moment. They outweigh the fixed cost of a commit,
-/// and whoever has made them may look at the file or its size next.
+/// Changes of at least this size are committed after `QUIET_TIME` without a new one. The fixed cost of a commit is then small,
+/// and a user who has loaded data often checks the file or its size next.
 const BURST_BYTES_MIN: usize = 128 << 10;
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
@@ -48,12 +49,12 @@ impl CommitPace {
     }
 }
 
-/// What has happened since the last commit began.
+/// The work and the changes that wait for the next commit of the database.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The time that applying has taken.
     pub(super) work: Duration,
-    /// The size of the changes at the last look, and since when they have had it.
+    /// The size of the changes at the last check, and the time at which that size last changed.
     bytes: usize,
     since: Duration,
 }

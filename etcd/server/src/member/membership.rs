@@ -40,7 +40,7 @@ pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), 
     let moves_quorum =
         !matches!(change, MemberChange::AddLearner { .. } | MemberChange::Update { .. });
     let changed = with_leader(&member.server, || async {
-        // The caller has checked the quorum with the old leader among the living.
+        // The caller's check of the quorum has counted the old leader, which may be dead now.
         if moves_quorum && node.with_status(|status| status.term) != term {
             return Err(ProposeError::Timeout);
         }

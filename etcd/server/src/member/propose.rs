@@ -39,7 +39,7 @@ pub(crate) async fn propose(
     Ok((applied.index, applied.into_outcome()?))
 }
 
-/// Returns the error for a request that began in `term`. As in etcd, a timeout names a change of the leader.
+/// Returns the error for a request that began in `term`. As in etcd, a timeout gets another error if the leader has changed.
 pub(super) fn explain(error: ProposeError, term: u64, now: &Status) -> Error {
     match error {
         ProposeError::Timeout if now.term != term && now.leader.is_some() => Error::LeaderFailed,
@@ -105,7 +105,7 @@ async fn wait_in_line<T>(
 
 /// Calls `propose` again as long as the request provably has no effect.
 ///
-/// Raft drops it during an election or a handover, and a leader may take it along when it fails.
+/// Raft drops it during an election or a handover. It can also be lost when the leader fails.
 pub(super) async fn with_leader<T, F>(
     server: &Server,
     propose: impl Fn() -> F,
@@ -119,7 +119,7 @@ where
             Err(ProposeError::Dropped) => {}
             answer => return answer,
         }
-        // The loss of a request shows only when the next leader is ready.
+        // A loss is reported only when the next leader is ready. So the first retry needs no pause.
         if !std::mem::take(&mut is_first) {
             sleep(RETRY_PAUSE).await;
         }

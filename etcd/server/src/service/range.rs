@@ -48,7 +48,7 @@ pub(super) async fn long(
     let (place, this) = (share.responses.take(1).await, member.clone());
     let remote = share.remote;
     let read = move || {
-        // Without room for a reader in parts, the range may still fit into memory.
+        // If too many ranges are being read in parts, this one may still fit into memory.
         if this.store().has_large_pairs(&request)?
             && let Ok(range) = LongRange::read(&this, &request, Memory(None), remote)
         {

@@ -1,4 +1,4 @@
-//! Reads a response at the pace of a fast client, but not at that of a slow one.
+//! Reads the parts of a response as the client takes them. If the client is slow, reads the rest into memory.
 
 use futures_util::{Stream, StreamExt, stream};
 use std::collections::VecDeque;
@@ -9,7 +9,8 @@ use tokio::time::{Instant, timeout_at};
 /// For how long the client sets the pace.
 const PACED_TIME: Duration = Duration::from_secs(1);
 
-/// Returns the same parts. After [`PACED_TIME`] a task collects the rest, so that their source holds nothing up.
+/// Returns the same parts. After [`PACED_TIME`] a task reads the rest into memory, so that the reader does not delay a
+/// compaction.
 ///
 /// `room` is the budget for all parts. It is dropped with the result.
 pub(super) fn read_ahead<T: Send + 'static, R: Send>(

@@ -7,10 +7,10 @@ use crate::state::Operation;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The shortest pause between two looks for expired leases.
+/// The shortest pause between two checks for expired leases.
 const PERIOD: Duration = Duration::from_millis(100);
 /// The pause while no lease ends soon. It may last 0.5 s longer, and a lease lives at least 1 s.
-/// So none is found more than 0.5 s late, as in etcd.
+/// So the member finds an expired lease at most 0.5 s late, as etcd does.
 const PERIOD_MAX: Duration = Duration::from_secs(1);
 /// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
 const REVOKED_MAX: usize = 100;
@@ -56,7 +56,7 @@ pub(super) async fn run(member: &Member) {
 /// Waits until a leader has to look at its leases again.
 async fn pause(member: &Member, timed_term: Option<u64>) {
     let now = member.server.node.machine().now();
-    // Until the time of the leases runs, the member tries again soon.
+    // If the clock of the leases has not started yet, the member tries again soon.
     let next = timed_term.map_or(Some(now), |_| member.store().next_expiry());
     match next.map(|at| at.saturating_sub(now)).filter(|left| *left < 2 * PERIOD_MAX) {
         Some(left) => sleep(left.clamp(PERIOD, PERIOD_MAX)).await,

@@ -71,7 +71,7 @@ impl Cluster {
                 2 => config.check_quorum = false,
                 _ => config.election_ticks = 10_000,
             }
-            // With a pre-vote, member 3 would stand as soon as its link to the leader is cut.
+            // With pre-vote, member 3 would start an election as soon as its link to the leader is cut.
             config.pre_vote = config.id.0 != 3;
             if config.id.0 == 1 {
                 config.http_handler = Some(PORT.with(Arc::clone));

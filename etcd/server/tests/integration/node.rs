@@ -109,7 +109,7 @@ fn key(number: usize) -> Bytes {
 
 /// Makes member 1 the only possible leader, so that no election fails a put.
 fn steady(config: &mut NodeConfig) {
-    // With this check, the others would also stand when member 1 stops.
+    // With check-quorum, the other members would start an election as soon as member 1 stops.
     config.check_quorum = false;
     if config.id.0 != 1 {
         config.election_ticks = 1_000_000;

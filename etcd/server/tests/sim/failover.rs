@@ -205,7 +205,7 @@ fn elections_with_stalls(seed: u64, minutes: u64, has_random_timeouts: bool) -> 
         for (from, to) in ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))) {
             world.network.set_delay(from, to, random.u64(1..=4));
         }
-        // Shorter stalls than 0.7 s cause no election. Longer ones are rarer by half for each 0.2 s.
+        // A stall of less than 0.7 s causes no election. Each further 0.2 s makes a stall half as likely.
         let steps = 7 * TICK_STEPS + (0..).take_while(|_| random.u32(..15) > 0).count() as u64;
         let any = ids[random.usize(..ids.len())];
         let stalled = if random.u32(..4) == 0 { None } else { world.agreed_leader() };

@@ -28,7 +28,7 @@ pub(crate) struct Plan {
     pub(crate) kept_segments: usize,
     /// Whether disks ignore syncs.
     pub(crate) ignore_syncs: bool,
-    /// The guard that this run takes out.
+    /// The protection that this run turns off, to show that the ledger then fails.
     pub(crate) without: Option<Guard>,
     pub(crate) sync_steps_max: u64,
     pub(crate) snapshot_steps_max: u64,

@@ -1,6 +1,6 @@
 //! The network that an application writes for itself: messages with a length, over TCP.
 //!
-//! It writes as `bare.rs` does. Unlike that limit, it passes every message and every payload on to raft.
+//! It writes in the same way as `bare.rs`. But it passes every message and every payload on to raft, which `bare.rs` does not.
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::stream::BoxStream;

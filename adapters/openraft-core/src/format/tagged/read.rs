@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
     #[inline]
     fn slice(&mut self) -> Result<&'a [u8]> {
         let parts = match self.bytes {
-            // All names are this short.
+            // In practice, each name is short enough for this path.
             [len @ ..0x80, rest @ ..] => rest.split_at_checked(usize::from(*len)),
             _ => {
                 usize::try_from(self.number()?).ok().and_then(|it| self.bytes.split_at_checked(it))

@@ -55,7 +55,7 @@ impl JsonWriter {
         self.input.is_empty() && self.levels.is_empty()
     }
 
-    /// Returns whether the input is empty, or only begins a field.
+    /// Returns whether the input is empty, or its first field is incomplete.
     pub(super) fn needs_input(&self) -> bool {
         let mut rest = &self.input[..];
         let is_cut = |(_, wire_type), mut rest: &[u8]| {

@@ -27,7 +27,8 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
 fn forwarded_requests_stop_neither_raft_nor_renewals() {
     let cluster = Cluster::start();
     let _client = cluster.serve(1, LONG);
-    // No entry may come while the store is locked, and the leader writes one by itself.
+    // No entry may be applied while the store is locked. So wait for the entry with the version, which the leader proposes by
+    // itself.
     let has_version =
         || !cluster.ask("GET /version", b"").1.windows(11).any(|it| it == b"not_decided");
     until("a version", || has_version().then_some(()));
