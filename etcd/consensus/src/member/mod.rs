@@ -7,6 +7,7 @@ mod divergence;
 mod error;
 mod force;
 mod found;
+mod handover;
 mod job;
 mod kept_entries;
 mod late_writes;
@@ -43,6 +44,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
+use handover::Handover;
 use late_writes::LateWrites;
 use losses::Losses;
 use raftwire::MemberId;
@@ -123,6 +125,7 @@ pub struct Member<S: StateMachine> {
     reads: Reads,
     succession: Succession,
     losses: Losses,
+    handover: Handover,
 
     snapshot_dir: SnapshotDir,
     /// The newest snapshot on disk.
@@ -223,6 +226,7 @@ impl<S: StateMachine> Member<S> {
     pub fn tick(&mut self) {
         self.tick_succession();
         self.raft.tick();
+        self.release_proposals();
         self.reads.tick();
         self.tick_snapshots();
         self.find_unneeded();

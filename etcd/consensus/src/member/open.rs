@@ -12,6 +12,7 @@ use super::acks::Acks;
 use super::commit_notices::CommitNotices;
 use super::force::force_new_cluster;
 use super::found::{found, found_again};
+use super::handover::Handover;
 use super::job::committed;
 use super::late_writes::LateWrites;
 use super::losses::Losses;
@@ -167,6 +168,7 @@ impl<S: StateMachine> Member<S> {
             reads: Reads::default(),
             succession: Succession::new(config.election_ticks),
             losses: Losses::new(options.answers_each_request),
+            handover: Handover::default(),
             snapshot_dir,
             snapshot,
             snapshot_schedule: SnapshotSchedule::default(),

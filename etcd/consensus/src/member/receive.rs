@@ -85,6 +85,10 @@ impl<S: StateMachine> Member<S> {
         for data in message.entries.iter_mut().filter_map(|entry| entry.data.as_mut()) {
             *data = self.payloads.copy(data);
         }
+        if message.message_type == MessageType::PROP && self.raft.transferee().is_some() {
+            self.hold_proposal(message);
+            return Ok(());
+        }
         self.step(message)
     }
 

@@ -67,6 +67,16 @@ impl World {
         self.now() - begin
     }
 
+    /// Serves clients until each write that waits now has an outcome or a verdict. Returns how long that took.
+    fn finish_open_writes(&mut self) -> u64 {
+        let waiting = |world: &mut Self| -> Vec<u64> {
+            let running = world.processes.values_mut().filter_map(Process::running);
+            running.flat_map(|running| running.waiting.ids()).collect()
+        };
+        let open = waiting(self);
+        self.steps_until(|world| waiting(world).iter().all(|id| !open.contains(id)))
+    }
+
     /// Stops the thread of a member, as a disk that hangs does.
     fn pause(&mut self, id: u64, until: u64) {
         self.processes.get_mut(&id).and_then(Process::running).unwrap().paused_until = until;
@@ -105,12 +115,7 @@ fn each_write_of_a_killed_leaders_term_is_answered_or_proven_lost() {
     for seed in 0..SEEDS {
         let mut world = start(seed, |plan| plan.load = 400_000);
         world.kill_leader();
-        let waiting = |world: &mut World| -> Vec<u64> {
-            let running = world.processes.values_mut().filter_map(Process::running);
-            running.flat_map(|running| running.waiting.ids()).collect()
-        };
-        let open = waiting(&mut world);
-        let steps = world.steps_until(|world| waiting(world).iter().all(|id| !open.contains(id)));
+        let steps = world.finish_open_writes();
         assert!(steps < ELECTION_STEPS, "seed {seed}: {steps} steps");
         assert_eq!(world.judge.counts.unproven, 0, "seed {seed}");
         lost += world.judge.counts.lost;
@@ -118,6 +123,23 @@ fn each_write_of_a_killed_leaders_term_is_answered_or_proven_lost() {
         world.running().into_iter().for_each(|id| world.audit(id).unwrap());
     }
     assert!(lost > 0);
+}
+
+#[test]
+fn a_handover_that_is_given_up_loses_no_write() {
+    for seed in 0..SEEDS / 2 {
+        let mut world = start(seed, |plan| plan.load = 400_000);
+        let (leader, elections) = (world.agreed_leader().unwrap(), world.judge.counts.elections);
+        let successor = leader % 3 + 1;
+        world.processes.get_mut(&successor).unwrap().crash(u64::MAX);
+        world.after_end(successor);
+        world.push(leader, Input::Transfer(successor));
+        world.serve(ELECTION_STEPS / 2);
+        let steps = world.finish_open_writes();
+        assert!((2 * TICK_STEPS..ELECTION_STEPS).contains(&steps), "seed {seed}: {steps} steps");
+        assert_eq!(world.judge.counts.elections, elections, "seed {seed}");
+        world.running().into_iter().for_each(|id| world.audit(id).unwrap());
+    }
 }
 
 #[test]

@@ -24,6 +24,24 @@ fn answers_clients_of_this_member_only() {
 }
 
 #[test]
+fn a_leader_keeps_a_limited_size_of_proposals_during_a_handover() {
+    let mut cluster = Cluster::new(3);
+    cluster.members[0].config.catch_up_bytes = 25_000;
+    cluster.members[0].transfer_leader(MemberId(3));
+    for _ in 0..5 {
+        let follower = &mut cluster.members[1];
+        follower.propose([request(follower.ids().next(), &"v".repeat(10_000))]).unwrap();
+    }
+    cluster.settle_without(3);
+    for _ in 0..cluster.members[0].config.election_ticks {
+        assert_eq!(cluster.members[1].take_updates().applied, []);
+        cluster.members[0].tick();
+        cluster.settle_without(3);
+    }
+    assert_eq!(cluster.members[1].take_updates().applied.len(), 3);
+}
+
+#[test]
 fn an_old_answer_does_not_replace_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
     let mut member = open(&config(1, 3, dir.path()));
