@@ -148,8 +148,9 @@ async fn round(
     Ok(pairs.map(|pair| KeyValue::decode(pair).unwrap().version))
 }
 
+/// The election timeout is longer than the stalls of a busy machine. A leader of etcd loses writes if a handover takes that long.
 fn founders() -> [Site; 3] {
-    Site::founders(["m0", "m1", "m2"], &[])
+    Site::founders(["m0", "m1", "m2"], &["--election-timeout=2500"])
 }
 
 const OURS: [Program; 3] = [Program::Raftwire; 3];

@@ -7,7 +7,7 @@ use prost::Message;
 use raftwire::transport::Driver;
 use raftwire_memberkit::client::Client;
 use raftwire_testkit::process;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -176,8 +176,18 @@ impl Process {
         let mut child = self.child.lock().unwrap();
         // After the end of the process, its id may belong to another one.
         if child.try_wait().unwrap().is_none() {
-            kill_process(Pid::from_child(&child), signal).unwrap();
+            send_signal(&child, signal);
         }
+    }
+}
+
+/// Sends a signal. After SIGSTOP it waits until all threads have stopped, because some may run on for a while.
+pub(crate) fn send_signal(child: &Child, signal: Signal) {
+    let pid = Pid::from_child(child);
+    kill_process(pid, signal).unwrap();
+    if signal == Signal::STOP {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).unwrap();
     }
 }
 

@@ -9,7 +9,7 @@ use raftwire_etcd::messages::{MoveLeaderRequest, StatusRequest, StatusResponse};
 use raftwire_memberkit::client::Client;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::borrow::Borrow;
 use std::ffi::OsString;
@@ -152,7 +152,7 @@ impl Site {
     /// Sends a signal to the process, and does not wait.
     pub(crate) fn signal(&self, signal: Signal) {
         let (_, child) = self.running.as_ref().expect("the member runs");
-        kill_process(Pid::from_child(child), signal).unwrap();
+        super::process::send_signal(child, signal);
     }
 
     /// Ends the process with a signal, and returns its program. It must not have ended by itself.
