@@ -166,7 +166,9 @@ impl Store {
 
     /// Reads the header of a page, and checks that the node is inside the file.
     pub(crate) fn header(&self, id: u64, end: u64) -> Result<Header, Error> {
-        self.checked_header(id, end, &self.read(id, HEADER_BYTES, OnMiss::Wait)?)
+        let mut bytes = [0; HEADER_BYTES];
+        let count = self.file.read_at(&mut bytes, id.saturating_mul(self.page_bytes as u64))?;
+        self.checked_header(id, end, &bytes[..count])
     }
 
     fn checked_header(&self, id: u64, end: u64, bytes: &[u8]) -> Result<Header, Error> {
