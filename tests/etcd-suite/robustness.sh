@@ -49,7 +49,7 @@ flock -n 9 || [ "$wanted" = 0 ] || die "another call uses $work; set WORK to ano
 # exploratory clusters of three, it also lets one or two members run etcd 3.6.
 scenarios=()
 while read -r traffic regression; do
-  scenarios+=("Exploratory/$traffic/ClusterOfSize"{3,'3 0',1,3} "Regression/$regression")
+  scenarios+=("Exploratory/$traffic/ClusterOfSize"{'3 0',3,'3 0 1',1,'3 2'} "Regression/$regression")
 done <<END
 KubernetesHighTraffic Issue20221
 EtcdTrafficDeleteLeases Issue15220
