@@ -59,7 +59,7 @@ pub(super) fn measure(
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
     let plot_file = PlotFile::reserve(&options.plot, "--plot");
-    let plot_file = plot_file.map_err(|error| failed("the plot", "", error))?;
+    let plot_file = plot_file.map_err(|error| failed("failover", "", error))?;
     let (folder, plan) = (folder_on_disk(options.disk.as_deref())?, settings.plan(QUICK, FULL));
     expect_room_for_data(&folder, MEMBERS as u64, outage::data_bytes(plan.budget))?;
     scratch::remove_on_signals()?;
@@ -94,7 +94,7 @@ pub(super) fn measure(
         report.machine.to_string(),
     ];
     let plot = plot::draw(&contenders, &plotted, plan.budget, &about);
-    plot_file.write(&plot).map_err(|error| failed("the plot", "", error))?;
+    plot_file.write(&plot).map_err(|error| failed("failover", "", error))?;
     report.notes.push(format!("the plot is in {}", options.plot.display()));
     Ok(PartRun {
         part: Part::Failover,
