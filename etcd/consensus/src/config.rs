@@ -66,6 +66,7 @@ pub struct NodeConfig {
     /// How many bytes the applied entries in memory may take. The default is 64 MiB.
     ///
     /// A leader refuses requests while the entries in memory take more than twice as much.
+    /// While it hands over, it keeps the proposals of followers until they have reached this size.
     pub catch_up_bytes: u64,
     /// The settings of the log on disk.
     pub wal: WalOptions,

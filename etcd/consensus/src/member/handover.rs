@@ -1,4 +1,4 @@
-//! Keeps the proposals of followers while this member hands over the leadership.
+//! Hands the leadership over: chooses the successor, and keeps the proposals of followers meanwhile.
 //!
 //! Raft drops proposals during a handover. If the handover succeeds, the new term [proves their loss](super::losses)
 //! to the follower. But if raft gives up, the term stays, and the clients would wait for their timeout. So the leader
@@ -6,6 +6,7 @@
 
 use super::Member;
 use crate::state_machine::StateMachine;
+use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message};
 use raftwire_raft::Role;
 
@@ -17,10 +18,23 @@ pub(super) struct Handover {
 }
 
 impl<S: StateMachine> Member<S> {
+    /// Hands the leadership over to the first of `candidates` that answers and has all committed entries.
+    ///
+    /// If there is none, it takes the one that is closest to that. Only a leader does anything.
+    #[doc(hidden)]
+    pub fn hand_over(&mut self, candidates: &[MemberId]) {
+        let (members, committed) = (self.raft.members(), self.raft.log().committed());
+        let known = candidates.iter().filter_map(|id| members.iter().find(|it| it.id == *id));
+        let best = known.min_by_key(|it| (!it.is_active, committed.saturating_sub(it.matched)));
+        if let (Role::Leader, Some(successor)) = (self.raft.role(), best.map(|it| it.id)) {
+            self.raft.transfer_leader(successor);
+        }
+    }
+
     /// Keeps a proposal until the handover has ended. Drops it if the kept ones take `catch_up_bytes` already.
     pub(super) fn hold_proposal(&mut self, proposal: Message) {
         if self.handover.bytes >= self.config.catch_up_bytes {
-            return;
+            return self.log_refusal(&proposal, &"too many wait for the end of a handover");
         }
         // The other fields could keep a receive block alive.
         let Message { message_type, from, to, term, entries, .. } = proposal;
@@ -45,8 +59,8 @@ impl<S: StateMachine> Member<S> {
         }
         for proposal in std::mem::take(&mut self.handover).proposals {
             if self.raft.role() == Role::Leader && !self.is_full() {
-                // Only an append or a heartbeat can end the member.
-                let _ = self.step(proposal);
+                let stepped = self.step(proposal);
+                debug_assert!(stepped.is_ok(), "only a leader's message can end the member");
             }
         }
     }

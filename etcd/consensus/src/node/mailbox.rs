@@ -45,6 +45,7 @@ pub(super) enum ClientRequest {
     Campaign,
     Snapshot,
     TransferLeader { to: MemberId },
+    HandOver { candidates: Vec<MemberId> },
     Stop,
 }
 
@@ -141,6 +142,8 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) open_streams: AtomicUsize,
     pub(super) syncs: AtomicU64,
     pub(super) ticks: AtomicU64,
+    /// The tick until which the current election may take, or 0. It changes only while `status` is locked.
+    pub(super) election_end: AtomicU64,
     last_tick: Mutex<Instant>,
     ids: Arc<RequestIds>,
     queues: Mutex<Queues<S>>,
@@ -172,6 +175,7 @@ impl<S: StateMachine> Mailbox<S> {
             open_streams: AtomicUsize::new(0),
             syncs: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
+            election_end: AtomicU64::new(0),
             last_tick: Mutex::new(Instant::now()),
             ids: member.ids(),
             queues: Mutex::default(),

@@ -238,6 +238,22 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().request(ClientRequest::TransferLeader { to });
     }
 
+    /// Does what [`Member::hand_over`] does, without waiting for the result.
+    #[doc(hidden)]
+    pub fn hand_over(&self, candidates: Vec<MemberId>) {
+        self.mailbox().request(ClientRequest::HandOver { candidates });
+    }
+
+    /// Returns whether the member knows a leader, or is in the first election timeout of a new term.
+    ///
+    /// A new term counts only with pre-vote, because then a leader or a quorum has begun it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expects_leader(&self) -> bool {
+        let is_electing = || self.ticks() < self.mailbox().election_end.load(Ordering::Relaxed);
+        self.with_status(|status| status.leader.is_some() || is_electing())
+    }
+
     /// Returns the settings that the member started with.
     #[must_use]
     pub fn config(&self) -> &NodeConfig {

@@ -295,8 +295,15 @@ impl<S: StateMachine> NodeLoop<S> {
         let voters_changed = std::mem::take(&mut self.voters_changed);
         self.mailbox.status.send_if_modified(|status| {
             let watched = |it: &Status| (it.term, it.leader, it.role, it.snapshot_index);
-            let before = watched(status);
+            let (before, term) = (watched(status), status.term);
             self.member.update_status(status);
+            if status.leader.is_some() {
+                self.mailbox.election_end.store(0, Ordering::Relaxed);
+            } else if self.config.pre_vote && status.term != term {
+                let now = self.mailbox.ticks.load(Ordering::Relaxed);
+                let end = now + u64::from(self.config.election_ticks);
+                self.mailbox.election_end.store(end, Ordering::Relaxed);
+            }
             if voters_changed {
                 self.member.update_voters(status);
             }
@@ -352,6 +359,7 @@ impl<S: StateMachine> NodeLoop<S> {
             ClientRequest::Campaign => self.member.campaign(),
             ClientRequest::Snapshot => self.member.snapshot_now(),
             ClientRequest::TransferLeader { to } => self.member.transfer_leader(to),
+            ClientRequest::HandOver { candidates } => self.member.hand_over(&candidates),
             ClientRequest::Stop => self.is_stopping = true,
         }
     }

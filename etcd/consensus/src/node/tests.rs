@@ -1,10 +1,12 @@
-//! Tests of slow requests and batches in a running member.
+//! Tests of slow requests, batches and elections in a running member.
 
 use super::apply_thread::BATCH_ENTRIES_MIN;
+use super::mailbox::Input;
 use super::{Line, Node};
 use crate::config::{Founder, NodeConfig};
 use crate::member::{ProposeError, Status};
 use crate::state_machine::tests::{Tally, request};
+use raftwire::raftpb::{Message, MessageType};
 use raftwire::{ClusterId, MemberId};
 use raftwire_raft::Role;
 use raftwire_storage::disk::OsDisk;
@@ -21,20 +23,24 @@ async fn start() -> (Node<Tally>, tempfile::TempDir) {
 }
 
 async fn start_with(clients: Option<Handle>) -> (Node<Tally>, tempfile::TempDir) {
+    let (node, dir) = found(|config| config.clients = clients);
+    let elected = node.wait_for(|status| status.role == Role::Leader);
+    let elected = tokio::time::timeout(Duration::from_secs(60), elected).await;
+    assert!(elected.is_ok(), "the only voter waits for an election timeout");
+    (node, dir)
+}
+
+fn found(adjust: impl FnOnce(&mut NodeConfig)) -> (Node<Tally>, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir.path());
     let urls = vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()];
     config.members = vec![Founder { id: config.id, urls, is_learner: false }];
     config.wal.segment_bytes = 64 << 10;
-    config.clients = clients;
     config.election_ticks = 100_000;
     config.request_timeout = Duration::from_secs(60);
-    let node = Node::start(config, Tally::open, listener, Arc::new(OsDisk::new())).unwrap();
-    let elected = node.wait_for(|status| status.role == Role::Leader);
-    let elected = tokio::time::timeout(Duration::from_secs(60), elected).await;
-    assert!(elected.is_ok(), "the only voter waits for an election timeout");
-    (node, dir)
+    adjust(&mut config);
+    (Node::start(config, Tally::open, listener, Arc::new(OsDisk::new())).unwrap(), dir)
 }
 
 async fn propose(node: &Node<Tally>, text: &str) -> Result<u64, ProposeError> {
@@ -125,4 +131,27 @@ async fn a_panic_of_the_state_machine_ends_the_member() {
     assert!(poison.is_err());
     assert_eq!(propose(&node, "slow").await, Err(ProposeError::Stopped));
     assert!(node.ended().await.is_some());
+}
+
+#[tokio::test]
+async fn a_member_expects_a_leader_only_early_in_an_election_with_pre_vote() {
+    for (pre_vote, election_ticks, expects) in
+        [(true, 100_000, true), (false, 100_000, false), (true, 3, false)]
+    {
+        let (from, to) = (MemberId(2), MemberId(1));
+        let (node, _dir) = found(|config| {
+            config.members.push(Founder { id: from, urls: Vec::new(), is_learner: false });
+            (config.pre_vote, config.election_ticks) = (pre_vote, election_ticks);
+        });
+        assert!(!node.expects_leader());
+        let message =
+            Message { message_type: MessageType::VOTE, from, to, term: 5, ..Message::default() };
+        node.mailbox().add_input(Input::Message { message, received_ns: 0 });
+        node.mailbox().wake();
+        until(&node, |status| status.term == 5);
+        let began = node.ticks();
+        until(&node, |_| node.ticks() >= began + 3);
+        assert_eq!(node.expects_leader(), expects, "{pre_vote}, {election_ticks}");
+        node.stop().await;
+    }
 }

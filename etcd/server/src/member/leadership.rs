@@ -4,6 +4,7 @@ use super::handle::Member;
 use crate::error::Error;
 use raftwire::MemberId;
 use raftwire_consensus::{Role, Status};
+use std::cmp::Reverse;
 use tokio::time::timeout;
 
 /// Returns the term in which this member leads. An answer to a client also needs
@@ -37,28 +38,37 @@ pub(crate) fn leads(member: &Member) -> bool {
 }
 
 /// Returns whether the member knows a leader. It does not while its disk hangs.
+pub(crate) fn has_leader(member: &Member) -> bool {
+    member.server.node.with_status(|status| status.leader.is_some()) && !hangs(member)
+}
+
+/// Returns whether the member knows a leader, or one is being elected. No other member would then serve a client sooner.
+pub(crate) fn expects_leader(member: &Member) -> bool {
+    member.server.node.expects_leader() && !hangs(member)
+}
+
+/// Returns whether a disk hangs.
 ///
 /// If only the disk of the database hangs, raft goes on. But watches get no events once the member stops applying.
-pub(crate) fn has_leader(member: &Member) -> bool {
+fn hangs(member: &Member) -> bool {
     let node = &member.server.node;
-    node.with_status(|status| status.leader.is_some())
-        && node.since_tick() < node.config().election_timeout()
-        && node.machine().stalled_for() <= member.timeout
+    node.since_tick() >= node.config().election_timeout()
+        || node.machine().stalled_for() > member.timeout
 }
 
 /// Lets another member lead, if this one does.
 pub(crate) async fn hand_over(member: &Member) {
     let (node, status) = (&member.server.node, member.status());
     let others = status.voters.iter().map(|id| MemberId(*id));
-    let others: Vec<_> = others.filter_map(|id| Some((node.connected_for(id)?, id))).collect();
-    let successor = match member.damage.get() {
+    let mut others: Vec<_> = others.filter_map(|id| Some((node.connected_for(id)?, id))).collect();
+    match member.damage.get() {
         // The member that has been connected for the longest time is the most reliable one.
-        None => others.into_iter().max(),
+        None => others.sort_by_key(|other| Reverse(*other)),
         // Two damaged members must not choose each other for ever.
-        Some(_) => fastrand::choice(others),
-    };
-    if let (Role::Leader, Some((_, successor))) = (status.role, successor) {
-        node.transfer_leader(successor);
+        Some(_) => others = fastrand::choice(others).into_iter().collect(),
+    }
+    if status.role == Role::Leader && !others.is_empty() {
+        node.hand_over(others.into_iter().map(|(_, id)| id).collect());
         let replaced = node.wait_for(|status| status.leader.is_some_and(|id| id != member.id));
         // After this time, raft gives up too.
         let _ = timeout(node.config().election_timeout(), replaced).await;

@@ -121,7 +121,7 @@ impl Dispatcher {
         if metadata.has_invalid_version {
             return Err(Error::InvalidApiVersion);
         }
-        if metadata.requires_leader && !leadership::has_leader(&self.member) {
+        if metadata.requires_leader && !leadership::expects_leader(&self.member) {
             return Err(Error::NoLeader);
         }
         let bytes = metadata.received_bytes + metadata.unpacked_bytes;

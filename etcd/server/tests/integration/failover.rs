@@ -33,6 +33,8 @@ struct Scene {
     sites: [RwLock<(Site, u32)>; 3],
     rounds: AtomicU64,
     failure: OnceLock<String>,
+    /// Whether the calls have the metadata `hasleader`.
+    requires_leader: AtomicBool,
     is_over: AtomicBool,
 }
 
@@ -49,6 +51,7 @@ fn under_load(mut sites: [Site; 3], programs: [Program; 3], faults: impl FnOnce(
         sites: sites.map(|site| RwLock::new((site, 0))),
         rounds: AtomicU64::new(0),
         failure: OnceLock::new(),
+        requires_leader: AtomicBool::new(false),
         is_over: AtomicBool::new(false),
     };
     thread::scope(|scope| {
@@ -80,6 +83,9 @@ impl Scene {
                 let watch = wait(client.watch(key));
                 (client, watch, *restarts)
             });
+            if self.requires_leader.load(Ordering::Relaxed) {
+                *client = client.requiring_leader();
+            }
             version += 1;
             let seen = wait(async { timeout(ROUND_TIME_MAX, round(client, watch, key)).await });
             if !matches!(seen, Ok(Ok(versions)) if versions == [version; 2]) {
@@ -148,7 +154,9 @@ async fn round(
     Ok(pairs.map(|pair| KeyValue::decode(pair).unwrap().version))
 }
 
-/// The election timeout is longer than the stalls of a busy machine. A leader of etcd loses writes if a handover takes that long.
+/// Returns sites whose election timeout is longer than the stalls of a busy machine.
+///
+/// A longer stall repeats an election. During a handover, it also makes a leader of etcd lose writes.
 fn founders() -> [Site; 3] {
     Site::founders(["m0", "m1", "m2"], &["--election-timeout=2500"])
 }
@@ -189,7 +197,10 @@ fn a_new_voter_is_not_proposed_again_without_the_old_leader() {
 
 #[test]
 fn no_call_fails_in_a_rolling_restart() {
-    under_load(founders(), OURS, |scene| {
+    // A stall of one election timeout rightly fails a call that requires a leader.
+    let sites = Site::founders(["m0", "m1", "m2"], &["--election-timeout=6000"]);
+    under_load(sites, OURS, |scene| {
+        scene.requires_leader.store(true, Ordering::Relaxed);
         // The first member is a follower. Each of the others leads when it stops.
         scene.restart(2, Signal::TERM);
         for at in 0..3 {

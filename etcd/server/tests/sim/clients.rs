@@ -70,9 +70,11 @@ impl World {
         let len = if self.random.u32(..60) == 0 { 5000 } else { self.random.usize(16..80) };
         value.resize(value.len().max(len), b'.');
         match self.random.u32(..20) {
-            0..13 => Request { id, key: hot, value: Some(value.into()) },
             13..18 => Request { id, key: hot, value: None },
-            _ => Request { id, key: format!("once{id:x}").into(), value: Some(value.into()) },
+            18.. if self.plan.has_new_keys => {
+                Request { id, key: format!("once{id:x}").into(), value: Some(value.into()) }
+            }
+            _ => Request { id, key: hot, value: Some(value.into()) },
         }
     }
 

@@ -3,9 +3,10 @@
 //! Each test causes one kind of fault in a cluster that has no others.
 
 use super::plan::Plan;
-use super::process::{Input, Process, TICK_STEPS};
+use super::process::{Input, Process, Running, TICK_STEPS};
 use super::world::World;
 use fastrand::Rng;
+use raftwire::MemberId;
 use raftwire_consensus::{Role, Status};
 use std::sync::Arc;
 
@@ -38,10 +39,14 @@ fn found(seed: u64, adjust: impl FnOnce(&mut Plan)) -> World {
 }
 
 impl World {
-    fn statuses(&mut self) -> impl Iterator<Item = &Status> {
+    fn unpaused(&mut self) -> impl Iterator<Item = &mut Running> {
         let step = self.now();
         let running = self.processes.values_mut().filter_map(Process::running);
-        running.filter(move |it| it.paused_until <= step).map(|it| &it.status)
+        running.filter(move |it| it.paused_until <= step)
+    }
+
+    fn statuses(&mut self) -> impl Iterator<Item = &Status> {
+        self.unpaused().map(|it| &it.status)
     }
 
     /// Returns the leader, if all members that run follow it.
@@ -70,8 +75,7 @@ impl World {
     /// Serves clients until each write that waits now has an outcome or a verdict. Returns how long that took.
     fn finish_open_writes(&mut self) -> u64 {
         let waiting = |world: &mut Self| -> Vec<u64> {
-            let running = world.processes.values_mut().filter_map(Process::running);
-            running.flat_map(|running| running.waiting.ids()).collect()
+            world.unpaused().flat_map(|running| running.waiting.ids()).collect()
         };
         let open = waiting(self);
         self.steps_until(|world| waiting(world).iter().all(|id| !open.contains(id)))
@@ -123,6 +127,24 @@ fn each_write_of_a_killed_leaders_term_is_answered_or_proven_lost() {
         world.running().into_iter().for_each(|id| world.audit(id).unwrap());
     }
     assert!(lost > 0);
+}
+
+#[test]
+fn a_leader_does_not_hand_over_to_a_silent_member() {
+    for seed in 0..SEEDS / 2 {
+        let mut world = start(seed, |plan| plan.load = 400_000);
+        let (leader, ids) = (world.agreed_leader().unwrap(), world.running());
+        let others: Vec<_> = ids.into_iter().filter(|id| *id != leader).map(MemberId).collect();
+        world.pause(others[0].0, u64::MAX);
+        // Without a write, the leader notices the silence only at its next check of the quorum.
+        world.ask_writes(leader);
+        world.serve(ELECTION_STEPS / 2);
+        world.push(leader, Input::HandOver(others));
+        let steps = world.steps_until(|world| world.agreed_leader().is_some_and(|it| it != leader));
+        assert!(steps < ELECTION_STEPS / 2, "seed {seed}: {steps} steps");
+        world.finish_open_writes();
+        world.running().into_iter().for_each(|id| world.audit(id).unwrap());
+    }
 }
 
 #[test]
@@ -214,6 +236,7 @@ fn elections_with_stalls(seed: u64, minutes: u64, has_random_timeouts: bool) -> 
     let mut world = found(seed, |plan| {
         plan.founders = [3, 5][usize::from(seed == 3)];
         (plan.load, plan.reads, plan.sync_steps_max) = (5_000, 5_000, 2);
+        plan.has_new_keys = false;
         (plan.snapshot_entries, plan.kept_segments, plan.segment_bytes) = (20, 1, 4 << 10);
     });
     for running in world.processes.values_mut().filter_map(Process::running) {

@@ -36,6 +36,8 @@ pub(crate) struct Plan {
     pub(crate) reads: u32,
     /// Whether all clients use the same member for a while.
     pub(crate) prefers_member: bool,
+    /// Whether some puts have a key of their own. Each check reads all keys, so a long run must do without them.
+    pub(crate) has_new_keys: bool,
     pub(crate) changes: u32,
     pub(crate) elections: u32,
     pub(crate) crashes: u32,
@@ -78,6 +80,7 @@ impl Plan {
             load: u32::try_from(one_of(&[50_000, 150_000, 400_000])).unwrap(),
             reads: u32::try_from(one_of(&[20_000, 100_000])).unwrap(),
             prefers_member: one_of(&[0, 1]) == 1,
+            has_new_keys: true,
             changes,
             elections,
             crashes,

@@ -94,6 +94,7 @@ pub(crate) enum Input {
     Change(u64, MemberChange),
     Campaign,
     Transfer(u64),
+    HandOver(Vec<MemberId>),
     Finished(FinishedJob<Applier>),
     /// A peer says that this member was removed.
     Removed,
@@ -392,6 +393,7 @@ impl Running {
             }
             Input::Campaign => member.campaign(),
             Input::Transfer(to) => member.transfer_leader(MemberId(to)),
+            Input::HandOver(candidates) => member.hand_over(&candidates),
             Input::Finished(finished) => member.finish_job(finished).map_err(End::Error)?,
             Input::Removed => return Err(End::Removed),
         }
