@@ -62,14 +62,18 @@ type Proposed struct {
 
 type propose func(ctx context.Context, key, value []byte) error
 
+// Operation makes the next request of one proposer or client, and waits for the answer.
+type Operation func(ctx context.Context) error
+
 // proposing is a running load.
 type proposing struct {
-	proposeCommand
-	put       propose
-	began     time.Time
-	length    time.Duration
-	latencies latencies
-	schedule  *schedule
+	length time.Duration
+	// operationsMax ends the load before its length, unless it is 0.
+	operationsMax uint64
+	operations    atomic.Uint64
+	began         time.Time
+	latencies     latencies
+	schedule      *schedule
 	// failure is the first error. It ends the load.
 	failed  atomic.Bool
 	failure error
@@ -84,44 +88,55 @@ func runProposers(line []byte, put propose) (any, error) {
 	if err := cmd.check(); err != nil {
 		return nil, err
 	}
-	p := &proposing{proposeCommand: cmd, put: put,
-		length: time.Duration(cmd.DurationMS) * time.Millisecond}
-	if cmd.Rate > 0 {
-		var err error
-		if p.schedule, err = newSchedule(cmd.Rate); err != nil {
-			return nil, err
+	proposers := make([]Operation, cmd.Proposers)
+	for number := range proposers {
+		r := random(cmd.Seed, uint64(number))
+		key, value := make([]byte, 8), []byte(r.bytes(cmd.ValueBytes))
+		proposers[number] = func(ctx context.Context) error {
+			digits(key, r.next()%cmd.Keys)
+			// All values differ, so that a missing put changes the state.
+			stamp(value, r.next())
+			return put(ctx, key, value)
+		}
+	}
+	p := proposing{length: time.Duration(cmd.DurationMS) * time.Millisecond}
+	answer, err := p.run(proposers, cmd.Rate)
+	if err != nil {
+		return nil, err
+	}
+	return answer, nil
+}
+
+// run repeats each operation on a goroutine of its own.
+func (p *proposing) run(operations []Operation, rate uint64) (answer Proposed, err error) {
+	if rate > 0 {
+		if p.schedule, err = newSchedule(rate); err != nil {
+			return answer, err
 		}
 		defer p.schedule.close()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), p.length+drainTimeout)
 	defer cancel()
 	p.cancel = cancel
-	return p.run(ctx)
-}
-
-func (p *proposing) run(ctx context.Context) (any, error) {
 	before, err := CurrentUsage()
 	if err != nil {
-		return nil, err
+		return answer, err
 	}
 	p.began = time.Now()
 	var all sync.WaitGroup
-	for i := range p.Proposers {
-		all.Go(func() { p.proposer(ctx, uint64(i)) })
+	for _, operation := range operations {
+		all.Go(func() { p.repeat(ctx, operation) })
 	}
 	all.Wait()
 	took := time.Since(p.began)
 	after, err := CurrentUsage()
 	if err != nil {
-		return nil, err
+		return answer, err
 	}
-	if p.failed.Load() {
-		return nil, p.failure
-	}
-	answer := Proposed{Seconds: took.Seconds(), MaxNS: p.latencies.max.Load(),
+	answer = Proposed{Seconds: took.Seconds(), MaxNS: p.latencies.max.Load(),
 		Usage: after.Since(before)}
 	answer.Ops, answer.Histogram = p.latencies.histogram()
-	return answer, nil
+	return answer, p.failure
 }
 
 func (p *proposing) fail(err error) {
@@ -131,25 +146,19 @@ func (p *proposing) fail(err error) {
 	}
 }
 
-func (p *proposing) proposer(ctx context.Context, number uint64) {
-	r := random(p.Seed, number)
-	key := make([]byte, 8)
-	value := []byte(r.bytes(p.ValueBytes))
+func (p *proposing) repeat(ctx context.Context, operation Operation) {
 	// next returns when the next put starts, for its latency.
 	next := p.closed
 	if p.schedule != nil {
 		next = p.open
 	}
 	var ended time.Time
-	for {
+	for p.operationsMax == 0 || p.operations.Add(1) <= p.operationsMax {
 		began, ok := next(ended)
 		if !ok || p.failed.Load() {
 			return
 		}
-		digits(key, r.next()%p.Keys)
-		// All values differ, so that a missing put changes the state.
-		stamp(value, r.next())
-		if err := p.put(ctx, key, value); err != nil {
+		if err := operation(ctx); err != nil {
 			p.fail(err)
 			return
 		}

@@ -19,13 +19,6 @@ use crate::bench::objects::Objects;
 use crate::bench::pace::{Pace, latencies};
 use crate::grpc::{Channel, Method, PREFIX_BYTES, Target, frame};
 
-/// Before clients read, they put all keys at once. etcd refuses more than 5000 requests.
-const KEYS_MAX: usize = 2048;
-const STATE_BYTES_MAX: usize = 32 << 20;
-
-const CLIENTS_PER_CONNECTION: usize = 16;
-const WATCH_CONNECTIONS: usize = 10;
-
 const KEY_BYTES: usize = 8;
 /// Where the key begins in a request. The field's tag and the length of the key come before it.
 const KEY_AT: usize = PREFIX_BYTES + 2;
@@ -33,7 +26,7 @@ const KEY_AT: usize = PREFIX_BYTES + 2;
 pub(super) const COUNT_BYTES: usize = 8;
 
 /// A compaction begins after the length of a turn divided by this number.
-const COMPACTION_PART: u32 = 4;
+pub(super) const COMPACTION_PART: u32 = 4;
 
 /// How long a run lasts.
 #[derive(Clone, Copy, Debug)]
@@ -45,14 +38,20 @@ pub(super) enum Length {
 }
 
 /// The results of all clients in a run.
+pub(super) struct Tally {
+    /// The time until the last response or event.
+    pub(super) seconds: f64,
+    pub(super) latencies: Histogram<u64>,
+    pub(super) puts: u64,
+}
+
+/// What the clients share during a run.
 pub(super) struct Run {
     pace: Pace,
     /// How many more operations may begin.
     left: Cell<u64>,
-    /// The time until the last response or event.
-    pub(super) seconds: Cell<f64>,
-    pub(super) latencies: RefCell<Histogram<u64>>,
-    pub(super) puts: Cell<u64>,
+    latencies: RefCell<Histogram<u64>>,
+    puts: Cell<u64>,
 }
 
 impl Run {
@@ -93,13 +92,8 @@ impl Clients {
         seed: u64,
     ) -> Result<Self, Fault> {
         let count = load.clients as usize;
-        let connections = match load.operation {
-            Operation::Watch => WATCH_CONNECTIONS,
-            // Each member gets the same number of connections.
-            _ => count.div_ceil(CLIENTS_PER_CONNECTION).next_multiple_of(members.len()),
-        };
-        let connections = connections.min(count);
-        let connect = members.iter().cycle().take(connections).cloned().map(Channel::connect);
+        let connect =
+            members.iter().cycle().take(load.connections()).cloned().map(Channel::connect);
         let channels = try_join_all(connect).await?;
         let spread = || channels.iter().cycle().take(count);
         let mut caches = None;
@@ -126,8 +120,7 @@ impl Clients {
                 try_join_all(leases).await?.into_iter().map(Client::Lease).collect()
             }
             Operation::Put | Operation::Range | Operation::Mixed => {
-                let keys = STATE_BYTES_MAX / load.value_bytes as usize;
-                let keys = keys.min(KEYS_MAX).div_ceil(count);
+                let keys = load.keys().div_ceil(count);
                 let clients = spread().zip((0..).step_by(keys));
                 let clients =
                     clients.map(|(channel, at)| Keys::new(channel, load, at..at + keys, seed));
@@ -142,7 +135,7 @@ impl Clients {
     }
 
     /// Runs until the length is reached and all operations are done.
-    pub(super) async fn run(&mut self, length: Length) -> Result<Run, Fault> {
+    pub(super) async fn run(&mut self, length: Length) -> Result<Tally, Fault> {
         let (time, operations) = match length {
             Length::WarmUp(time) | Length::Turn(time) => (time, u64::MAX),
             Length::Operations(operations) => (Duration::MAX, operations),
@@ -151,7 +144,6 @@ impl Clients {
             latencies: RefCell::new(latencies().map_err(|error| error.to_string())?),
             puts: Cell::new(0),
             left: Cell::new(operations),
-            seconds: Cell::new(0.0),
             pace: Pace::new(time, self.rate).map_err(|error| error.to_string())?,
         };
         let Self { clients, caches, .. } = self;
@@ -164,11 +156,10 @@ impl Clients {
                 Some(caches) => caches.follow(all).await?,
                 None => all.await?,
             }
-            run.seconds.set(run.pace.began.elapsed().as_secs_f64());
-            Ok(())
+            Ok(run.pace.began.elapsed().as_secs_f64())
         };
-        tokio::try_join!(operations, try_join_all(compaction))?;
-        Ok(run)
+        let (seconds, _) = tokio::try_join!(operations, try_join_all(compaction))?;
+        Ok(Tally { seconds, latencies: run.latencies.into_inner(), puts: run.puts.get() })
     }
 }
 

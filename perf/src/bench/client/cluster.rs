@@ -1,7 +1,7 @@
 //! A cluster of three members, each a process that serves clients.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -11,8 +11,9 @@ use raftwire_etcd::messages::{HashKvRequest, HashKvResponse, StatusRequest, Stat
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
 use tokio::time::{sleep, timeout};
 
-use super::clients::{Clients, Length};
+use super::clients::{Clients, Length, Tally};
 use super::figures::Measured;
+use super::go_clients::GoClients;
 use super::options::{Load, Operation};
 use super::security;
 use crate::bench::error::{BenchError, Fault};
@@ -33,6 +34,20 @@ const TURN_TIME_MAX: Duration = Duration::from_secs(120);
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u32 = 5;
 
+enum AnyClients {
+    Own(Box<Clients>),
+    Go(GoClients),
+}
+
+impl AnyClients {
+    async fn run(&mut self, length: Length) -> Result<Tally, Fault> {
+        match self {
+            Self::Own(clients) => clients.run(length).await,
+            Self::Go(clients) => clients.run(length),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Cluster {
     name: String,
@@ -40,6 +55,9 @@ pub(super) struct Cluster {
     members: Vec<(Server, SocketAddr)>,
     /// TLS for the clients of a secure cluster.
     tls: Option<Tls>,
+    certificate: Option<PathBuf>,
+    /// The program with etcd's Go client, if the load uses it.
+    go_client: Option<Contender>,
     /// The token of root, once the authentication is on.
     root: Option<String>,
     /// Empty unless the load is one of Kubernetes.
@@ -56,6 +74,7 @@ impl Cluster {
         contender: &Contender,
         folder: &Path,
         load: &Load,
+        go_client: Option<&Contender>,
         seed: u64,
     ) -> Result<Self, BenchError> {
         let mut cluster = Self {
@@ -63,6 +82,8 @@ impl Cluster {
             load: *load,
             members: Vec::new(),
             tls: None,
+            certificate: None,
+            go_client: go_client.filter(|_| load.is_go).cloned(),
             root: None,
             objects: Rc::new(Objects::new(load.objects as usize, seed)),
             // The revision of a store without changes.
@@ -84,8 +105,8 @@ impl Cluster {
         let scheme = if self.load.has_tls() { "https" } else { "http" };
         let mut flags = founder_flags(&members, scheme, |id| folder.join(format!("member-{id}")));
         if self.load.has_tls() {
-            let (tls, more) = security::tls(folder)?;
-            self.tls = Some(tls);
+            let (tls, certificate, more) = security::tls(folder)?;
+            (self.tls, self.certificate) = (Some(tls), Some(certificate));
             for flags in &mut flags {
                 flags
                     .iter_mut()
@@ -110,7 +131,10 @@ impl Cluster {
             if self.load.has_users {
                 security::enable(&members[0]).await?;
             }
-            self.objects.write(&members[0], 0..self.objects.count(), 1, 1).await?;
+            let step = self.load.storing_step();
+            for first in 0..step {
+                self.objects.write(&members[0], first..self.objects.count(), step, 1).await?;
+            }
             let (members, mut clients) = self.connect(seed).await?;
             let memory = MemoryWatch::start(self.processes());
             clients.run(Length::Operations(self.load.same_work(length))).await?;
@@ -147,10 +171,10 @@ impl Cluster {
         let after = usage()?;
         let peak_bytes = memory.end()?;
         drop(clients);
-        if revision_after - revision != i64::try_from(run.puts.get()).unwrap_or(i64::MAX) {
+        if revision_after - revision != i64::try_from(run.puts).unwrap_or(i64::MAX) {
             let what = format!(
                 "{} puts were answered, and the revision went from {revision} to {revision_after}",
-                run.puts.get()
+                run.puts
             );
             return Err(Fault::Wrong(what));
         }
@@ -161,7 +185,7 @@ impl Cluster {
     }
 
     /// Returns a connection to each member as the user root, and the clients of the load.
-    async fn connect(&mut self, seed: u64) -> Result<(Vec<Channel>, Clients), Fault> {
+    async fn connect(&mut self, seed: u64) -> Result<(Vec<Channel>, AnyClients), Fault> {
         let mut token = None;
         if self.load.has_users {
             let member = Channel::connect(self.targets(None).swap_remove(0)).await?;
@@ -170,7 +194,14 @@ impl Cluster {
         }
         let members = self.leader_first().await?;
         let targets = self.targets(token.as_ref());
-        Ok((members, Clients::connect(&self.load, &targets, &self.objects, seed).await?))
+        let (load, certificate) = (&self.load, self.certificate.as_deref());
+        let clients = match &self.go_client {
+            Some(go) => AnyClients::Go(GoClients::connect(go, load, &targets, certificate, seed)?),
+            None => {
+                AnyClients::Own(Clients::connect(load, &targets, &self.objects, seed).await?.into())
+            }
+        };
+        Ok((members, clients))
     }
 
     fn processes(&self) -> Vec<u32> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::clients::Run;
+use super::clients::Tally;
 use super::options::{Load, Operation};
 use crate::bench::medium::DISK;
 use crate::bench::process::Consumed;
@@ -25,8 +25,8 @@ pub(super) struct Measured {
 }
 
 impl Measured {
-    pub(super) fn new(run: &Run, used: Vec<Used>, peak_bytes: Vec<u64>) -> Self {
-        let latencies = run.latencies.borrow();
+    pub(super) fn new(run: &Tally, used: Vec<Used>, peak_bytes: Vec<u64>) -> Self {
+        let latencies = &run.latencies;
         let operations = latencies.len();
         let consumed = |used: &[Used]| Consumed {
             cpu_us: used.iter().map(|used| used.cpu_us).sum::<f64>() / operations as f64,
@@ -37,7 +37,7 @@ impl Measured {
         let quantiles = [0.5, 0.99, 0.999, 1.0].map(|part| latencies.value_at_quantile(part));
         let turn = Turn {
             operations,
-            seconds: run.seconds.get(),
+            seconds: run.seconds,
             latencies_us: quantiles.map(|ns| ns as f64 / 1e3).into(),
             leader: consumed(&used[..1]),
             followers: consumed(&used[1..]),

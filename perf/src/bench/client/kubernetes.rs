@@ -16,7 +16,7 @@ use crate::bench::objects::{Objects, PREFIX, PREFIX_END, Stored, key};
 use crate::grpc::{Call, Channel, Method, frame};
 
 /// The default of `kubectl` and of client-go.
-const PAGE_OBJECTS: usize = 500;
+pub(super) const PAGE_OBJECTS: usize = 500;
 
 /// A client that updates objects that no other client updates.
 pub(super) struct Updater {

@@ -3,6 +3,7 @@
 mod clients;
 mod cluster;
 mod figures;
+mod go_clients;
 mod kubernetes;
 mod options;
 mod security;
@@ -21,7 +22,7 @@ use super::report::{PartRun, Report};
 use super::room::{self, Clusters};
 use super::shape::USUAL_MEMBERS;
 use super::turn::{Plan, Settings, take_turns};
-use super::{scratch, server};
+use super::{etcd, scratch, server};
 use cluster::Cluster;
 pub(crate) use options::Options;
 use options::{Depth, Load};
@@ -30,6 +31,12 @@ const QUICK: (u32, Duration) = (3, Duration::from_millis(250));
 /// etcd commits its database every 100 ms, and a turn needs several of those commits.
 const AGAINST: (u32, Duration) = (3, Duration::from_secs(1));
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));
+
+struct Programs {
+    members: Vec<Contender>,
+    /// etcd's Go client. Only a run against etcd has it.
+    go_client: Option<Contender>,
+}
 
 pub(super) fn measure(
     settings: &Settings,
@@ -41,11 +48,17 @@ pub(super) fn measure(
         (false, true) => Depth::Against,
         (false, false) => Depth::Quick,
     };
-    let loads = options.loads(depth)?;
+    let mut loads = options.loads(depth)?;
     report.notes.extend(options.unused(&loads));
     let places = options.folders.places(USUAL_MEMBERS, &mut report.notes)?;
     scratch::remove_on_signals()?;
-    let all = server::contenders(settings, &mut report.notes)?;
+    let all = Programs {
+        members: server::contenders(settings, &mut report.notes)?,
+        go_client: etcd::contenders(settings, "client", &[], "", &mut report.notes).pop(),
+    };
+    if all.go_client.is_some() {
+        loads = loads.iter().flat_map(|load| [Some(*load), load.in_go()]).flatten().collect();
+    }
     let usual = if depth == Depth::Quick { QUICK } else { AGAINST };
     let plan = settings.plan(usual, FULL);
     let long_plan = settings.plan((usual.0, 2 * usual.1), (FULL.0, 2 * FULL.1));
@@ -66,7 +79,7 @@ pub(super) fn measure(
         repetitions: plan.repetitions,
         measurement_ms: plan.budget.as_secs_f64() * 1e3,
         conditions: scratch::conditions(&places).collect(),
-        contenders: all.into_iter().map(|it| it.about).collect(),
+        contenders: all.members.into_iter().map(|it| it.about).collect(),
     })
 }
 
@@ -77,11 +90,12 @@ fn compete(
     load: &Load,
     medium: &str,
     folder: &Path,
-    contenders: &[Contender],
+    programs: &Programs,
     plan: &Plan,
     runtime: &Runtime,
     notes: &mut Vec<String>,
 ) -> Result<Vec<Row>, BenchError> {
+    let (contenders, go_client) = (&programs.members, programs.go_client.as_ref());
     let members = u64::from(USUAL_MEMBERS);
     room::expect_room(folder, members, load.value_bytes as usize)?;
     // The file holds each object, and a newer version of it.
@@ -90,7 +104,7 @@ fn compete(
     let mut clusters = Clusters::new(contenders.len(), folder, Cluster::folder)?;
     let mut peaks = vec![0; contenders.len()];
     let mut start = |at: usize| {
-        let mut cluster = Cluster::start(&contenders[at], folder, load, plan.seed)?;
+        let mut cluster = Cluster::start(&contenders[at], folder, load, go_client, plan.seed)?;
         peaks[at] = runtime.block_on(cluster.prepare(plan.budget, plan.seed))?;
         Ok(cluster)
     };

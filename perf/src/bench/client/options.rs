@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::clients::COUNT_BYTES;
+use super::kubernetes::PAGE_OBJECTS;
 use crate::bench::error::BenchError;
 use crate::bench::objects::OBJECT_BYTES;
 use crate::bench::report::row::{KEEP_ALIVE, KUBERNETES, LIST, MIXED, PUT, RANGE, WATCH};
@@ -117,6 +118,13 @@ const LARGE: [(u32, u32); 2] = [(16, 64 << 10), (4, 1 << 20)];
 /// A member has at most this many proposals on their way, so further clients would not make its batches larger.
 const SATURATING_CLIENTS: u32 = 2048;
 
+/// Before clients read, they put all keys at once. etcd refuses more than 5000 requests.
+const KEYS_MAX: usize = 2048;
+const STATE_BYTES_MAX: usize = 32 << 20;
+
+const CLIENTS_PER_CONNECTION: usize = 16;
+const WATCH_CONNECTIONS: usize = 10;
+
 const USUAL_OBJECTS: u32 = 20_000;
 /// The updates per second of a large Kubernetes cluster.
 const KUBERNETES_RATE: u64 = 500;
@@ -139,6 +147,8 @@ pub(super) struct Load {
     pub(super) has_users: bool,
     /// How many objects are stored before the clients begin.
     pub(super) objects: u32,
+    /// Whether the clients use etcd's Go client.
+    pub(super) is_go: bool,
 }
 
 impl Load {
@@ -148,7 +158,15 @@ impl Load {
             true => (OBJECT_BYTES, USUAL_OBJECTS),
             false => (USUAL_VALUE_BYTES, 0),
         };
-        Self { operation, clients, value_bytes, rate: None, has_users: false, objects }
+        Self {
+            operation,
+            clients,
+            value_bytes,
+            rate: None,
+            has_users: false,
+            objects,
+            is_go: false,
+        }
     }
 
     pub(super) fn name(&self) -> String {
@@ -160,6 +178,38 @@ impl Load {
         }
         name + if self.has_tls() { ", TLS" } else { "" }
             + if self.has_users { " and users" } else { "" }
+            + if self.is_go { ", Go client" } else { "" }
+    }
+
+    /// Returns the same load through etcd's Go client, if it has large messages. Their cost depends on the client's flow control.
+    pub(super) fn in_go(&self) -> Option<Self> {
+        let is_large_put = self.operation == Operation::Put && self.value_bytes == LARGE[0].1;
+        let is_wanted = self.operation.has_objects() || (is_large_put && !self.has_users);
+        is_wanted.then_some(Self { is_go: true, ..*self })
+    }
+
+    /// Returns the distance between the keys of two objects that are stored one after the other.
+    ///
+    /// In a cluster that has run for a while, neighbours in a list are no neighbours in the file. The Go client lists such objects.
+    pub(super) fn storing_step(&self) -> usize {
+        if self.is_go && self.operation == Operation::List { PAGE_OBJECTS } else { 1 }
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        let clients = self.clients as usize;
+        clients.min(match self.operation {
+            Operation::Watch => WATCH_CONNECTIONS,
+            // Each member gets the same number of connections.
+            _ => clients.div_ceil(CLIENTS_PER_CONNECTION).next_multiple_of(USUAL_MEMBERS as usize),
+        })
+    }
+
+    /// Returns how many keys all clients use together.
+    pub(super) fn keys(&self) -> usize {
+        match self.operation.has_objects() {
+            true => self.objects as usize,
+            false => KEYS_MAX.min(STATE_BYTES_MAX / self.value_bytes as usize),
+        }
     }
 
     pub(super) fn has_tls(&self) -> bool {
@@ -332,6 +382,15 @@ mod tests {
                        kubernetes 64 clients of 4KiB, TLS; kubernetes 64 clients of 4KiB, 500/s, TLS; \
                        list 4 clients of 4KiB, TLS";
         assert_eq!(names(&options, Depth::Against), against);
+    }
+
+    #[test]
+    fn loads_with_large_messages_also_use_the_go_client() {
+        let loads = Options::default().loads(Depth::Against).unwrap();
+        let names: Vec<_> = loads.iter().filter_map(Load::in_go).map(|it| it.name()).collect();
+        let expected = "16 clients of 64KiB, Go client; 64 clients of 4KiB, TLS, Go client; \
+                        64 clients of 4KiB, 500/s, TLS, Go client; 4 clients of 4KiB, TLS, Go client";
+        assert_eq!(names.join("; "), expected);
     }
 
     #[test]

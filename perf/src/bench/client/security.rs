@@ -1,6 +1,6 @@
 //! TLS and users for a cluster, as a careful operator sets them up.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire_etcd::messages::{
@@ -19,8 +19,8 @@ pub(super) const CLIENT: &str = "client";
 /// The cluster listens only on loopback, and lives for seconds.
 const PASSWORD: &str = "bench";
 
-/// Generates a certificate in `folder`. Returns TLS for clients, and the flags for the members.
-pub(super) fn tls(folder: &Path) -> Result<(Tls, [String; 3]), String> {
+/// Generates a certificate in `folder`. Returns TLS for clients, the certificate's file, and the flags for the members.
+pub(super) fn tls(folder: &Path) -> Result<(Tls, PathBuf, [String; 3]), String> {
     let mut config =
         TlsConfig::self_signed(folder, &["127.0.0.1"], 1).map_err(|error| error.to_string())?;
     config.protocols = vec!["h2".to_owned()];
@@ -29,7 +29,8 @@ pub(super) fn tls(folder: &Path) -> Result<(Tls, [String; 3]), String> {
         format!("--key-file={}", config.certificate.key.display()),
         "--peer-auto-tls".to_owned(),
     ];
-    Ok((Tls::new(config).map_err(|error| error.to_string())?, flags))
+    let certificate = config.certificate.certificate.clone();
+    Ok((Tls::new(config).map_err(|error| error.to_string())?, certificate, flags))
 }
 
 /// Adds both users, and turns the authentication on.

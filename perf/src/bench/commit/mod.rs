@@ -5,7 +5,7 @@ mod limit;
 pub(crate) mod member;
 mod options;
 mod proposers;
-mod protocol;
+pub(super) mod protocol;
 mod trace;
 
 use std::path::Path;
