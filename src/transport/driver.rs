@@ -31,6 +31,12 @@ pub struct Driver {
 /// a busy link.
 const EVENT_INTERVAL: u32 = 31;
 
+/// Tasks that another thread has woken take turns with the others.
+///
+/// By default tokio runs one of them after each 30 others. A raft on this thread has only a few between two fsyncs, so each
+/// such task would wait for an fsync of its own.
+const REMOTE_INTERVAL: u32 = 2;
+
 impl Driver {
     /// Starts the thread.
     ///
@@ -49,7 +55,7 @@ impl Driver {
     pub fn start_named(name: &'static str, blocking_name: &'static str) -> io::Result<Self> {
         let mut runtime = Builder::new_current_thread();
         runtime.enable_all().event_interval(EVENT_INTERVAL).thread_name(blocking_name);
-        let runtime = runtime.build()?;
+        let runtime = runtime.global_queue_interval(REMOTE_INTERVAL).build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
@@ -77,5 +83,32 @@ impl Drop for Driver {
                 let _ = thread.join();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::poll_fn;
+    use std::sync::mpsc;
+    use std::task::Poll;
+
+    #[test]
+    fn tasks_from_other_threads_take_turns_with_a_busy_one() {
+        let driver = Driver::start().unwrap();
+        let ((order, polls), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+        let busy = order.clone();
+        driver.handle().spawn(poll_fn(move |cx| {
+            let _ = released.recv();
+            cx.waker().wake_by_ref();
+            busy.send('b').map_or(Poll::Ready(()), |()| Poll::Pending)
+        }));
+        for _ in 0..100 {
+            let order = order.clone();
+            driver.handle().spawn(async move { order.send('r') });
+        }
+        drop(release);
+        let polls: String = polls.iter().take(100).collect();
+        assert!((49..=50).contains(&polls.matches('r').count()), "{polls}");
     }
 }

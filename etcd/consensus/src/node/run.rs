@@ -30,7 +30,7 @@ pub(super) async fn run<S: StateMachine>(
 ) {
     let waiters = SharedWaiters::new(config.request_ticks(), config.clients.as_ref());
     // Clients without a runtime of their own may be tasks of this thread. If another thread woke them, tokio would run
-    // only one of them in each turn. So this thread applies their batches, as it does if no thread can be started.
+    // only a few of them in each turn. So this thread applies their batches, as it does if no thread can be started.
     let start = |_| ApplyThread::start(mailbox.clone(), waiters.clone()).ok();
     let apply_thread = config.clients.as_ref().and_then(start);
     if apply_thread.is_some() {
