@@ -108,7 +108,7 @@ impl Applier {
     #[doc(hidden)]
     #[must_use]
     pub fn with_commit_interval(mut self, interval: Duration) -> Self {
-        (self.pace.interval, self.pace.work) = (interval, Duration::MAX);
+        self.pace = CommitPace { work: Duration::MAX, ..CommitPace::every(interval) };
         self
     }
 

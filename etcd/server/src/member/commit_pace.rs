@@ -8,6 +8,8 @@ use std::time::Duration;
 pub(crate) struct CommitPace {
     /// The time since the last commit. Even the smallest commit takes two flushes and several pages.
     pub(crate) interval: Duration,
+    /// Replaces `interval` during a trickle of changes.
+    pub(crate) trickle_interval: Duration,
     /// The number of changes. This and `bytes` limit the memory.
     pub(crate) changes: usize,
     /// The size of the changed keys and values.
@@ -25,14 +27,24 @@ const QUOTA_PARTS: u64 = 64;
 const BURST_BYTES_MIN: usize = 128 << 10;
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
+/// Changes below this size are a trickle, until none has come for `TRICKLE_PAUSE_MAX`. Most of their commit would be its fixed cost:
+/// about 50 KiB of pages and of the file system's journal.
+const TRICKLE_BYTES_MAX: usize = 48 << 10;
+const TRICKLE_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 impl Default for CommitPace {
     fn default() -> Self {
-        let (interval, work) = (Duration::from_secs(5), Duration::from_millis(500));
-        Self { interval, changes: 10_000, bytes: 4 << 20, work }
+        Self::every(Duration::from_secs(5))
     }
 }
 
 impl CommitPace {
+    /// Returns the default limits with another interval. A trickle waits twice as long.
+    pub(super) const fn every(interval: Duration) -> Self {
+        let (trickle_interval, work) = (interval.saturating_mul(2), Duration::from_millis(500));
+        Self { interval, trickle_interval, changes: 10_000, bytes: 4 << 20, work }
+    }
+
     /// Takes the settings of the operator. As in etcd, 0 stands for the default.
     pub(crate) fn of(config: &ServiceConfig) -> Self {
         let (interval, changes) =
@@ -40,6 +52,7 @@ impl CommitPace {
         let default = Self::default();
         Self {
             interval: if interval.is_zero() { default.interval } else { interval },
+            trickle_interval: if interval.is_zero() { default.trickle_interval } else { interval },
             changes: changes.try_into().ok().filter(|it| *it > 0).unwrap_or(default.changes),
             bytes: default
                 .bytes
@@ -70,10 +83,11 @@ impl Backlog {
         if std::mem::replace(&mut self.bytes, bytes) != bytes {
             self.since = waited;
         }
-        let has_burst_ended =
-            bytes >= BURST_BYTES_MIN && waited.saturating_sub(self.since) >= QUIET_TIME;
+        let quiet = waited.saturating_sub(self.since);
+        let has_burst_ended = bytes >= BURST_BYTES_MIN && quiet >= QUIET_TIME;
+        let is_trickle = bytes < TRICKLE_BYTES_MAX && quiet < TRICKLE_PAUSE_MAX;
         has_burst_ended
-            || waited >= pace.interval
+            || waited >= if is_trickle { pace.trickle_interval } else { pace.interval }
             || changes >= pace.changes
             || bytes > pace.bytes
             || self.work >= pace.work
@@ -87,12 +101,25 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     #[test]
+    fn only_a_trickle_that_goes_on_waits_longer() {
+        let due_tick = |bytes_per_tick: usize, last_tick: u32| {
+            let mut backlog = Backlog::default();
+            (1..1000).find(|&tick| {
+                let size = (1, bytes_per_tick * last_tick.min(tick) as usize);
+                backlog.is_due(CommitPace::default(), tick * Duration::from_millis(100), size)
+            })
+        };
+        let ticks = [due_tick(250, 999), due_tick(250, 1), due_tick(250, 60), due_tick(1000, 999)];
+        assert_eq!(ticks, [100, 50, 70, 50].map(Some));
+    }
+
+    #[test]
     fn the_flags_set_the_pace() {
-        let default = CommitPace::default();
+        let (default, interval) = (CommitPace::default(), Duration::from_secs(1));
         for (flag, pace) in [
             (
                 "--backend-batch-interval=1s",
-                CommitPace { interval: Duration::from_secs(1), ..default },
+                CommitPace { interval, trickle_interval: interval, ..default },
             ),
             ("--backend-batch-interval=-1s", default),
             ("--backend-batch-limit=7", CommitPace { changes: 7, ..default }),

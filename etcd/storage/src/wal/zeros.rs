@@ -9,6 +9,8 @@ const SMALL_BYTES: usize = 6 << 10;
 
 /// How many zeros follow a batch. They delay it by a fraction of a millisecond.
 const AHEAD_BYTES: u64 = 256 << 10;
+/// The first zeros after large batches are fewer, because they are wasted if large batches come back.
+const FIRST_AHEAD_BYTES: u64 = AHEAD_BYTES / 2;
 
 /// The average size of a batch is taken over about this many batches.
 const RECENT_BATCHES: usize = 8;
@@ -33,7 +35,9 @@ impl Zeros {
         if end <= self.written || self.recent_bytes > SMALL_BYTES * RECENT_BATCHES {
             return end;
         }
-        self.written = (end + AHEAD_BYTES).min(segment_bytes).max(end);
+        let is_first = end - self.written > bytes as u64;
+        let ahead = if is_first { FIRST_AHEAD_BYTES } else { AHEAD_BYTES };
+        self.written = (end + ahead).min(segment_bytes).max(end);
         self.written
     }
 }
@@ -58,7 +62,7 @@ mod tests {
         let (zeros, end) = (&mut Zeros::default(), &mut 0);
         assert_eq!(ahead(zeros, end, 300), [AHEAD_BYTES; 2]);
         assert_eq!(ahead(zeros, end, 32 << 10), []);
-        assert_eq!(ahead(zeros, end, 300), [AHEAD_BYTES; 2]);
+        assert_eq!(ahead(zeros, end, 300), [FIRST_AHEAD_BYTES, AHEAD_BYTES]);
     }
 
     #[test]
