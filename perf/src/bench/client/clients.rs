@@ -34,7 +34,11 @@ pub(super) enum Length {
     WarmUp(Duration),
     /// Kubernetes compacts only in these runs.
     Turn(Duration),
-    Operations(u64),
+    /// The slowest contender should need no more than the `expected` time.
+    Operations {
+        count: u64,
+        expected: Duration,
+    },
 }
 
 /// The results of all clients in a run.
@@ -138,7 +142,7 @@ impl Clients {
     pub(super) async fn run(&mut self, length: Length) -> Result<Tally, Fault> {
         let (time, operations) = match length {
             Length::WarmUp(time) | Length::Turn(time) => (time, u64::MAX),
-            Length::Operations(operations) => (Duration::MAX, operations),
+            Length::Operations { count, .. } => (Duration::MAX, count),
         };
         let run = Run {
             latencies: RefCell::new(latencies().map_err(|error| error.to_string())?),

@@ -126,6 +126,8 @@ impl Cluster {
     /// Returns the peak of the members' anonymous memory in bytes. In a turn a faster cluster
     /// stores more versions, so the peaks of turns do not compare the same work.
     pub(super) async fn prepare(&mut self, length: Duration, seed: u64) -> Result<u64, BenchError> {
+        // A slow contender may need several times the length of a turn for these operations.
+        let (count, expected) = (self.load.same_work(length), 4 * length);
         let prepare = async {
             let members = self.leader_first().await?;
             if self.load.has_users {
@@ -137,14 +139,13 @@ impl Cluster {
             }
             let (members, mut clients) = self.connect(seed).await?;
             let memory = MemoryWatch::start(self.processes());
-            clients.run(Length::Operations(self.load.same_work(length))).await?;
+            clients.run(Length::Operations { count, expected }).await?;
             let revision = revision(&members).await?;
             let peak_bytes = memory.end()?;
             self.compare(&members, revision).await?;
             Ok(peak_bytes.iter().sum())
         };
-        // A slow contender may need several times the length of a turn for these operations.
-        in_time(4 * length, prepare).await.map_err(|fault| self.failed(fault))
+        in_time(expected, prepare).await.map_err(|fault| self.failed(fault))
     }
 
     /// Measures one run, after a short run that is not measured.

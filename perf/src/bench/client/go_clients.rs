@@ -14,7 +14,7 @@ use crate::bench::pace::latencies;
 use crate::bench::process::{Contender, Nothing, Process};
 use crate::grpc::Target;
 
-/// The limit for connecting, for a fixed number of operations, and for the answer after a run.
+/// The limit for connecting, and for the answer after a run.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// The clients of one load. Their methods block the thread.
@@ -56,7 +56,7 @@ impl GoClients {
         let (time, operations, compaction) = match length {
             Length::WarmUp(time) => (time, None, None),
             Length::Turn(time) => (time, None, Some(time / COMPACTION_PART)),
-            Length::Operations(operations) => (WAIT_MAX, Some(operations), None),
+            Length::Operations { count, expected } => (expected + WAIT_MAX, Some(count), None),
         };
         let body = json!({
             "duration_ms": time.as_millis().max(1),

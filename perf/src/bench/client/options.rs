@@ -179,9 +179,10 @@ impl Load {
         name + if self.has_tls() { ", TLS" } else { "" }
             + if self.has_users { " and users" } else { "" }
             + if self.is_go { ", Go client" } else { "" }
+            + if self.storing_step() > 1 { ", scattered" } else { "" }
     }
 
-    /// Returns the same load through etcd's Go client, if it has large messages. Their cost depends on the client's flow control.
+    /// Returns the same load through etcd's Go client, if it is one of Kubernetes or has puts of 64 KiB.
     pub(super) fn in_go(&self) -> Option<Self> {
         let is_large_put = self.operation == Operation::Put && self.value_bytes == LARGE[0].1;
         let is_wanted = self.operation.has_objects() || (is_large_put && !self.has_users);
@@ -190,7 +191,7 @@ impl Load {
 
     /// Returns the distance between the keys of two objects that are stored one after the other.
     ///
-    /// In a cluster that has run for a while, neighbours in a list are no neighbours in the file. The Go client lists such objects.
+    /// In a cluster that has run for a while, neighbours in a list are not neighbours in the file. The Go client lists such objects.
     pub(super) fn storing_step(&self) -> usize {
         if self.is_go && self.operation == Operation::List { PAGE_OBJECTS } else { 1 }
     }
@@ -385,11 +386,11 @@ mod tests {
     }
 
     #[test]
-    fn loads_with_large_messages_also_use_the_go_client() {
+    fn four_usual_loads_also_use_the_go_client() {
         let loads = Options::default().loads(Depth::Against).unwrap();
         let names: Vec<_> = loads.iter().filter_map(Load::in_go).map(|it| it.name()).collect();
         let expected = "16 clients of 64KiB, Go client; 64 clients of 4KiB, TLS, Go client; \
-                        64 clients of 4KiB, 500/s, TLS, Go client; 4 clients of 4KiB, TLS, Go client";
+                        64 clients of 4KiB, 500/s, TLS, Go client; 4 clients of 4KiB, TLS, Go client, scattered";
         assert_eq!(names.join("; "), expected);
     }
 

@@ -59,7 +59,7 @@ const PAGES: &[&str] = &["4 clients of 4KiB, TLS"];
 const GO_LARGE_PUTS: &[&str] = &["16 clients of 64KiB, Go client"];
 const GO_BUSY: &[&str] = &["64 clients of 4KiB, TLS, Go client"];
 const GO_STEADY: &[&str] = &["64 clients of 4KiB, 500/s, TLS, Go client"];
-const GO_PAGES: &[&str] = &["4 clients of 4KiB, TLS, Go client"];
+const GO_PAGES: &[&str] = &["4 clients of 4KiB, TLS, Go client, scattered"];
 
 /// The input that [`LARGE_DATA`] is compared with.
 pub(super) const SMALL_DATA: &str = "1GB";
@@ -128,6 +128,7 @@ pub(super) const GOALS: &[Goal] = &[
     on("disk", goal(Part::Client, KUBERNETES, STEADY, &CPU, ETCD, AtMost(0.3))),
     on("disk", goal(Part::Client, LIST, PAGES, &RATE, ETCD, AtLeast(2.0))),
     on("disk", goal(Part::Client, LIST, PAGES, &CPU, ETCD, AtMost(0.35))),
+    on("disk", goal(Part::Client, PUT, GO_LARGE_PUTS, &RATE, ETCD, AtLeast(1.6))),
     on("disk", goal(Part::Client, PUT, GO_LARGE_PUTS, &P99, ETCD, AtMost(0.6))),
     on("disk", goal(Part::Client, KUBERNETES, GO_BUSY, &RATE, ETCD, AtLeast(3.0))),
     on("disk", goal(Part::Client, KUBERNETES, GO_BUSY, &CPU, ETCD, AtMost(0.2))),
