@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Version has etcd's version as etcd prints it, and raft's as its module has it.
+// Version has etcd's version as etcd prints it, and raft's as its module has it. The client program has no raft.
 type Version struct {
 	Etcd string `json:"etcd"`
 	Raft string `json:"raft"`
@@ -34,14 +34,14 @@ func version() (Version, error) {
 	}
 	for _, dep := range info.Deps {
 		switch dep.Path {
-		case "go.etcd.io/etcd/server/v3":
+		case "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/client/v3":
 			v.Etcd = strings.TrimPrefix(dep.Version, "v")
 		case "go.etcd.io/raft/v3":
 			v.Raft = dep.Version
 		}
 	}
-	if v.Etcd == "" || v.Raft == "" {
-		return v, errors.New("etcd or raft is missing in the build information")
+	if v.Etcd == "" {
+		return v, errors.New("etcd is missing in the build information")
 	}
 	return v, nil
 }
