@@ -31,10 +31,10 @@ pub struct Driver {
 /// a busy link.
 const EVENT_INTERVAL: u32 = 31;
 
-/// Tasks that another thread has woken take turns with the others.
+/// Tasks that another thread has woken take turns with those that this thread has woken.
 ///
-/// By default tokio runs one of them after each 30 others. A raft on this thread has only a few between two fsyncs, so each
-/// such task would wait for an fsync of its own.
+/// By default tokio runs one remote task for 30 local ones. Only a few tasks run between two fsyncs of a raft on this thread,
+/// so each remote task would wait for an fsync of its own.
 const REMOTE_INTERVAL: u32 = 2;
 
 impl Driver {

@@ -103,7 +103,7 @@ impl Applier {
         })
     }
 
-    /// Sets the time between two commits of the database. Also turns off the limit on the time spent applying, so that a
+    /// Does what `--backend-batch-interval` does. Also turns off the limit on the time spent applying, so that a
     /// simulation is reproducible.
     #[doc(hidden)]
     #[must_use]

@@ -27,38 +27,33 @@ const QUOTA_PARTS: u64 = 64;
 const BURST_BYTES_MIN: usize = 128 << 10;
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
-/// Changes below this size are a trickle, until none has come for `TRICKLE_PAUSE_MAX`. Most of their commit would be its fixed cost:
-/// about 50 KiB of pages and of the file system's journal.
+/// Unsaved changes are a trickle if they are smaller than this in all, and the last one came within `TRICKLE_PAUSE_MAX`.
+/// A trickle waits longer, because each commit adds about 50 KiB of pages and of the file system's journal.
 const TRICKLE_BYTES_MAX: usize = 48 << 10;
 const TRICKLE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Default for CommitPace {
     fn default() -> Self {
-        Self::every(Duration::from_secs(5))
+        let (interval, work) = (Duration::from_secs(5), Duration::from_millis(500));
+        Self { interval, trickle_interval: 2 * interval, changes: 10_000, bytes: 4 << 20, work }
     }
 }
 
 impl CommitPace {
-    /// Returns the default limits with another interval. A trickle waits twice as long.
-    pub(super) const fn every(interval: Duration) -> Self {
-        let (trickle_interval, work) = (interval.saturating_mul(2), Duration::from_millis(500));
-        Self { interval, trickle_interval, changes: 10_000, bytes: 4 << 20, work }
+    /// Returns the default limits with one interval for all changes. 0 keeps the default intervals.
+    pub(super) fn every(interval: Duration) -> Self {
+        match interval.is_zero() {
+            true => Self::default(),
+            false => Self { interval, trickle_interval: interval, ..Self::default() },
+        }
     }
 
     /// Takes the settings of the operator. As in etcd, 0 stands for the default.
     pub(crate) fn of(config: &ServiceConfig) -> Self {
-        let (interval, changes) =
-            (config.upkeep.backend_batch_interval, config.upkeep.backend_batch_limit);
-        let default = Self::default();
-        Self {
-            interval: if interval.is_zero() { default.interval } else { interval },
-            trickle_interval: if interval.is_zero() { default.trickle_interval } else { interval },
-            changes: changes.try_into().ok().filter(|it| *it > 0).unwrap_or(default.changes),
-            bytes: default
-                .bytes
-                .min((config.quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX)),
-            ..default
-        }
+        let pace = Self::every(config.upkeep.backend_batch_interval);
+        let changes = config.upkeep.backend_batch_limit.try_into().ok().filter(|it| *it > 0);
+        let bytes = (config.quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX);
+        Self { changes: changes.unwrap_or(pace.changes), bytes: pace.bytes.min(bytes), ..pace }
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Plan {
     pub(crate) snapshot_entries: u64,
     pub(crate) catch_up_entries: u64,
     pub(crate) catch_up_bytes: u64,
-    /// The ticks between two commits of the database.
+    /// The ticks between two commits of the database. 0 is the member's default pace.
     pub(crate) commit_ticks: u32,
     pub(crate) segment_bytes: u64,
     pub(crate) kept_segments: usize,
@@ -93,7 +93,7 @@ impl Plan {
             delays,
             down_steps_max: one_of(&[50, 200, 800]),
             catch_up_bytes: one_of(&[4 << 10, 64 << 20]),
-            commit_ticks: u32::try_from(one_of(&[1, 5, 50])).unwrap(),
+            commit_ticks: u32::try_from(one_of(&[1, 5, 0])).unwrap(),
         }
     }
 }

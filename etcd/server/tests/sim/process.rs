@@ -37,7 +37,7 @@ pub(crate) struct Process {
     /// The maximum number of steps for a sync.
     pub(crate) sync_steps_max: u64,
     pub(crate) snapshot_steps_max: u64,
-    /// The ticks between two commits of the database.
+    /// The ticks between two commits of the database. 0 is the member's default pace.
     pub(crate) commit_ticks: u32,
     /// Shows the member's id in log lines.
     span: Span,

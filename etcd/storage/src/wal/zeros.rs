@@ -9,7 +9,7 @@ const SMALL_BYTES: usize = 6 << 10;
 
 /// How many zeros follow a batch. They delay it by a fraction of a millisecond.
 const AHEAD_BYTES: u64 = 256 << 10;
-/// The first zeros after large batches are fewer, because they are wasted if large batches come back.
+/// The first zeros after a restart or after large batches are fewer, because large batches would waste them.
 const FIRST_AHEAD_BYTES: u64 = AHEAD_BYTES / 2;
 
 /// The average size of a batch is taken over about this many batches.
@@ -35,6 +35,7 @@ impl Zeros {
         if end <= self.written || self.recent_bytes > SMALL_BYTES * RECENT_BATCHES {
             return end;
         }
+        // The batch begins after the last zeros, so the batch before it had none.
         let is_first = end - self.written > bytes as u64;
         let ahead = if is_first { FIRST_AHEAD_BYTES } else { AHEAD_BYTES };
         self.written = (end + ahead).min(segment_bytes).max(end);
