@@ -11,7 +11,8 @@
 #   passed      etcd's model accepts the requests, the watches and the reads of old revisions
 #   violation   the model refuses one of them, or the members have different hashes or logs
 #   error       the run failed in another way. For example, a member did not come back after the fault
-#   no-verdict  the machine was too busy: the traffic was too slow, or the checker took too long
+#   no-verdict  the machine was too busy: the traffic was too slow, or the checker took too long.
+#               Or all members ran etcd, or the suite could not merge their logs (see differs_only_by_release)
 #
 # $WORK/kept has the log of each run that did not pass. For a violation or an error, it also has etcd's report, with
 # the clients' histories and the members' data. Only the first 5 reports are kept.
@@ -64,10 +65,18 @@ cluster() {
     sort -r | paste -sd +
 }
 
+# differs_only_by_release LOG: whether the suite has stopped at the first entry, because only one member wrote its id of 0.
+# Each founder writes that entry itself. etcd 3.7 leaves the id out, and etcd 3.6 and raftwire write it.
+differs_only_by_release() {
+  local changed
+  changed=$(LC_ALL=C sed -nE '/mismatching entries on raft index 1,/,/\}\)\)/s/^ +[-+][^[:graph:]]*//p' "$1")
+  [ "$changed" = '"\b\x00",' ]
+}
+
 # result LOG: prints the result and its reason, with a tab between them.
 result() {
-  local found errors
-  local violation='Linearization illegal|(Watch|Serializable) validation failed|hash mismatch|mismatching entries'
+  local found errors is_unmerged=false
+  local violation='Linearization illegal|(Watch|Serializable) validation failed|hash mismatch'
   local slow='Requiring minimal [0-9.]+ qps' timeout='linearization: (Timeout|DeadlineExceeded)'
   # A line of the test's own, a failed assertion, or a panic of the test or of a member.
   local failure='    (main_test|traffic|execute)\.go:[0-9]+: +[^ ]|\sError: {6}|(^|\): )panic: |panicked at'
@@ -76,10 +85,18 @@ result() {
     timeout+='|^panic: test timed out'
     errors=$(grep -vE "$timeout" <<<"$errors") || true
   fi
+  if differs_only_by_release "$1"; then
+    is_unmerged=true
+    errors=$(grep -v 'mismatching entries' <<<"$errors") || true
+  else
+    violation+='|mismatching entries'
+  fi
   if found=$(grep -aoE -m 1 "$violation" "$1"); then
     printf 'violation\t%s\n' "$found"
   elif [ -n "$errors" ]; then
     printf 'error\t%s\n' "$(head -n 1 <<<"$errors" | tr -s '\t\r ' ' ' | cut -c -200)"
+  elif "$is_unmerged"; then
+    printf 'no-verdict\tetcd 3.7 encodes the first entry in another way\n'
   elif grep -qaE "$timeout" "$1"; then
     printf 'no-verdict\tthe checker took too long\n'
   elif grep -qaE "$slow" "$1"; then
@@ -103,6 +120,7 @@ one() {
   members=$(cluster "$log" "$real")
   fault=$(sed -nE 's/.*\sTriggering failpoint.*"failpoint": "([^"]+)".*/\1/p' "$log")
   IFS=$'\t' read -r verdict reason < <(result "$log")
+  [[ $verdict != passed || $members = *raftwire* ]] || verdict=no-verdict reason='all members ran etcd'
   if [ "$verdict" = no-verdict ] || [ "$(compgen -G "$work/kept/*/reports" | wc -l)" -ge "$reports_max" ]; then
     rm -rf "$work/last/log/reports"
   fi
