@@ -18,6 +18,7 @@
 //! ```text
 //! messages    etcd's messages, generated from proto/etcd
 //! error       each error, with etcd's code and text
+//! world       the disk and the network, which the simulator replaces
 //! config      flags, variables or a file become one validated Config
 //! metrics     the registry, and etcd's names
 //! state       what an entry does. No clock, no network
@@ -54,6 +55,8 @@ pub mod program;
 mod service;
 mod state;
 mod tasks;
+#[doc(hidden)]
+pub mod world;
 
 pub use api::lead;
 pub use member::Server;

@@ -24,7 +24,7 @@ impl Assembly {
         config: &ClientConfig,
         certificates_name_users: bool,
     ) -> Self {
-        let peers = Arc::new(PeerClient::new(member.server.node.config().tls.clone()));
+        let peers = Arc::new(PeerClient::of(&member));
         let member = Arc::new(member);
         let leader = Arc::new(LeaderClient::new(member.clone(), peers.clone()));
         let dispatcher = Dispatcher::new(member.clone(), leader);

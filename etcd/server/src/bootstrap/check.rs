@@ -83,7 +83,7 @@ impl Report {
             line("settings", "ok");
         }
         raise_file_limit();
-        let mut dir = DataDir::new(config, OsDisk::inspecting());
+        let mut dir = DataDir::new(config, Arc::new(OsDisk::inspecting()));
         dir.is_held = holder::is_held(&dir);
         let scratch = self.scratch(config);
         let scratch = scratch.as_ref().map(TempDir::path);

@@ -26,7 +26,6 @@ use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::json::{MemberJson, go_json};
 use raftwire_consensus::{Founder, NodeConfig};
-use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, WalError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -100,7 +99,7 @@ pub(super) async fn find(
     is_alone: bool,
     names: &mut Names,
 ) -> Result<NodeConfig, ClusterError> {
-    let owner = wal::owner(&OsDisk::default(), &wal_dir(config))?;
+    let owner = wal::owner(&*config.world.disk(), &wal_dir(config))?;
     let (id, cluster, members) = match (owner, config.initial_cluster_state) {
         (Some(Metadata { member, cluster }), state) => {
             // An operator who tells the only voter to join has just added it to another cluster.
@@ -115,9 +114,7 @@ pub(super) async fn find(
             (this.id, ClusterId(cluster), vec![this])
         }
         (None, ClusterState::New) => found(config, ports, names).await?,
-        (None, ClusterState::Existing) => {
-            join(config, &PeerClient::new(ports.peer_tls().cloned())).await?
-        }
+        (None, ClusterState::Existing) => join(config, &ports.peer_client()).await?,
     };
     names.insert(id.0, config.name.clone());
     Ok(NodeConfig { members, ..config.node(id, cluster) })
@@ -149,7 +146,7 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
         callers::wait(wait).await;
     }
     // One client for all rounds logs a fault of TLS only once.
-    let client = PeerClient::new(ports.peer_tls().cloned());
+    let client = ports.peer_client();
     if is_alone {
         only_voter::check_new(id, cluster, &callers.all(), &client).await?;
         return Ok((id, cluster, members));

@@ -14,11 +14,12 @@ use bytes::Bytes;
 use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeError;
-use raftwire_storage::disk::{Disk, OsDisk};
+use raftwire_storage::disk::Disk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Metadata, SnapshotRecord, WITNESS_NAME, WalError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
 use tracing::warn;
 
 /// How many members of a database are read.
@@ -31,7 +32,7 @@ pub(super) const SHORT_COPY: &str = "the data directory is a copy that lacks the
 /// A data directory, and what the check has found out about it.
 #[derive(Debug)]
 pub(super) struct DataDir {
-    disk: OsDisk,
+    disk: Arc<dyn Disk>,
     dir: PathBuf,
     pub(super) wal: PathBuf,
     pub(super) snap: PathBuf,
@@ -81,7 +82,7 @@ pub(super) fn wal_dir(config: &Config) -> PathBuf {
 }
 
 impl DataDir {
-    pub(super) fn new(config: &Config, disk: OsDisk) -> Self {
+    pub(super) fn new(config: &Config, disk: Arc<dyn Disk>) -> Self {
         let dir = config.data_dir();
         let (wal, snap) = (wal_dir(config), dir.join("member/snap"));
         let (is_forced, founds_alone) = (config.founding.force_new_cluster, config.founds_alone());
@@ -94,10 +95,10 @@ impl DataDir {
     /// Returns `None` if there is no log yet.
     pub(super) fn check(&mut self) -> Result<Option<Contents>, NodeError> {
         // If the folder is closed to this user, its own check has the better advice.
-        let has_log = wal::exists(&self.disk, &self.wal)
+        let has_log = wal::exists(&*self.disk, &self.wal)
             .map_err(|error| self.check_log_folder().err().unwrap_or_else(|| error.into()))?;
         // After damage to the database, the log still says how many members there are.
-        let (database, damage) = match check_file(self.disk, &self.snap.join("db")) {
+        let (database, damage) = match check_file(&*self.disk, &self.snap.join("db")) {
             Err(error) if error.kind() == ErrorKind::InvalidData && has_log => (None, Some(error)),
             checked => (checked.map_err(NodeError::OpenState)?, None),
         };
@@ -108,7 +109,7 @@ impl DataDir {
             return self.check_new(index).map(|()| None);
         }
 
-        let mut log = Log::read(self.disk, &self.wal, index)?;
+        let mut log = Log::read(&*self.disk, &self.wal, index)?;
         self.unapplied = std::mem::take(&mut log.unapplied);
         // The lost records may have added members, so only the database can tell `is_alone`.
         let is_short_copy = log.is_short_copy && self.is_alone == Some(true) && !self.is_held;
@@ -126,7 +127,7 @@ impl DataDir {
         let newest = log.snapshots.last().map_or(0, |record| record.index);
         if index < newest {
             // The member may have stopped before it had installed the database that a leader sent.
-            let received = check_file(self.disk, &snap::state_path(&self.snap, newest));
+            let received = check_file(&*self.disk, &snap::state_path(&self.snap, newest));
             // The log cannot replace the database, because a restored backup is not in it.
             received.map_err(NodeError::OpenState)?.ok_or_else(|| {
                 lost(format!(
@@ -222,7 +223,7 @@ impl DataDir {
             ));
         }
         let (usual, wal) = (self.dir.join("member/wal"), self.wal.display());
-        if wal::exists(&self.disk, &usual)? {
+        if wal::exists(&*self.disk, &usual)? {
             return Err(refusal(format!(
                 "--wal-dir names {wal}, but the log is in {}. Move its files there, or remove \
                 the setting",
@@ -230,7 +231,7 @@ impl DataDir {
             )));
         }
         if index == 0 {
-            let mut names = wal::obstacles(&self.disk, &self.wal).map_err(WalError::from)?;
+            let mut names = wal::obstacles(&*self.disk, &self.wal).map_err(WalError::from)?;
             let foreign = names.iter().find(|name| self.wal != usual && !name.ends_with(".tmp"));
             if let Some(name) = foreign {
                 return Err(refusal(format!(
@@ -254,7 +255,7 @@ impl DataDir {
     }
 
     fn read_snapshot(&self, record: &SnapshotRecord) -> Option<Snapshot> {
-        snap::read(&self.disk, &snap::path(&self.snap, record.term, record.index)).ok()
+        snap::read(&*self.disk, &snap::path(&self.snap, record.term, record.index)).ok()
     }
 }
 
@@ -274,11 +275,11 @@ fn lost(text: String) -> NodeError {
 }
 
 /// Checks the database in a file. Returns `None` if there is none yet.
-fn check_file(disk: OsDisk, path: &Path) -> io::Result<Option<Checked>> {
-    if !path.try_exists().unwrap_or(true) {
+fn check_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checked>> {
+    if disk.open_to_read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return Ok(None);
     }
-    let Some(records) = check_database(&disk, path)? else { return Ok(None) };
+    let Some(records) = check_database(disk, path)? else { return Ok(None) };
     let read = || -> Result<_, raftwire_bolt::Error> {
         let index = value(&records, "meta", b"consistent_index")?;
         let index = index.and_then(|index| index[..].try_into().ok()).map_or(0, u64::from_be_bytes);

@@ -18,7 +18,6 @@ use futures_util::future::join_all;
 use raftwire::raftpb::Snapshot;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::json::MemberJson;
-use raftwire_storage::disk::OsDisk;
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -71,20 +70,21 @@ pub(super) async fn check_log(
     if callers.is_empty() {
         return Ok(());
     }
-    let log = Log::read(OsDisk::new(), &wal_dir(config), u64::MAX)?;
+    let disk = config.world.disk();
+    let log = Log::read(&*disk, &wal_dir(config), u64::MAX)?;
     // Such a log does not tell its voters: it has just joined, or a joint change may have added some.
     if log.last == 0 || log.joint_change > 0 {
         return Ok(());
     }
     // The start reports a database that cannot be read.
-    let database = check_database(&OsDisk::new(), &config.data_dir().join("member/snap/db"));
+    let database = check_database(&*disk, &config.data_dir().join("member/snap/db"));
     let database = database.ok().flatten();
     let stored = |bucket: &str, id: MemberId| {
         value(database.as_ref()?, bucket, id.to_string().as_bytes()).ok().flatten()
     };
     let is_removed = |id| log.has_removed(id) || stored("members_removed", id).is_some();
     callers.retain(|caller| !is_removed(caller.id));
-    let client = PeerClient::new(ports.peer_tls().cloned());
+    let client = ports.peer_client();
     let answers = callers.iter().map(|it| roll_call::ask(&it.urls, &client, ANSWER_TIME_MAX));
     let answers = join_all(answers).await;
     for (caller, answer) in callers.iter().zip(&answers) {

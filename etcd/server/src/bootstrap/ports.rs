@@ -13,13 +13,17 @@ use crate::config::protection::{Protection, ProtectionError};
 use crate::config::values::ports::PortsConfig;
 use crate::config::{Config, ListenUrl, ServiceConfig};
 use crate::member::Server;
+use crate::peer::PeerClient;
 use crate::state::State;
+use crate::world::{Accept, AnyListener, World};
 use certificates::Findings;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use plan::{Plan, plan, resolve};
+use raftwire::raftpb::Message;
 use raftwire::tls::{Tls, TlsError};
+use raftwire::transport::{SocketOptions, Transport};
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use raftwire_storage::disk::Disk;
 use socket::{Binder, Bound};
@@ -72,6 +76,7 @@ struct Open {
 /// All sockets on which the member listens. Dropping it removes the files of Unix sockets.
 #[derive(Debug)]
 pub(super) struct Ports {
+    world: Arc<dyn World>,
     peer_tls: Option<Tls>,
     config: PortsConfig,
     /// The sockets that nobody serves yet.
@@ -139,10 +144,20 @@ fn answer_probe(request: Request<Incoming>) -> Response<String> {
     response
 }
 
+/// Passes the connections of a simulated port to the transport, until that has stopped.
+async fn accept_members(port: Arc<dyn Accept>, transport: Transport<Message>) {
+    loop {
+        let (socket, from) = port.accept(SocketOptions::default()).await;
+        if transport.accept(socket, Some(from)).is_err() {
+            return;
+        }
+    }
+}
+
 impl Open {
     fn port(&self) -> io::Result<Port> {
         let (tls, is_tls_optional) = (self.tls.clone(), self.is_tls_optional);
-        Ok(Port { listener: self.bound.try_clone()?.into_listener()?, tls, is_tls_optional })
+        Ok(Port { listener: self.bound.listener()?, tls, is_tls_optional })
     }
 
     /// Serves clients. `message` is that of the line in the log.
@@ -173,20 +188,24 @@ impl Ports {
                 }
                 Some(_) => protection.clients.clone().filter(|_| url.is_tls || has_both),
             };
-            for bound in binder.listen(plan).map_err(PortsError::at(url))? {
+            let sockets = match Bound::simulated(&*config.world, plan) {
+                Some(bound) => vec![bound],
+                None => binder.listen(plan).map_err(PortsError::at(url))?,
+            };
+            for bound in sockets {
                 waiting.push(Open { bound, serves, tls: tls.clone(), is_tls_optional: has_both });
             }
         }
         for open in waiting.iter().filter(|it| it.serves.is_none()) {
             info!(address = open.bound.address, "accepting members");
         }
-        let (peer_tls, config) = (protection.members, config.ports.clone());
-        Ok(Self { peer_tls, config, waiting, _binder: binder })
+        let (world, config) = (config.world.clone(), config.ports.clone());
+        Ok(Self { world, peer_tls: protection.members, config, waiting, _binder: binder })
     }
 
-    /// Returns the TLS with which this member connects to others.
-    pub(super) const fn peer_tls(&self) -> Option<&Tls> {
-        self.peer_tls.as_ref()
+    /// Returns a new client for the other members.
+    pub(super) fn peer_client(&self) -> PeerClient {
+        PeerClient::new(&*self.world, self.peer_tls.clone())
     }
 
     /// Answers members and probes before this one has started. Stops when the result is dropped.
@@ -223,6 +242,7 @@ impl Ports {
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
+            transport.dial = self.world.dial(transport.socket);
             transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
             // A faulty leader must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.
@@ -236,7 +256,14 @@ impl Ports {
         let node = &assembly.member.server.node;
         for Open { bound, tls, .. } in self.waiting.extract_if(.., |it| it.serves.is_none()) {
             let _entered = node.handle().enter();
-            node.listen_on(bound.into_listener()?, tls.is_some()).map_err(io::Error::other)?;
+            match bound.listener()? {
+                AnyListener::Os(listener) => {
+                    node.listen_on(listener, tls.is_some()).map_err(io::Error::other)?;
+                }
+                AnyListener::Simulated(port) => {
+                    tokio::spawn(accept_members(port, node.transport().clone()));
+                }
+            }
         }
         let mut metrics = self.waiting.extract_if(.., |it| it.serves == Some(Serves::Metrics));
         Ok(metrics.try_for_each(|open| open.serve(assembly, "serving metrics"))?)

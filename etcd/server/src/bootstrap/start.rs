@@ -12,15 +12,14 @@ use crate::member::Member;
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again, v2};
+use crate::world::World;
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
-use raftwire_storage::disk::OsDisk;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
@@ -71,6 +70,18 @@ impl Settings {
         log.flush();
         if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
+
+    /// Runs a member in a simulator. It logs to the subscriber that the process has.
+    ///
+    /// # Errors
+    ///
+    /// Why the member has not started, or has ended by itself.
+    #[doc(hidden)]
+    pub fn run_in(&self, world: Arc<dyn World>) -> Result<(), String> {
+        let mut config = Config::new(self).map_err(|error| error.to_string())?;
+        config.world = world;
+        run(&config).map_err(|error| error.to_string())
+    }
 }
 
 fn run(config: &Config) -> Result<(), StartError> {
@@ -96,8 +107,7 @@ fn run(config: &Config) -> Result<(), StartError> {
     let threads = ClientThreads::start(config.client_threads).map_err(StartError::Thread)?;
     let (assembly, mut ports) = start(config, &threads)?;
     threads.handle.block_on(async {
-        let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Thread)?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Thread)?;
+        let stop_request = config.world.stop_request().map_err(StartError::Thread)?;
         let (node, id) = (&assembly.member.server.node, assembly.member.id);
         // This also fails if the member has ended already. Its own error then says why.
         if let Err(error) = ports.serve_members(&assembly)
@@ -108,8 +118,7 @@ fn run(config: &Config) -> Result<(), StartError> {
         tokio::spawn(assembly.clone().run_tasks());
         tokio::select! {
             failed = serve(config, &assembly, &mut ports) => failed,
-            _ = terminate.recv() => stop(config, &assembly).await,
-            _ = interrupt.recv() => stop(config, &assembly).await,
+            () = stop_request => stop(config, &assembly).await,
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
                 let error = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
@@ -122,12 +131,13 @@ fn run(config: &Config) -> Result<(), StartError> {
 
 /// Checks the directory, opens the ports, finds the cluster, and starts the member.
 fn start(config: &Config, threads: &ClientThreads) -> Result<(Assembly, Ports), StartError> {
+    let disk = config.world.disk();
     // This comes before TLS, which may write a certificate into the directory.
-    let mut dir = DataDir::new(config, OsDisk::new());
+    let mut dir = DataDir::new(config, disk.clone());
     let checked = dir.check();
     let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
     let contents = checked.map_err(failed)?;
-    dir.prepare(&OsDisk::new(), contents.as_ref()).map_err(failed)?;
+    dir.prepare(&*disk, contents.as_ref()).map_err(failed)?;
     defrag::at_start(&dir.snap, config.founding.defrag_threshold_mib);
     let ports = Ports::open(config)?;
     let handler = ListingHandler::new(PeerHandler::default(), dir.unapplied.clone());
@@ -138,11 +148,13 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Assembly, Ports), 
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
     configure(config, &mut node, &mut options);
-    let disk = Arc::new(OsDisk::default());
-    let prepare = |node: &_, state: &_| threads.handle.block_on(learn_patch(node, state));
+    let prepare = |node: &_, state: &_| {
+        threads.handle.block_on(learn_patch(node, state, &ports.peer_client()))
+    };
     let server =
         ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
+    let member = Member { world: config.world.clone(), ..member };
     let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&assembly.member);
     Ok((assembly, ports))

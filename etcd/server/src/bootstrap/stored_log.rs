@@ -6,7 +6,7 @@ use crate::state::entry::{self, Meaning};
 use crate::state::unsupported::Unsupported;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
-use raftwire_storage::disk::OsDisk;
+use raftwire_storage::disk::Disk;
 use raftwire_storage::wal::{
     Corruption, CorruptionKind, Metadata, RecordKind, SnapshotRecord, WalError, WalReader,
 };
@@ -41,8 +41,8 @@ impl Log {
     /// Reads the log. A malformed record is skipped, because opening the log reports it.
     ///
     /// The database has the entries up to the index `applied`.
-    pub(super) fn read(disk: OsDisk, dir: &Path, applied: u64) -> Result<Self, WalError> {
-        let mut reader = WalReader::open(&disk, dir)?;
+    pub(super) fn read(disk: &dyn Disk, dir: &Path, applied: u64) -> Result<Self, WalError> {
+        let mut reader = WalReader::open(disk, dir)?;
         let (mut log, mut commit) = (Self::default(), 0);
         while let Some(record) = reader.next_record()? {
             match record.kind {
@@ -74,10 +74,10 @@ impl Log {
         }
         log.loss = match applied > log.last {
             // A restore would have replaced the database too.
-            true => reader.loss_without_restore(&disk, dir)?,
-            false => reader.loss(&disk, dir)?,
+            true => reader.loss_without_restore(disk, dir)?,
+            false => reader.loss(disk, dir)?,
         };
-        log.is_short_copy = log.loss.is_some() && reader.is_short_copy(&disk, dir)?;
+        log.is_short_copy = log.loss.is_some() && reader.is_short_copy(disk, dir)?;
         let changes = log.changes.iter().map(|(index, _)| *index);
         let mut changes = changes.filter(|index| *index > applied && *index <= commit);
         log.unapplied.last_change = changes.next_back().unwrap_or(0);

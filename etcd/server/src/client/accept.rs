@@ -2,6 +2,7 @@
 
 use super::http1::Http1;
 use super::places::Places;
+use crate::world::AnyListener;
 use bytes::BytesMut;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
@@ -35,7 +36,7 @@ const TLS_HANDSHAKE: u8 = 22;
 /// A socket that listens, with its TLS.
 #[derive(Debug)]
 pub(crate) struct Port {
-    pub(crate) listener: Listener,
+    pub(crate) listener: AnyListener,
     pub(crate) tls: Option<Tls>,
     /// Whether the port also accepts connections without TLS.
     pub(crate) is_tls_optional: bool,
@@ -43,7 +44,7 @@ pub(crate) struct Port {
 
 impl Port {
     pub(crate) const fn tcp(listener: TcpListener, tls: Option<Tls>) -> Self {
-        Self { listener: Listener::Tcp(listener), tls, is_tls_optional: false }
+        Self { listener: AnyListener::Os(Listener::Tcp(listener)), tls, is_tls_optional: false }
     }
 }
 

@@ -7,12 +7,14 @@ use super::source::{Given, origin};
 use super::urls;
 use super::values::versions::CLUSTER_VERSION;
 use super::values::{ClusterState, REQUEST_BYTES_MAX, Values};
+use crate::world::{OsWorld, World};
 use raftwire::buf::{Pool, PoolConfig};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::NodeConfig;
 use std::ffi::OsString;
 use std::ops::Deref;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -68,6 +70,7 @@ pub(crate) struct Config {
     values: Values,
     given: Vec<Given>,
     pub(crate) host: Host,
+    pub(crate) world: Arc<dyn World>,
     /// How many threads serve clients.
     pub(crate) client_threads: usize,
 }
@@ -84,7 +87,7 @@ impl Config {
             values.initial_cluster.clear();
         }
         values.advertise_client_urls = urls::published(&values.advertise_client_urls);
-        let config = Self { values, given, host, client_threads };
+        let config = Self { values, given, host, world: Arc::new(OsWorld), client_threads };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }
@@ -163,6 +166,7 @@ impl Config {
         make_room_for_requests(&mut node);
         // As in etcd: 5 s for the disk, and two elections.
         node.request_timeout = Duration::from_millis(5000 + 2 * self.election_timeout);
+        self.world.adjust(&mut node);
         node
     }
 }

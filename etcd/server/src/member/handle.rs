@@ -8,6 +8,7 @@ use crate::config::{Host, ServiceConfig};
 use crate::error::Error;
 use crate::state::auth::ROOT;
 use crate::state::{Cluster, ClusterVersion, State, User};
+use crate::world::{OsWorld, World};
 use raftwire::MemberId;
 use raftwire_consensus::Status;
 use raftwire_mvcc::messages::ResponseHeader;
@@ -22,6 +23,7 @@ use tokio::time::{sleep, timeout};
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) server: Server,
+    pub(crate) world: Arc<dyn World>,
     pub(crate) id: MemberId,
     pub(crate) cluster_id: u64,
     /// How long a request may take.
@@ -56,6 +58,7 @@ impl Member {
             damage: SetOnce::new(),
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),
+            world: Arc::new(OsWorld),
             server,
         }
     }

@@ -179,7 +179,7 @@ async fn answer_promotable(member: &Arc<Member>, id: &str) -> HttpResponse {
 }
 
 fn leader_client(member: &Arc<Member>) -> Arc<LeaderClient> {
-    let client = Arc::new(PeerClient::new(member.server.node.config().tls.clone()));
+    let client = Arc::new(PeerClient::of(member));
     Arc::new(LeaderClient::new(member.clone(), client))
 }
 

@@ -1,5 +1,7 @@
 //! Sends HTTP requests to other members.
 
+use crate::member::Member;
+use crate::world::World;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -29,7 +31,7 @@ type Connection = SendRequest<Full<Bytes>>;
 /// An HTTP client that keeps its connections open.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerClient {
-    dial: TcpDial,
+    dial: Arc<dyn Dial>,
     /// How long a TLS handshake may take, after the connection is made.
     handshake_time: Duration,
     /// The last error of TLS that was logged.
@@ -38,12 +40,17 @@ pub(crate) struct PeerClient {
 }
 
 impl PeerClient {
-    pub(crate) fn new(tls: Option<Tls>) -> Self {
+    pub(crate) fn of(member: &Member) -> Self {
+        Self::new(&*member.world, member.server.node.config().tls.clone())
+    }
+
+    pub(crate) fn new(world: &dyn World, tls: Option<Tls>) -> Self {
         let mut options = SocketOptions::default();
         (options.user_timeout, options.keepalive) = (Some(SILENCE_MAX), Some(SILENCE_MAX / 2));
         let handshake_time =
             tls.as_ref().map_or(Duration::ZERO, |it| it.config().handshake_timeout);
-        let dial = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls);
+        let tcp = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls);
+        let dial = world.dial(options).unwrap_or_else(|| Arc::new(tcp));
         Self { dial, handshake_time, logged: Arc::default(), idle: Arc::default() }
     }
 
@@ -161,6 +168,7 @@ fn with_cause(error: hyper::Error) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::world::OsWorld;
     use raftwire_testkit::authority::Authority;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
@@ -171,7 +179,7 @@ mod tests {
         let authority = Authority::new();
         let (tls, listener) = (authority.member(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let urls = [format!("https://{}", listener.local_addr().unwrap()).parse().unwrap()];
-        let client = PeerClient::new(Some(tls.clone()));
+        let client = PeerClient::new(&OsWorld, Some(tls.clone()));
         // Only the first connection gets a handshake.
         tokio::spawn(async move {
             let (socket, _) = listener.accept().await.unwrap();

@@ -88,7 +88,7 @@ impl Others {
 }
 
 /// Learns the release to follow, before the member applies its first entry. It waits for the disk.
-pub(crate) async fn learn_patch(node: &NodeConfig, state: &State) {
+pub(crate) async fn learn_patch(node: &NodeConfig, state: &State, client: &PeerClient) {
     let version = state.cluster().decided_version();
     // The founders of a cluster have no entries yet, and they do not answer while they start.
     if !version.map_or(node.join, |version| version < ClusterVersion::NEWEST) {
@@ -97,7 +97,7 @@ pub(crate) async fn learn_patch(node: &NodeConfig, state: &State) {
     let mut members = others(state, node.id);
     let configured = node.members.iter().filter(|it| it.id != node.id);
     members.extend(configured.map(|it| (it.id, it.urls.clone())));
-    let patches = Patches::ask(&PeerClient::new(node.tls.clone()), members).await;
+    let patches = Patches::ask(client, members).await;
     if let Some(chosen) = patches.choose(version, state.patch()) {
         patch::follow(&node.dir, state, chosen);
     }

@@ -117,7 +117,7 @@ async fn the_user_of_a_certificate_promotes_a_learner_at_a_follower() {
     cluster.propose(Proposal::control(tags::GRANT_ROLE, &role)).await;
     cluster.propose(Proposal::control(tags::ENABLE, &AuthEnableRequest {})).await;
     let follower = cluster.members[1].clone();
-    let leader = Arc::new(LeaderClient::new(follower.clone(), Arc::new(PeerClient::new(None))));
+    let leader = Arc::new(LeaderClient::new(follower.clone(), Arc::new(PeerClient::of(follower))));
     let promote = async |user: &str, id| {
         let caller = Connection::new(&follower, Some(user.to_owned())).caller(None);
         leader.promote(MemberId(id), &caller).await
@@ -147,7 +147,7 @@ async fn a_member_follows_the_patch_release_of_etcd_and_remembers_it() {
     let learn = async |member: &Member| {
         // The time for an answer may be too short on a busy machine.
         while member.state().patch().is_none() {
-            learn_patch(member.server.node.config(), member.state()).await;
+            learn_patch(member.server.node.config(), member.state(), &PeerClient::of(member)).await;
         }
     };
     *cluster.ports[0].etcd.lock().unwrap() = Some("3.4.45");

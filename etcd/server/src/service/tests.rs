@@ -33,7 +33,7 @@ fn start(dir: &Path, memory_bytes: Option<u64>) -> Dispatcher {
     let mut service = Values::default().service;
     service.auth.bcrypt_cost = 4;
     let member = Arc::new(Member::new(server, service, &host));
-    let leader = LeaderClient::new(member.clone(), Arc::new(PeerClient::new(None)));
+    let leader = LeaderClient::new(member.clone(), Arc::new(PeerClient::of(&member)));
     Dispatcher::new(member, Arc::new(leader))
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn run(member: &Member) {
         if leadership::has_leader(member) {
             reminder = Reminder::new(period);
         } else if reminder.is_due() {
-            let (cluster, client) = (member.cluster(), PeerClient::new(node.config().tls.clone()));
+            let (cluster, client) = (member.cluster(), PeerClient::of(member));
             let ids = cluster.members().into_iter().map(|it| MemberId(it.id));
             let absent = ids.filter(|id| *id != member.id && node.connected_for(*id).is_none());
             let report = async |id| {

@@ -2,6 +2,7 @@
 
 use super::plan::{Address, Plan};
 use crate::bootstrap::folders::check_names;
+use crate::world::{Accept, AnyListener, World};
 use raftwire::transport::Listener;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs;
@@ -10,27 +11,43 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 /// A socket that listens, and belongs to no runtime yet.
 #[derive(Debug)]
 pub(super) struct Bound {
-    socket: Socket,
+    source: Source,
     /// `IP:PORT`, or the file of a Unix socket.
     pub(super) address: String,
 }
 
+#[derive(Debug)]
+enum Source {
+    Os(Socket),
+    Simulated(Arc<dyn Accept>),
+}
+
 impl Bound {
-    pub(super) fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self { socket: self.socket.try_clone()?, address: self.address.clone() })
+    /// Listens in `world`, if that has a network of its own.
+    pub(super) fn simulated(world: &dyn World, plan: &Plan<'_>) -> Option<Self> {
+        let Address::Tcp(address) = plan.address else { return None };
+        Some(Self {
+            source: Source::Simulated(world.listen(address)?),
+            address: address.to_string(),
+        })
     }
 
-    /// Gives the socket to the current runtime.
-    pub(super) fn into_listener(self) -> io::Result<Listener> {
-        Ok(match self.socket.local_addr()?.is_unix() {
-            true => Listener::Unix(UnixListener::from(self.socket).try_into()?),
-            false => Listener::Tcp(TcpListener::from(self.socket).try_into()?),
-        })
+    /// Gives a copy of the socket to the current runtime.
+    pub(super) fn listener(&self) -> io::Result<AnyListener> {
+        let socket = match &self.source {
+            Source::Os(socket) => socket.try_clone()?,
+            Source::Simulated(port) => return Ok(AnyListener::Simulated(port.clone())),
+        };
+        Ok(AnyListener::Os(match socket.local_addr()?.is_unix() {
+            true => Listener::Unix(UnixListener::from(socket).try_into()?),
+            false => Listener::Tcp(TcpListener::from(socket).try_into()?),
+        }))
     }
 }
 
@@ -73,7 +90,9 @@ impl Binder {
         };
         let listeners = self.listen_on(main, plan.second)?.into_iter();
         listeners
-            .map(|it| Ok(Bound { address: it.local_addr()?.to_string(), socket: it.into() }))
+            .map(|it| {
+                Ok(Bound { address: it.local_addr()?.to_string(), source: Source::Os(it.into()) })
+            })
             .collect()
     }
 
@@ -103,7 +122,7 @@ impl Binder {
             self.open(&socket, &address)?;
             self.files.push((path.to_owned(), identity(path)));
         }
-        Ok(Bound { socket, address: path.display().to_string() })
+        Ok(Bound { source: Source::Os(socket), address: path.display().to_string() })
     }
 
     /// Listens on `main`, and if possible on `second` with the same port.

@@ -1,0 +1,84 @@
+//! What surrounds a member: its disk, its network, and whoever stops it.
+//!
+//! The simulator replaces these. Threads, clocks and random numbers are not here, because it replaces them below the
+//! standard library. See `docs/simulation.md`.
+
+use futures_util::future::{BoxFuture, select};
+use raftwire::transport::{BoxSocket, Dial, Listener, SocketOptions};
+use raftwire_consensus::NodeConfig;
+use raftwire_storage::disk::{Disk, OsDisk};
+use std::fmt::Debug;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The surroundings of one member. By default, each method uses the operating system.
+pub trait World: Send + Sync + Debug {
+    /// Returns the disk of the log and of the database.
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::new(OsDisk::new())
+    }
+
+    /// Returns what connects to other members in place of TCP and TLS.
+    fn dial(&self, _options: SocketOptions) -> Option<Arc<dyn Dial>> {
+        None
+    }
+
+    /// Returns what listens at an address in place of a socket.
+    fn listen(&self, _address: SocketAddr) -> Option<Arc<dyn Accept>> {
+        None
+    }
+
+    /// Returns a future that ends when the member shall stop. Call it within a runtime.
+    ///
+    /// # Errors
+    ///
+    /// The system refuses a handler for signals.
+    fn stop_request(&self) -> io::Result<BoxFuture<'static, ()>> {
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        Ok(Box::pin(async move {
+            select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
+        }))
+    }
+
+    /// Changes limits that have no flag.
+    fn adjust(&self, _node: &mut NodeConfig) {}
+}
+
+/// A port of a simulated network.
+pub trait Accept: Send + Sync + Debug {
+    /// Waits for a connection. Dropping the future loses none.
+    fn accept(&self, options: SocketOptions) -> BoxFuture<'_, (BoxSocket, SocketAddr)>;
+}
+
+/// The operating system.
+#[derive(Debug)]
+pub(crate) struct OsWorld;
+
+impl World for OsWorld {}
+
+/// Where connections arrive.
+#[derive(Debug)]
+pub(crate) enum AnyListener {
+    Os(Listener),
+    Simulated(Arc<dyn Accept>),
+}
+
+impl AnyListener {
+    /// Does what [`Listener::accept`] does.
+    pub(crate) async fn accept(
+        &self,
+        options: &SocketOptions,
+    ) -> io::Result<(BoxSocket, Option<SocketAddr>)> {
+        match self {
+            Self::Os(listener) => listener.accept(options).await,
+            Self::Simulated(port) => {
+                let (socket, from) = port.accept(*options).await;
+                Ok((socket, Some(from)))
+            }
+        }
+    }
+}
