@@ -1,0 +1,148 @@
+//! Random ranges, puts, deletions and transactions.
+
+use crate::cluster::{Client, Cluster};
+use crate::machine::{ms, one_in, one_of, up_to};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use raftwire_mvcc::messages::{
+    Compare, CompareTarget, DeleteRangeRequest, Operand, PutRequest, RangeRequest, Request,
+    RequestOp, SortOrder, TxnRequest,
+};
+use std::ops::Range;
+use tonic::Status;
+
+pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
+    let mut request = request(client.cluster, 0..client.cluster.plan.keys, 0);
+    if let Request::Range(range) = &mut request {
+        range.serializable = one_in(5);
+        range.revision = if one_in(3) { old_revision(client.cluster) } else { 0 };
+    }
+    match one_in(30) {
+        // This client vanishes during its call.
+        true => Client { patience: up_to(ms(5)), ..client.clone() }.send(request).await.map(drop),
+        false => client.send(request).await.map(drop),
+    }
+}
+
+/// Sends many requests at once. A member applies large batches on another thread.
+pub(super) async fn burst(client: &mut Client) -> Result<(), Status> {
+    let (cluster, host) = (client.cluster, Some(client.connect().await?.host));
+    let send = async |_| {
+        let put = PutRequest {
+            value: cluster.unique().to_string().into(),
+            ..put(cluster, any_key(cluster))
+        };
+        Client { host, ..client.clone() }.send(Request::Put(put)).await
+    };
+    join_all((0..one_of(&[10, 30, 30, 400])).map(send)).await;
+    Ok(())
+}
+
+fn key(number: u32) -> Bytes {
+    format!("k{number:03}").into()
+}
+
+pub(super) fn any_key(cluster: &Cluster) -> Bytes {
+    key(fastrand::u32(..cluster.plan.keys))
+}
+
+/// Returns one of the keys with these numbers, or a range of them.
+pub(super) fn span(numbers: Range<u32>) -> (Bytes, Bytes) {
+    let first = fastrand::u32(numbers.clone());
+    let end = (first + one_of(&[1, 2, 3, 5, 10, 200])).min(numbers.end);
+    (key(first), if one_in(2) { key(end) } else { Bytes::new() })
+}
+
+/// Returns a revision near the newest one, near the last compaction, or between them.
+pub(super) fn old_revision(cluster: &Cluster) -> i64 {
+    let ledger = cluster.ledger();
+    let (first, last) = (ledger.compacting, ledger.seen.max(ledger.compacting));
+    (one_of(&[first, last, fastrand::i64(first..=last)]) + fastrand::i64(-1..=1)).max(1)
+}
+
+/// Returns a put with a value that no other one has.
+pub(super) fn put(cluster: &Cluster, key: Bytes) -> PutRequest {
+    let text = format!("{}.", cluster.unique());
+    let bytes = fastrand::usize(..cluster.plan.value_bytes_max) >> fastrand::u32(..10);
+    PutRequest {
+        key,
+        value: text.repeat(1 + bytes / text.len()).into(),
+        prev_kv: one_in(3),
+        ..Default::default()
+    }
+}
+
+/// Returns a request that writes only keys with these `numbers`. A transaction must not write a key twice.
+fn request(cluster: &Cluster, numbers: Range<u32>, depth: u8) -> Request {
+    match fastrand::u8(..if depth < 2 { 12 } else { 9 }) {
+        0..4 => {
+            let put = put(cluster, span(numbers).0);
+            Request::Put(match fastrand::u8(..16) {
+                0 => PutRequest { ignore_value: true, value: Bytes::new(), ..put },
+                1 => PutRequest { ignore_lease: true, ..put },
+                2 | 3 => PutRequest { lease: cluster.common_lease.get(), ..put },
+                _ => put,
+            })
+        }
+        4..8 => Request::Range(range(cluster)),
+        8 => {
+            let (key, range_end) = span(numbers);
+            Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: one_in(3) })
+        }
+        _ => {
+            let [success, failure] = [(); 2].map(|()| {
+                let keys = numbers.end - numbers.start;
+                let count = fastrand::u32(1..=keys.min(4));
+                let border = |part| numbers.start + keys * part / count;
+                let operation = |part| RequestOp {
+                    request: Some(request(cluster, border(part)..border(part + 1), depth + 1)),
+                };
+                let mut operations: Vec<_> = (0..count).map(operation).collect();
+                fastrand::shuffle(&mut operations);
+                operations
+            });
+            let compare = (0..fastrand::u8(..3)).map(|_| condition(cluster)).collect();
+            Request::Txn(TxnRequest { compare, success, failure })
+        }
+    }
+}
+
+fn range(cluster: &Cluster) -> RangeRequest {
+    let (key, range_end) = span(0..cluster.plan.keys);
+    RangeRequest {
+        key,
+        range_end,
+        limit: one_of(&[0, 0, 1, 3]),
+        sort_order: one_of(&[
+            SortOrder::None,
+            SortOrder::None,
+            SortOrder::Ascend,
+            SortOrder::Descend,
+        ])
+        .into(),
+        keys_only: one_in(6),
+        count_only: one_in(10),
+        min_mod_revision: if one_in(10) { old_revision(cluster) } else { 0 },
+        ..Default::default()
+    }
+}
+
+/// Returns a comparison with what a key had a moment ago.
+fn condition(cluster: &Cluster) -> Compare {
+    let (key, range_end) = span(0..cluster.plan.keys);
+    let pair = cluster.ledger().history.pairs(i64::MAX, &key, &range_end).pop().unwrap_or_default();
+    let (target, operand) = match fastrand::u8(..5) {
+        0 => (CompareTarget::Version, Operand::Version(pair.version)),
+        1 => (CompareTarget::Create, Operand::CreateRevision(pair.create_revision)),
+        2 => (CompareTarget::Mod, Operand::ModRevision(pair.mod_revision)),
+        3 => (CompareTarget::Value, Operand::Value(pair.value)),
+        _ => (CompareTarget::Lease, Operand::Lease(pair.lease)),
+    };
+    Compare {
+        result: one_of(&[0, 0, 1, 2, 3]),
+        target: target.into(),
+        key,
+        operand: Some(operand),
+        range_end,
+    }
+}

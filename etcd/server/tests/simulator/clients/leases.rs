@@ -1,0 +1,85 @@
+//! Grants a lease, attaches keys, and renews it, often at the last moment. Then revokes it, or lets it expire.
+
+use super::keys::{any_key, put};
+use crate::cluster::Client;
+use crate::machine::scheduler::now;
+use crate::machine::{ms, one_in, one_of, up_to};
+use crate::timeline::count;
+use raftwire_etcd::messages::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
+use raftwire_mvcc::messages::{PutRequest, Request};
+use std::time::Duration;
+use tokio::time::sleep;
+use tonic::{Code, Status};
+
+pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
+    let (cluster, (id, ttl)) = (client.cluster, grant(client).await?);
+    cluster.common_lease.set(id);
+    for key in [format!("lease/{id}").into(), any_key(cluster)] {
+        client.send(Request::Put(PutRequest { lease: id, ..put(cluster, key) })).await?;
+    }
+    let is_careless = one_in(2);
+    while !cluster.is_ending.get() && !one_in(if is_careless { 5 } else { 15 }) {
+        let asked = now();
+        let renewed = client.call("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id }).await;
+        let Ok(LeaseKeepAliveResponse { ttl: promised, .. }) = renewed else {
+            sleep(ms(100)).await;
+            continue;
+        };
+        if promised == 0 {
+            cluster.ledger().leases.saw_end(id, now());
+            return check_keys_are_gone(client, id).await;
+        }
+        assert_eq!(
+            promised.unsigned_abs(),
+            ttl.as_secs(),
+            "a renewal gives another time than the grant"
+        );
+        cluster.ledger().leases.promise(id, asked, promised);
+        count("renewals");
+        sleep(if is_careless { ttl - ms(100) + up_to(ms(200)) } else { up_to(ttl / 2) }).await;
+    }
+    let request = LeaseTimeToLiveRequest { id, keys: true };
+    let state: LeaseTimeToLiveResponse = client.call("Lease/LeaseTimeToLive", &request).await?;
+    assert!(state.ttl == -1 || state.granted_ttl.unsigned_abs() == ttl.as_secs(), "{state:?}");
+    if !state.keys.contains(&format!("lease/{id}").into()) {
+        cluster.ledger().leases.saw_end(id, now());
+    }
+    if one_in(2) {
+        cluster.ledger().leases.begin_revoking(id);
+        let _: LeaseRevokeResponse =
+            client.call("Lease/LeaseRevoke", &LeaseRevokeRequest { id }).await?;
+        cluster.ledger().leases.saw_end(id, now());
+        check_keys_are_gone(client, id).await?;
+    }
+    Ok(())
+}
+
+/// Returns the id and the time to live of a new lease.
+pub(super) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status> {
+    let request = LeaseGrantRequest {
+        id: if one_in(2) { 0 } else { client.cluster.unique() },
+        ttl: one_of(&[1, 2, 3, 5]),
+    };
+    let (asked, granted) = (now(), client.call("Lease/LeaseGrant", &request).await);
+    let is_twice =
+        |it: &Status| it.code() == Code::FailedPrecondition && it.message().ends_with("exists");
+    assert!(!granted.as_ref().is_err_and(is_twice), "a grant ran twice");
+    let LeaseGrantResponse { id, ttl, .. } = granted?;
+    client.cluster.ledger().leases.promise(id, asked, ttl);
+    Ok((id, Duration::from_secs(ttl.unsigned_abs())))
+}
+
+async fn check_keys_are_gone(client: &mut Client, id: i64) -> Result<(), Status> {
+    let revision = client.read("none", "").await?.header.unwrap().revision;
+    client.cluster.ledger().check_at(revision, move |history| {
+        let pairs = history.pairs(revision, b"\0", b"\0");
+        assert!(
+            pairs.iter().all(|pair| pair.lease != id),
+            "lease {id} has ended, and still has a key"
+        );
+    });
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Each part of the API, with the checks of its answers.
+//!
+//! A client works in rounds. A round ends at the first change whose outcome is unknown. The next one uses new names, because
+//! that change may still take effect.
+
+mod keys;
+mod leases;
+mod locks;
+pub(crate) mod maintenance;
+pub(crate) mod recorder;
+pub(crate) mod users;
+mod v2;
+mod watches;
+
+use crate::cluster::{Client, Cluster};
+use crate::machine::one_of;
+use tokio::task::JoinSet;
+use tonic::Status;
+
+/// Starts a random mix of clients.
+pub(crate) fn start(cluster: &'static Cluster) -> JoinSet<()> {
+    let mut clients = Clients { cluster, tasks: JoinSet::new() };
+    clients.add(one_of(&[2, 4, 6]), 1, keys::round);
+    clients.add(one_of(&[0, 0, 1]), 60, keys::burst);
+    clients.add(one_of(&[0, 1, 3]), 3, watches::round);
+    clients.add(one_of(&[0, 2, 6]), 3, leases::round);
+    clients.add(one_of(&[0, 0, 3]), 3, locks::round);
+    clients.add(one_of(&[0, 1, 1]), one_of(&[5, 30]), maintenance::compact);
+    clients.add(one_of(&[0, 1, 2]), 15, maintenance::round);
+    clients.add(cluster.plan.has_users.into(), 8, users::round);
+    clients.add(cluster.plan.has_v2.into(), 3, v2::round);
+    clients.tasks
+}
+
+struct Clients {
+    cluster: &'static Cluster,
+    tasks: JoinSet<()>,
+}
+
+impl Clients {
+    /// Adds clients that make so many usual `pauses` between two rounds.
+    fn add(
+        &mut self,
+        count: u8,
+        pauses: u32,
+        round: impl AsyncFn(&mut Client) -> Result<(), Status> + Copy + 'static,
+    ) {
+        for _ in 0..count {
+            let mut client = Client::new(self.cluster);
+            self.tasks.spawn_local(async move {
+                while client.cluster.pause(pauses).await {
+                    // The client has judged the error already.
+                    let _ = round(&mut client).await;
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Gives a new user a right, and takes it away. Each member must follow as soon as a change is acknowledged.
+
+use super::keys::put;
+use crate::cluster::grpc::{Connection, unavailable};
+use crate::cluster::{Client, Cluster, ROOT, retry};
+use crate::machine::{one_in, one_of};
+use crate::timeline::count;
+use bytes::Bytes;
+use raftwire_etcd::messages::{
+    AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
+    AuthenticateRequest, KeyPermission, PermissionType,
+};
+use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest, Request, RequestOp, TxnRequest};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+/// Turns authentication on. No fault may have begun.
+pub(crate) async fn enable(cluster: &'static Cluster) {
+    let mut client = Client::at(cluster, 1);
+    add_user(&mut client, ROOT).await.unwrap();
+    client.command("Auth/AuthEnable", &()).await.unwrap();
+    cluster.needs_login.set(true);
+    retry(async || Client::new(cluster).connect().await.ok()).await;
+}
+
+/// Adds a user whose password and role have the same name.
+async fn add_user(root: &mut Client, name: &str) -> Result<(), Status> {
+    let user =
+        AuthUserAddRequest { name: name.into(), password: name.into(), ..Default::default() };
+    root.command("Auth/UserAdd", &user).await?;
+    root.command("Auth/RoleAdd", &AuthRoleAddRequest { name: name.into() }).await?;
+    root.command(
+        "Auth/UserGrantRole",
+        &AuthUserGrantRoleRequest { user: name.into(), role: name.into() },
+    )
+    .await
+}
+
+pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
+    let (cluster, name) = (root.cluster, format!("user{}", root.cluster.unique()));
+    add_user(root, &name).await?;
+    let (key, range_end) = (Bytes::from("k001"), Bytes::from("k003"));
+    let right = one_of(&[PermissionType::Read, PermissionType::ReadWrite]);
+    let perm = Some(KeyPermission {
+        perm_type: right.into(),
+        key: key.clone(),
+        range_end: range_end.clone(),
+    });
+    root.command(
+        "Auth/RoleGrantPermission",
+        &AuthRoleGrantPermissionRequest { name: name.clone(), perm },
+    )
+    .await?;
+
+    let login = AuthenticateRequest { name: name.clone(), password: name.clone() };
+    let mut user = Client { login, ..Client::at(cluster, cluster.any_host().number) };
+    let read = user.read("k001", "k003").await;
+    let is_refusal = |it: &Status| {
+        it.code() == Code::PermissionDenied || it.message().contains("authentication failed")
+    };
+    assert!(!read.as_ref().is_err_and(is_refusal), "{name} lacks a right: {read:?}");
+    let token = read.and(user.connect().await)?.token;
+    let written = user.send(Request::Put(put(cluster, "k002".into()))).await;
+    assert!(
+        written.is_err() || right == PermissionType::ReadWrite,
+        "{name} has written with the right to read"
+    );
+    check_refused(&mut user, one_of(&[("k000", "k002"), ("k003", ""), ("k003", "\0")])).await;
+
+    let role = name.clone();
+    match fastrand::u8(..5) {
+        0 => {
+            root.command(
+                "Auth/RoleRevokePermission",
+                &AuthRoleRevokePermissionRequest { role, key, range_end },
+            )
+            .await
+        }
+        1 => root.command("Auth/UserRevokeRole", &AuthUserRevokeRoleRequest { name, role }).await,
+        2 => root.command("Auth/RoleDelete", &AuthRoleDeleteRequest { role }).await,
+        3 => root.command("Auth/UserDelete", &AuthUserDeleteRequest { name }).await,
+        _ => {
+            let change = AuthUserChangePasswordRequest {
+                name,
+                password: "new".into(),
+                ..Default::default()
+            };
+            root.command("Auth/UserChangePassword", &change).await
+        }
+    }?;
+    // Both the old token and the old password are tried, at once and later.
+    for _ in 0..4 {
+        let host = cluster.any_host().number;
+        let mut connection =
+            timeout(user.patience, Connection::open(host)).await.map_err(unavailable)??;
+        connection.token.clone_from(&token);
+        (user.host, user.connection) = (Some(host), Some(connection).filter(|_| !one_in(3)));
+        check_refused(&mut user, ("k001", "")).await;
+        cluster.pause(5).await;
+    }
+    Ok(())
+}
+
+/// Sends a request that needs a right for a range, perhaps deep in a transaction.
+async fn check_refused(user: &mut Client, (begin, end): (&'static str, &'static str)) {
+    let (key, range_end) = (begin.into(), end.into());
+    let mut request = match fastrand::u8(..3) {
+        0 => Request::Range(RangeRequest { key, range_end, ..Default::default() }),
+        1 => Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false }),
+        _ => Request::Put(put(user.cluster, key)),
+    };
+    for _ in 0..fastrand::u8(..3) {
+        let mut branches = [vec![RequestOp { request: Some(request) }], Vec::new()];
+        fastrand::shuffle(&mut branches);
+        let [success, failure] = branches;
+        request = Request::Txn(TxnRequest { compare: Vec::new(), success, failure });
+    }
+    let answer = user.send(request.clone()).await;
+    assert!(answer.is_err(), "m{:?} has let {} do {request:?}", user.host, user.login.name);
+    count("requests without the right");
+}

@@ -1,0 +1,62 @@
+//! Counts in a key of the v2 API, with compare-and-swap at any member.
+
+use crate::cluster::grpc::unavailable;
+use crate::cluster::{CLIENT_PORT, Client};
+use crate::machine::one_in;
+use crate::machine::socket::Socket;
+use crate::timeline::count;
+use raftwire::transport::SocketOptions;
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+use tonic::Status;
+
+/// The errors from this code on say nothing about the key.
+const RAFT_ERROR: u64 = 300;
+const NOT_FOUND: u64 = 100;
+
+pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
+    let (key, mut condition) = (client.cluster.unique(), "prevExist=false".to_owned());
+    for value in (0..20).map(|it| it.to_string()) {
+        let written = ask(client, "PUT", format!("{key}?value={value}&{condition}")).await?;
+        assert_eq!(written["node"]["value"], value, "{written}");
+        count("writes of v2");
+        while client.cluster.pause(3).await && !one_in(3) {
+            if let Ok(read) = ask(client, "GET", format!("{key}?quorum=true")).await {
+                assert_eq!(read["node"], written["node"], "{read}");
+            }
+        }
+        condition = format!("prevIndex={}", written["node"]["modifiedIndex"]);
+        if client.cluster.is_ending.get() {
+            break;
+        }
+    }
+    assert_eq!(ask(client, "DELETE", key.to_string()).await?["action"], "delete");
+    assert_eq!(ask(client, "GET", format!("{key}?quorum=true")).await?["errorCode"], NOT_FOUND);
+    Ok(())
+}
+
+async fn ask(client: &Client, method: &str, path: String) -> Result<Value, Status> {
+    let mut text = String::new();
+    let exchange = async {
+        let mut socket = Socket::connect(
+            client.cluster.any_host().number,
+            CLIENT_PORT,
+            SocketOptions::default(),
+        )
+        .await?;
+        socket
+            .write_all(
+                format!("{method} /v2/keys/{path} HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
+                    .as_bytes(),
+            )
+            .await?;
+        socket.read_to_string(&mut text).await
+    };
+    timeout(client.patience, exchange).await.map_err(unavailable)??;
+    let answer = text.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
+    let is_definite = |it: &Value| {
+        it["action"].is_string() || it["errorCode"].as_u64().is_some_and(|code| code < RAFT_ERROR)
+    };
+    answer.filter(is_definite).ok_or_else(|| unavailable(text))
+}

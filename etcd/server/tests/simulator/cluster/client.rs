@@ -1,0 +1,136 @@
+//! A client that knows all members. It never repeats a request by itself.
+
+use super::Cluster;
+use super::grpc::{Connection, unavailable};
+use super::logs::is_harmed;
+use crate::machine::{ms, one_in, one_of};
+use crate::timeline::{count, note};
+use prost::Message;
+use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, Response};
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+/// The name and the password of the user who may do everything.
+pub(crate) const ROOT: &str = "root";
+
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) cluster: &'static Cluster,
+    pub(crate) login: AuthenticateRequest,
+    /// How long it waits for a connection, and for an answer.
+    pub(crate) patience: Duration,
+    /// The only host that it calls, if there is one.
+    pub(crate) host: Option<u8>,
+    pub(crate) connection: Option<Connection>,
+}
+
+impl Client {
+    pub(crate) fn new(cluster: &'static Cluster) -> Self {
+        let login = AuthenticateRequest { name: ROOT.into(), password: ROOT.into() };
+        Self {
+            cluster,
+            login,
+            patience: ms(one_of(&[1000, 3000, 8000])),
+            host: None,
+            connection: None,
+        }
+    }
+
+    pub(crate) fn at(cluster: &'static Cluster, host: u8) -> Self {
+        Self { host: Some(host), patience: ms(3000), ..Self::new(cluster) }
+    }
+
+    /// Returns its connection. Now and then it moves to another member.
+    pub(crate) async fn connect(&mut self) -> Result<Connection, Status> {
+        if let Some(connection) =
+            self.connection.clone().filter(|_| self.host.is_some() || !one_in(30))
+        {
+            return Ok(connection);
+        }
+        let open = async {
+            let mut connection =
+                Connection::open(self.host.unwrap_or_else(|| self.cluster.any_host().number))
+                    .await?;
+            if self.cluster.needs_login.get() {
+                let response: AuthenticateResponse =
+                    connection.call("Auth/Authenticate", &self.login).await?;
+                connection.token = Some(response.token);
+            }
+            Ok::<_, Status>(connection)
+        };
+        let connection = timeout(self.patience, open).await.map_err(unavailable)??;
+        Ok(self.connection.insert(connection).clone())
+    }
+
+    pub(crate) async fn call<A: Message + Default>(
+        &mut self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A, Status> {
+        let connection = self.connect().await?;
+        let answer = timeout(self.patience, connection.call(method, request)).await;
+        let answer = answer.unwrap_or_else(|late| Err(unavailable(late)));
+        answer.inspect_err(|status| self.judge_error(connection.host, method, status))
+    }
+
+    /// Calls a method whose response says nothing.
+    pub(crate) async fn command(
+        &mut self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<(), Status> {
+        self.call(method, request).await
+    }
+
+    fn judge_error(&mut self, host: u8, method: &str, status: &Status) {
+        note(host, "CALL", format_args!("{method} has failed: {}", status.message()));
+        count("failed calls");
+        if matches!(status.code(), Code::Internal | Code::DataLoss | Code::Unimplemented) {
+            let drive = &self.cluster.hosts.borrow()[usize::from(host) - 1].drive;
+            assert!(
+                is_harmed(host) || drive.0.with(|it| it.has_failed),
+                "{method} at m{host}: {status}"
+            );
+        }
+        if !matches!(
+            status.code(),
+            Code::NotFound | Code::OutOfRange | Code::InvalidArgument | Code::PermissionDenied
+        ) {
+            self.connection = None;
+        }
+    }
+
+    /// Sends a request for keys. The ledger checks its outcome.
+    pub(crate) async fn send(&mut self, request: Request) -> Result<Response, Status> {
+        self.connect().await?;
+        let begun = self.cluster.ledger().begin(request);
+        let answer = match &begun.request {
+            Request::Range(range) => self.call("KV/Range", range).await.map(Response::Range),
+            Request::Put(put) => self.call("KV/Put", put).await.map(Response::Put),
+            Request::DeleteRange(delete) => {
+                self.call("KV/DeleteRange", delete).await.map(Response::DeleteRange)
+            }
+            Request::Txn(txn) => self.call("KV/Txn", txn).await.map(Response::Txn),
+        };
+        match &answer {
+            Ok(response) => self.cluster.ledger().answered(begun, response.clone()),
+            Err(status) => self.cluster.ledger().failed(begun, status.message()),
+        }
+        answer
+    }
+
+    /// Reads a range, linearizably.
+    pub(crate) async fn read(&mut self, begin: &str, end: &str) -> Result<RangeResponse, Status> {
+        let range = RangeRequest {
+            key: begin.to_owned().into(),
+            range_end: end.to_owned().into(),
+            ..Default::default()
+        };
+        let Response::Range(found) = self.send(Request::Range(range)).await? else {
+            unreachable!()
+        };
+        Ok(found)
+    }
+}

@@ -1,0 +1,138 @@
+//! A gRPC connection over the simulated network.
+
+use super::host::CLIENT_PORT;
+use crate::machine::one_of;
+use crate::machine::socket::Socket;
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::stream::poll_fn;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::Request;
+use hyper::body::{Frame, Incoming};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
+use raftwire::transport::SocketOptions;
+use std::fmt::Debug;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+pub(crate) fn unavailable(cause: impl Debug) -> Status {
+    Status::unavailable(format!("{cause:?}"))
+}
+
+#[derive(Clone)]
+pub(crate) struct Connection {
+    pub(crate) host: u8,
+    pub(crate) token: Option<String>,
+    sender: SendRequest<Body>,
+}
+
+/// The requests of a call. Dropping it closes the client's half.
+pub(crate) struct Requests(UnboundedSender<Result<Frame<Bytes>, Status>>);
+
+pub(crate) struct Responses {
+    body: Incoming,
+    received: BytesMut,
+}
+
+impl Connection {
+    pub(crate) async fn open(host: u8) -> Result<Self, Status> {
+        let socket = Socket::connect(host, CLIENT_PORT, SocketOptions::default())
+            .await
+            .map_err(unavailable)?;
+        let mut builder = Builder::new(TokioExecutor::new());
+        // With a small window, a slow client soon holds up the member.
+        builder.initial_stream_window_size(one_of(&[4 << 10, 1 << 20]));
+        let (sender, task) = builder.handshake(TokioIo::new(socket)).await.map_err(unavailable)?;
+        tokio::spawn(task);
+        Ok(Self { host, token: None, sender })
+    }
+
+    /// Begins a call of a method such as `KV/Put`. The member may send its head only after the first request.
+    pub(crate) fn begin(
+        &self,
+        method: &str,
+    ) -> (Requests, impl Future<Output = Result<Responses, Status>> + use<>) {
+        let package = if method.contains('.') { "" } else { "etcdserverpb." };
+        let mut head = Request::post(format!("http://member/{package}{method}"))
+            .header("content-type", "application/grpc");
+        if let Some(token) = &self.token {
+            head = head.header("token", token);
+        }
+        let (requests, mut frames) = unbounded_channel();
+        let body = Body::new(StreamBody::new(poll_fn(move |context| frames.poll_recv(context))));
+        let (mut sender, request) = (self.sender.clone(), head.body(body).unwrap());
+        (Requests(requests), async move {
+            let (head, body) =
+                sender.send_request(request).await.map_err(unavailable)?.into_parts();
+            Status::from_header_map(&head.headers)
+                .map_or_else(|| Ok(Responses { body, received: BytesMut::new() }), Err)
+        })
+    }
+
+    /// Sends one request.
+    pub(crate) async fn stream(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<Responses, Status> {
+        let (requests, responses) = self.begin(method);
+        requests.send(request);
+        drop(requests);
+        responses.await
+    }
+
+    pub(crate) async fn call<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A, Status> {
+        let mut responses = self.stream(method, request).await?;
+        let response = responses.next().await?.expect("a call has no response");
+        assert!(responses.next::<()>().await?.is_none(), "a call has two responses");
+        Ok(response)
+    }
+}
+
+impl Requests {
+    pub(crate) fn send(&self, request: &impl Message) {
+        let length = u32::try_from(request.encoded_len()).unwrap().to_be_bytes();
+        // The responses show it if the call has ended.
+        let _ = self
+            .0
+            .send(Ok(Frame::data([&[0], &length[..], &request.encode_to_vec()].concat().into())));
+    }
+}
+
+impl Responses {
+    /// Returns `None` after the last response. Dropping the future loses none.
+    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, Status> {
+        Ok(self.next_bytes().await?.map(|bytes| A::decode(bytes).unwrap()))
+    }
+
+    /// Returns how much of the next response has arrived.
+    pub(crate) fn received_bytes(&self) -> usize {
+        self.received.len()
+    }
+
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {
+        loop {
+            let end = self.received.get(1..5).map(|mut length| 5 + length.get_u32() as usize);
+            if let Some(end) = end.filter(|end| *end <= self.received.len()) {
+                return Ok(Some(self.received.split_to(end).freeze().slice(5..)));
+            }
+            let frame = self
+                .body
+                .frame()
+                .await
+                .ok_or_else(|| unavailable("no status"))?
+                .map_err(unavailable)?;
+            match frame.trailers_ref().and_then(Status::from_header_map) {
+                Some(status) if status.code() == Code::Ok => return Ok(None),
+                Some(status) => return Err(status),
+                None => self.received.extend_from_slice(frame.data_ref().unwrap()),
+            }
+        }
+    }
+}

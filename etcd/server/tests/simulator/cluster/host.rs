@@ -1,0 +1,192 @@
+//! A machine with one member, which it starts again after each end, as systemd would.
+
+use super::logs::is_harmed;
+use crate::machine::drive::Drive;
+use crate::machine::scheduler::{Process, undisturbed};
+use crate::machine::socket::{Dialer, Port, address};
+use crate::machine::{ms, network, up_to};
+use crate::plan::{DRIFT_MAX, Plan};
+use crate::timeline::{count, note};
+use futures_util::future::BoxFuture;
+use raftwire::transport::{Dial, SocketOptions};
+use raftwire_consensus::NodeConfig;
+use raftwire_etcd::program::Settings;
+use raftwire_etcd::world::{Accept, World};
+use raftwire_storage::disk::Disk;
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{RwLock, RwLockReadGuard, oneshot};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) const CLIENT_PORT: u16 = 2379;
+/// Only the simulated disks have this folder. But a member asks the system whether it could create it.
+pub(crate) const DATA_DIR: &str = "/tmp/raftwire-simulated";
+
+pub(crate) fn peer_url(host: u8) -> String {
+    format!("http://{}", address(host, 2380))
+}
+
+pub(crate) struct Host {
+    pub(crate) number: u8,
+    pub(crate) drive: Drive,
+    plan: &'static Plan,
+    settings: Arc<Settings>,
+    clock_rate: f64,
+    pub(crate) clock_error: Cell<i64>,
+    life: RefCell<Option<Life>>,
+    /// The member does not start while this has a reader.
+    holds: RwLock<()>,
+    /// Whether the operator has begun to remove the member, and whether that is done.
+    pub(crate) is_leaving: Cell<bool>,
+    pub(crate) is_gone: Cell<bool>,
+}
+
+#[derive(Clone)]
+struct Life {
+    process: Process,
+    stop: CancellationToken,
+    ended: CancellationToken,
+}
+
+#[derive(Debug)]
+struct Surroundings {
+    plan: &'static Plan,
+    drive: Drive,
+    stop: CancellationToken,
+}
+
+impl World for Surroundings {
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::new(self.drive.clone())
+    }
+
+    fn dial(&self, options: SocketOptions) -> Option<Arc<dyn Dial>> {
+        Some(Arc::new(Dialer(options)))
+    }
+
+    fn listen(&self, address: SocketAddr) -> Option<Arc<dyn Accept>> {
+        Some(Arc::new(Port::open(address.port())))
+    }
+
+    fn stop_request(&self) -> io::Result<BoxFuture<'static, ()>> {
+        Ok(Box::pin(self.stop.clone().cancelled_owned()))
+    }
+
+    fn adjust(&self, node: &mut NodeConfig) {
+        node.wal.segment_bytes = self.plan.segment_bytes;
+        node.catch_up_bytes = self.plan.catch_up_bytes;
+    }
+}
+
+impl Host {
+    pub(super) fn new(plan: &'static Plan, number: u8, members: &[u8], state: &str) -> Self {
+        let members: Vec<_> = members.iter().map(|it| format!("m{it}={}", peer_url(*it))).collect();
+        let (members, peer, client) =
+            (members.join(","), peer_url(number), address(number, CLIENT_PORT));
+        let line = format!(
+            "etcd --name=m{number} --data-dir={DATA_DIR} --initial-cluster={members} --initial-cluster-state={state} \
+            --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} \
+            --listen-client-urls=http://{client} --advertise-client-urls=http://{client} {}",
+            plan.flags
+        );
+        Self {
+            number,
+            drive: Drive::new(plan.sync_time, plan.is_cold),
+            plan,
+            settings: Arc::new(Settings::parse(line.split_whitespace().map(Into::into)).unwrap()),
+            clock_rate: 1.0 + DRIFT_MAX * (2.0 * fastrand::f64() - 1.0),
+            clock_error: Cell::new(0),
+            life: RefCell::default(),
+            holds: RwLock::new(()),
+            is_leaving: Cell::new(false),
+            is_gone: Cell::new(false),
+        }
+    }
+
+    pub(super) async fn supervise(&self) {
+        while !self.is_gone.get() {
+            if self.holds.try_write().is_err() {
+                sleep(ms(50)).await;
+                continue;
+            }
+            let (life, result) = self.start();
+            if let Some(result) = life.ended.run_until_cancelled(result).await {
+                self.kill();
+                self.judge_end(result.unwrap(), life.stop.is_cancelled());
+                sleep(ms(100) + up_to(ms(1500))).await;
+            }
+        }
+    }
+
+    fn start(&self) -> (Life, oneshot::Receiver<Result<(), String>>) {
+        note(self.number, "HOST", "starts the member");
+        count("starts");
+        network::with(|it| it.power_on(self.number));
+        self.drive.0.with(|it| it.has_failed = false);
+        let (stop, (sender, result), settings) =
+            (CancellationToken::new(), oneshot::channel(), self.settings.clone());
+        let world = Surroundings { plan: self.plan, drive: self.drive.clone(), stop: stop.clone() };
+        let process = Process::start(self.number, self.clock_rate, move || {
+            let result = settings.run_in(Arc::new(world));
+            undisturbed(|| drop(sender.send(result)));
+        });
+        process.set_interruptions(self.plan.interruptions);
+        process.set_clock_error(self.clock_error.get());
+        let life = Life { process, stop, ended: CancellationToken::new() };
+        self.life.replace(Some(life.clone()));
+        (life, result)
+    }
+
+    fn judge_end(&self, result: Result<(), String>, was_stopped: bool) {
+        let text = result.as_ref().err().map_or("no error", String::as_str);
+        note(self.number, "HOST", format_args!("the member has ended: {text}"));
+        let has_reason = match &result {
+            Ok(()) => was_stopped || self.is_leaving.get(),
+            Err(_) if is_harmed(self.number) || self.drive.0.with(|it| it.has_failed) => true,
+            // A new member may reach nobody, or only one that is behind.
+            Err(_) => [
+                "no member of --initial-cluster answers",
+                "the cluster has no member with",
+                "it has not stopped in time",
+            ]
+            .iter()
+            .any(|begin| text.starts_with(begin)),
+        };
+        assert!(has_reason, "m{} has ended without a reason: {text}", self.number);
+    }
+
+    pub(crate) fn process(&self) -> Option<Process> {
+        self.life.borrow().as_ref().map(|life| life.process)
+    }
+
+    /// Keeps the member from starting until the result is dropped.
+    pub(crate) fn hold(&self) -> RwLockReadGuard<'_, ()> {
+        self.holds.try_read().unwrap()
+    }
+
+    /// Does what SIGKILL does. The files keep all writes.
+    pub(crate) fn kill(&self) {
+        if let Some(life) = self.life.take() {
+            life.process.kill();
+            network::with(|it| it.close_all(self.number));
+            life.ended.cancel();
+        }
+    }
+
+    pub(crate) fn lose_power(&self) {
+        network::with(|it| it.power_off(self.number));
+        self.kill();
+        self.drive.0.with(|it| it.disk = it.disk.crash());
+    }
+
+    /// Does what SIGTERM does. Returns whether the member has ended within `limit`, and kills it otherwise.
+    pub(crate) async fn stop(&self, limit: Duration) -> bool {
+        let Some(life) = self.life.borrow().clone() else { return true };
+        life.stop.cancel();
+        life.ended.run_until_cancelled(sleep(limit)).await.inspect(|()| self.kill()).is_none()
+    }
+}

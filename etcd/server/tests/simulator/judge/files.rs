@@ -1,0 +1,68 @@
+//! Reads a database, and compares it with the history.
+
+use super::history::{brief, deletion};
+use super::ledger::Ledger;
+use bytes::Bytes;
+use prost::Message;
+use raftwire_bolt::{Database, Options};
+use raftwire_mvcc::KeyValue;
+use raftwire_testkit::{Disk, FaultDisk};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The values by bucket and key.
+pub(crate) type Records = BTreeMap<(Bytes, Bytes), Bytes>;
+
+/// Checks the structure and the checksums of a database, and returns its records.
+pub(crate) fn read(file: &[u8]) -> Records {
+    let (disk, path) = (FaultDisk::new(0), Path::new("/db"));
+    disk.put(path, file);
+    let database =
+        Database::with_file(disk.open_database(path).unwrap(), &Options::default()).unwrap();
+    database.verify().expect("the checksums of a database are wrong");
+    let (snapshot, mut records) = (database.snapshot(), Records::new());
+    snapshot.check().expect("the pages of a database do not fit together");
+    for name in snapshot.buckets().unwrap() {
+        let pairs = snapshot.bucket(&name).unwrap().unwrap().range(..).map(Result::unwrap);
+        records.extend(pairs.map(|(key, value)| ((name.clone(), key), value)));
+    }
+    records
+}
+
+/// Returns the changes of keys that a database has, oldest first.
+pub(crate) fn changes(records: &Records) -> Vec<KeyValue> {
+    let change = |((_, id), value): (&(Bytes, Bytes), &Bytes)| {
+        let pair = KeyValue::decode(value.clone()).unwrap();
+        if pair.version > 0 {
+            pair
+        } else {
+            deletion(pair.key, i64::from_be_bytes(id[..8].try_into().unwrap()))
+        }
+    };
+    records.iter().filter(|((bucket, _), _)| bucket == "key").map(change).collect()
+}
+
+/// Checks that the records have the state of one revision, and all history that is not compacted. Returns that revision.
+pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
+    let (changes, compacting) = (changes(records), ledger.compacting);
+    let last = changes.last().map_or(1, |it| it.mod_revision);
+    ledger.check_at(last, move |history| {
+        let kept = (compacting + 1..=last).flat_map(|revision| history.changes(revision));
+        assert!(
+            changes.iter().filter(|it| it.mod_revision > compacting).eq(kept),
+            "a database has a wrong history"
+        );
+        let newest: BTreeMap<_, _> = changes.iter().map(|it| (&it.key, it)).collect();
+        let (pairs, expected) = (
+            newest.values().copied().filter(|it| it.version > 0),
+            history.pairs(last, b"\0", b"\0"),
+        );
+        assert!(
+            pairs.clone().eq(&expected),
+            "a database has {:?}, not {:?}",
+            brief(pairs),
+            brief(&expected)
+        );
+    });
+    last
+}

@@ -1,0 +1,58 @@
+//! What the cluster has promised about each lease. No id is granted twice.
+
+use crate::machine::scheduler::now;
+use crate::plan::DRIFT_MAX;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(crate) struct Leases(BTreeMap<i64, Lease>);
+
+#[derive(Debug, Default)]
+struct Lease {
+    promised_end: Duration,
+    /// When a client first saw that it had ended.
+    seen_end: Option<Duration>,
+    /// When its owner began to revoke it.
+    revoked: Option<Duration>,
+}
+
+impl Leases {
+    /// Notes the answer to a grant or a renewal that began at the time `asked`.
+    pub(crate) fn promise(&mut self, id: i64, asked: Duration, ttl: i64) {
+        let lease = self.0.entry(id).or_default();
+        let end = asked + Duration::from_secs(ttl.unsigned_abs()).div_f64(1.0 + DRIFT_MAX);
+        lease.promised_end = lease.promised_end.max(end);
+        lease.check(id);
+    }
+
+    /// Notes that a request that began at the time `asked` has found the lease.
+    pub(crate) fn saw_alive(&self, id: i64, asked: Duration) {
+        let end = self.0.get(&id).and_then(|lease| lease.seen_end);
+        assert!(
+            end.is_none_or(|end| end >= asked),
+            "lease {id} had ended at {end:?}, and lives again"
+        );
+    }
+
+    pub(crate) fn begin_revoking(&mut self, id: i64) {
+        self.0.entry(id).or_default().revoked.get_or_insert_with(now);
+    }
+
+    /// Notes that the lease had ended at the time `seen`, at the latest.
+    pub(crate) fn saw_end(&mut self, id: i64, seen: Duration) {
+        let lease = self.0.entry(id).or_default();
+        lease.seen_end = Some(lease.seen_end.map_or(seen, |earlier| earlier.min(seen)));
+        lease.check(id);
+    }
+}
+
+impl Lease {
+    fn check(&self, id: i64) {
+        let earliest = self.promised_end.min(self.revoked.unwrap_or(Duration::MAX));
+        assert!(
+            self.seen_end.is_none_or(|end| end >= earliest),
+            "lease {id} has ended too early: {self:?}"
+        );
+    }
+}

@@ -1,0 +1,79 @@
+//! The memory of simulated threads. A seed gives the same addresses again, because some code orders things by them.
+//!
+//! The scheduler may interrupt a thread at each allocation. So it also stops between two locks, and within one.
+
+use super::scheduler::{self, is_simulated};
+use nix::libc;
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::ops::Range;
+use std::ptr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// Linux puts nothing here by itself. A run that needs more memory fails.
+const ADDRESSES: Range<usize> = 128 << 30..136 << 30;
+
+/// Only one simulated thread runs at a time, so this needs no lock.
+struct Heap {
+    unused: AtomicUsize,
+    /// The first free block for each power of two, or 0. A free block holds the address of the next one.
+    free: [AtomicUsize; 64],
+}
+
+#[global_allocator]
+static HEAP: Heap =
+    Heap { unused: AtomicUsize::new(ADDRESSES.start), free: [const { AtomicUsize::new(0) }; 64] };
+
+/// Call it before the first thread is simulated.
+pub(super) fn reserve() {
+    let (rights, kind) = (
+        libc::PROT_READ | libc::PROT_WRITE,
+        libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
+    );
+    // SAFETY: Without `MAP_FIXED`, this replaces no other memory.
+    let start =
+        unsafe { libc::mmap(ADDRESSES.start as *mut _, ADDRESSES.len(), rights, kind, -1, 0) };
+    assert_eq!(
+        start as usize, ADDRESSES.start,
+        "the simulator needs 8 GiB of addresses. Check `ulimit -v`"
+    );
+}
+
+fn power(layout: Layout) -> usize {
+    layout.size().max(layout.align()).max(16).next_power_of_two().ilog2() as usize
+}
+
+// SAFETY: A block is aligned to its size, and is either free or has one owner. A panic in the scheduler ends the program.
+unsafe impl GlobalAlloc for Heap {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if !is_simulated() {
+            // SAFETY: The contract is the same.
+            return unsafe { System.alloc(layout) };
+        }
+        scheduler::step();
+        let (free, bytes) = (&self.free[power(layout)], 1 << power(layout));
+        let mut block = free.load(Relaxed);
+        if block != 0 {
+            // SAFETY: `dealloc` has written this address.
+            free.store(unsafe { *(block as *const usize) }, Relaxed);
+            return block as *mut u8;
+        }
+        block = self.unused.load(Relaxed).next_multiple_of(bytes);
+        if block.saturating_add(bytes) > ADDRESSES.end {
+            return ptr::null_mut();
+        }
+        self.unused.store(block + bytes, Relaxed);
+        block as *mut u8
+    }
+
+    /// A thread that has just left the simulation runs beside the others, so its blocks are never used again.
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if !ADDRESSES.contains(&(block as usize)) {
+            // SAFETY: The block is from there.
+            unsafe { System.dealloc(block, layout) };
+        } else if is_simulated() {
+            let next = self.free[power(layout)].swap(block as usize, Relaxed);
+            // SAFETY: The caller has given up the block, which has room for an address.
+            unsafe { (block as usize as *mut usize).write(next) };
+        }
+    }
+}

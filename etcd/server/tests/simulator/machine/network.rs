@@ -1,0 +1,257 @@
+//! Connections between hosts, with the guarantees of TCP. A thread of its own delivers the packets.
+
+use super::scheduler::{self, Event, Process, now};
+use super::{Shared, ms, up_to};
+use raftwire::transport::SocketOptions;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::ErrorKind;
+use std::sync::LazyLock;
+use std::task::Waker;
+use std::time::Duration;
+
+/// When a lost packet is sent again.
+const RESEND_PAUSE: Duration = ms(200);
+/// The same for the first packet of a connection.
+const SYN_PAUSE: Duration = ms(1000);
+/// When a socket without `TCP_USER_TIMEOUT` gives up.
+const SILENCE_MAX: Duration = ms(120_000);
+
+static NETWORK: LazyLock<Shared<Network>> = LazyLock::new(Shared::default);
+
+#[derive(Debug)]
+pub(super) enum Packet {
+    Syn { port: u16 },
+    SynAck,
+    Data(Vec<u8>),
+    Fin,
+}
+
+/// One end of a connection. The ids of both ends differ in their last bit.
+#[derive(Debug, Default)]
+pub(super) struct End {
+    host: u8,
+    pub(super) other_host: u8,
+    pub(super) options: SocketOptions,
+    /// The packets on their way to the other end, each with the time at which it should arrive.
+    outbox: VecDeque<(Duration, Packet)>,
+    /// The bytes that this end has written, and that the other one has not read.
+    pub(super) unread_bytes: usize,
+    pub(super) inbox: VecDeque<u8>,
+    pub(super) is_connected: bool,
+    pub(super) has_fin: bool,
+    pub(super) error: Option<ErrorKind>,
+    /// Whether its process has closed it. It stays until its packets have arrived.
+    is_closed: bool,
+    /// When keepalive finds out that the other end is gone.
+    expiry: Option<Duration>,
+    pub(super) reader: Option<Waker>,
+    pub(super) writer: Option<Waker>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    pub(super) ends: VecDeque<u64>,
+    pub(super) acceptors: Vec<Waker>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Network {
+    latency: Duration,
+    /// How many unread bytes a connection holds in each direction.
+    pub(super) window: usize,
+    /// No packet gets from the first host to the second. Overlapping faults may list a pair twice.
+    pub(crate) cuts: Vec<(u8, u8)>,
+    /// The further delay of the packets that a host sends.
+    pub(crate) delays: BTreeMap<u8, Duration>,
+    powerless: BTreeSet<u8>,
+    pub(super) ends: BTreeMap<u64, End>,
+    pub(super) ports: BTreeMap<(u8, u16), Backlog>,
+    last_id: u64,
+    /// When to look at which end.
+    timers: BTreeSet<(Duration, u64)>,
+    pub(super) woken: Vec<Waker>,
+}
+
+/// Uses the network, and then wakes the tasks that can go on.
+pub(crate) fn with<T>(work: impl FnOnce(&mut Network) -> T) -> T {
+    let (result, woken) = NETWORK.with(|it| (work(it), std::mem::take(&mut it.woken)));
+    woken.into_iter().for_each(|waker| scheduler::undisturbed(|| waker.wake()));
+    result
+}
+
+pub(crate) fn start(latency: Duration, window: usize) {
+    with(|it| (it.latency, it.window) = (latency, window));
+    Process::start(0, 1.0, || {
+        loop {
+            match with(|it| it.timers.first().copied()) {
+                Some((due, id)) if due <= now() => with(|it| {
+                    it.timers.pop_first();
+                    it.deliver(id);
+                }),
+                next => {
+                    scheduler::wait(Event::Packet, next.map_or(Duration::MAX, |it| it.0 - now()));
+                }
+            }
+        }
+    });
+}
+
+impl Network {
+    /// Returns the id of the near end of a new connection.
+    pub(super) fn connect(&mut self, other_host: u8, port: u16, options: SocketOptions) -> u64 {
+        self.last_id += 2;
+        let host = Process::current().host();
+        self.ends.insert(self.last_id, End { host, other_host, options, ..End::default() });
+        self.send(self.last_id, Packet::Syn { port });
+        self.last_id
+    }
+
+    pub(super) fn end(&mut self, id: u64) -> &mut End {
+        self.ends.get_mut(&id).expect("an end stays while its process runs")
+    }
+
+    pub(super) fn send(&mut self, id: u64, packet: Packet) {
+        let delay = self.delays.get(&self.ends[&id].host).copied().unwrap_or_default();
+        let due = now() + self.latency / 2 + up_to(self.latency + delay);
+        self.end(id).outbox.push_back((due, packet));
+        if self.end(id).outbox.len() == 1 {
+            self.set_timer(due, id);
+        }
+    }
+
+    pub(super) fn close(&mut self, id: u64) {
+        let end = self.end(id);
+        end.is_closed = true;
+        match (end.error, end.is_connected && end.inbox.is_empty()) {
+            (None, true) => self.send(id, Packet::Fin),
+            (None, false) => {
+                self.reset(id ^ 1, ErrorKind::ConnectionReset);
+                self.ends.remove(&id);
+            }
+            (Some(_), _) => drop(self.ends.remove(&id)),
+        }
+    }
+
+    fn ends_of(&self, host: u8) -> Vec<u64> {
+        self.ends.iter().filter(|(_, end)| end.host == host).map(|(id, _)| *id).collect()
+    }
+
+    /// Closes the sockets of a host whose process has ended.
+    pub(crate) fn close_all(&mut self, host: u8) {
+        self.ports.retain(|port, _| port.0 != host);
+        for id in self.ends_of(host) {
+            if self.ends.get(&id).is_some_and(|end| !end.is_closed) {
+                self.close(id);
+            }
+        }
+    }
+
+    /// Lets a host forget its connections without telling anybody. It then answers no packet.
+    pub(crate) fn power_off(&mut self, host: u8) {
+        self.powerless.insert(host);
+        for id in self.ends_of(host) {
+            self.ends.remove(&id);
+            self.abandon(id ^ 1);
+        }
+    }
+
+    pub(crate) fn power_on(&mut self, host: u8) {
+        self.powerless.remove(&host);
+    }
+
+    /// Resets about half of the connections of a host. Their packets are lost.
+    pub(crate) fn reset_some(&mut self, host: u8) {
+        for id in self.ends_of(host).into_iter().filter(|_| fastrand::bool()) {
+            self.fail(id, ErrorKind::ConnectionReset);
+            self.fail(id ^ 1, ErrorKind::ConnectionReset);
+        }
+    }
+
+    fn set_timer(&mut self, due: Duration, id: u64) {
+        self.timers.insert((due, id));
+        scheduler::wake_at(Event::Packet, due);
+    }
+
+    fn is_cut(&self, from: u8, to: u8) -> bool {
+        self.cuts.contains(&(from, to)) || self.powerless.contains(&to)
+    }
+
+    fn fail(&mut self, id: u64, error: ErrorKind) {
+        let Some(end) = self.ends.get_mut(&id) else { return };
+        end.error.get_or_insert(error);
+        end.outbox.clear();
+        self.woken.extend(end.reader.take().into_iter().chain(end.writer.take()));
+        if end.is_closed {
+            self.ends.remove(&id);
+        }
+    }
+
+    /// Tells an end that the other one is gone, if a packet gets through.
+    fn reset(&mut self, id: u64, error: ErrorKind) {
+        match self.ends.get(&id) {
+            Some(end) if self.is_cut(end.other_host, end.host) => self.abandon(id),
+            _ => self.fail(id, error),
+        }
+    }
+
+    /// Leaves it to keepalive to find out that the other end is gone.
+    fn abandon(&mut self, id: u64) {
+        if let Some(end) = self.ends.get_mut(&id)
+            && let Some(period) = end.options.keepalive
+        {
+            let due = *end.expiry.get_or_insert_with(|| now() + period);
+            self.set_timer(due, id);
+        }
+    }
+
+    /// Delivers the packets of an end that are due.
+    fn deliver(&mut self, id: u64) {
+        while let Some(end) = self.ends.get(&id) {
+            let (now, patience) = (now(), end.options.user_timeout.unwrap_or(SILENCE_MAX));
+            let give_up = end.outbox.front().map(|(due, _)| *due + patience);
+            if end.expiry.into_iter().chain(give_up).any(|time| time <= now) {
+                self.abandon(id ^ 1);
+                return self.fail(id, ErrorKind::TimedOut);
+            }
+            match end.outbox.front() {
+                None if end.is_closed => return drop(self.ends.remove(&id)),
+                None => return,
+                Some((due, _)) if *due > now => return self.set_timer(*due, id),
+                Some(_) if self.is_cut(end.host, end.other_host) => {
+                    return self.set_timer(
+                        now + if end.is_connected { RESEND_PAUSE } else { SYN_PAUSE },
+                        id,
+                    );
+                }
+                Some(_) => self.deliver_first(id),
+            }
+        }
+    }
+
+    fn deliver_first(&mut self, id: u64) {
+        let end = self.end(id);
+        let (other_host, host, (_, packet)) =
+            (end.host, end.other_host, end.outbox.pop_front().unwrap());
+        let other = self.ends.get_mut(&(id ^ 1)).filter(|it| !it.is_closed && it.error.is_none());
+        match (packet, other) {
+            (Packet::Syn { port }, _) => return self.accept(id ^ 1, (host, port), other_host),
+            (Packet::Fin, None) => return,
+            (_, None) => return self.reset(id, ErrorKind::ConnectionReset),
+            (Packet::SynAck, Some(other)) => other.is_connected = true,
+            (Packet::Data(bytes), Some(other)) => other.inbox.extend(&bytes),
+            (Packet::Fin, Some(other)) => other.has_fin = true,
+        }
+        let reader = self.end(id ^ 1).reader.take();
+        self.woken.extend(reader);
+    }
+
+    fn accept(&mut self, id: u64, (host, port): (u8, u16), other_host: u8) {
+        let Some(backlog) = self.ports.get_mut(&(host, port)) else {
+            return self.reset(id ^ 1, ErrorKind::ConnectionRefused);
+        };
+        backlog.ends.push_back(id);
+        self.woken.append(&mut backlog.acceptors);
+        self.ends.insert(id, End { host, other_host, is_connected: true, ..End::default() });
+        self.send(id, Packet::SynAck);
+    }
+}

@@ -1,0 +1,204 @@
+//! Takes the place of those functions of the C library that start threads, wait, or read clocks and random numbers.
+//!
+//! The linker prefers a program's own functions. So the standard library, tokio and most other crates reach the scheduler
+//! without a change. Only rustix bypasses the C library. A thread that is not simulated gets the original functions.
+//!
+//! # Safety
+//!
+//! Each function has the contract of the one that it replaces.
+
+use super::Shared;
+use super::scheduler::{self, Event, Thread, is_simulated};
+use nix::errno::Errno;
+use nix::libc::{self, c_int, c_long, c_uint, c_void, epoll_event, pthread_t, timespec};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ptr;
+use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Defines a function of the C library. Its body runs on simulated threads, and may call the `original`.
+macro_rules! replace {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty = |$original:ident| $body:block)*) => {$(
+        #[unsafe(no_mangle)]
+        unsafe extern "C" fn $name($($argument: $type),*) -> $result {
+            // A `OnceLock` would call `syscall` itself.
+            static ADDRESS: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
+            if ADDRESS.load(Relaxed).is_null() {
+                let name = concat!(stringify!($name), "\0").as_ptr().cast();
+                // SAFETY: The name ends with a zero.
+                ADDRESS.store(unsafe { libc::dlsym(libc::RTLD_NEXT, name) }, Relaxed);
+            }
+            type Function = Option<unsafe extern "C" fn($($type),*) -> $result>;
+            // SAFETY: The address is null, or that of a function with this signature.
+            let function = unsafe { std::mem::transmute::<*mut c_void, Function>(ADDRESS.load(Relaxed)) };
+            // SAFETY: The caller keeps the contract, and so does each body.
+            let $original = |$($argument: $type),*| unsafe { function.unwrap()($($argument),*) };
+            if is_simulated() $body else { $original($($argument),*) }
+        }
+    )*};
+}
+
+type Routine = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+
+/// The threads that have not ended.
+static RUNNING: Shared<BTreeSet<pthread_t>> = Shared::new(BTreeSet::new());
+/// For each file, the epoll that watches it. A runtime of tokio is woken by a write to such a file.
+static WATCHED: Shared<BTreeMap<c_int, c_int>> = Shared::new(BTreeMap::new());
+
+replace! {
+    // The original is variadic. On x86-64 and AArch64, Linux passes such integers like any others, so an
+    // argument that the caller has left out is an arbitrary number. Only those two ABIs promise that, not Rust.
+    fn syscall(number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize) -> c_long = |original| {
+        match number {
+            // SAFETY: These are the arguments of `futex`.
+            libc::SYS_futex => unsafe { futex(a, b, c, d) },
+            libc::SYS_getrandom => panic!("a crate bypasses the simulated getrandom"),
+            _ => original(number, a, b, c, d, e, f),
+        }
+    }
+
+    fn pthread_create(id: *mut pthread_t, options: *const c_void, routine: Routine, argument: *mut c_void) -> c_int = |original| {
+        RUNNING.with(|running| {
+            let start: Box<Start> = Box::new((Thread::announce(), routine, argument));
+            assert_eq!(original(id, options, run_thread, Box::into_raw(start).cast()), 0, "too many threads");
+            // SAFETY: The original has written the id.
+            running.insert(unsafe { *id });
+            0
+        })
+    }
+
+    fn pthread_join(id: pthread_t, result: *mut *mut c_void) -> c_int = |original| {
+        while RUNNING.with(|running| running.contains(&id)) {
+            scheduler::wait(Event::Exit, Duration::MAX);
+        }
+        original(id, result)
+    }
+
+    fn clock_nanosleep(id: c_int, flags: c_int, time: *const timespec, left: *mut timespec) -> c_int = |original| {
+        panic!("the simulator lacks thread::sleep")
+    }
+
+    fn sched_yield() -> c_int = |original| {
+        scheduler::sleep(Duration::ZERO);
+        0
+    }
+
+    fn epoll_ctl(epoll: c_int, operation: c_int, file: c_int, event: *mut epoll_event) -> c_int = |original| {
+        WATCHED.with(|watched| watched.insert(file, epoll));
+        original(epoll, operation, file, event)
+    }
+
+    fn epoll_wait(epoll: c_int, events: *mut epoll_event, count: c_int, limit_ms: c_int) -> c_int = |original| {
+        let limit = u64::try_from(limit_ms).map_or(Duration::MAX, Duration::from_millis);
+        match original(epoll, events, count, 0) {
+            0 if wait(Event::Epoll(epoll), limit) => original(epoll, events, count, 0),
+            found => found,
+        }
+    }
+
+    fn write(file: c_int, bytes: *const c_void, count: usize) -> isize = |original| {
+        if let Some(epoll) = WATCHED.with(|watched| watched.get(&file).copied()) {
+            scheduler::wake(Event::Epoll(epoll), 1);
+        }
+        original(file, bytes, count)
+    }
+
+    fn clock_gettime(id: libc::clockid_t, time: *mut timespec) -> c_int = |original| {
+        let (clock, now) = scheduler::read_clock();
+        let read = if id == libc::CLOCK_REALTIME { clock.time_of_day(now) } else { clock.steady(now) };
+        let read = timespec { tv_sec: read.as_secs().cast_signed(), tv_nsec: read.subsec_nanos().into() };
+        // SAFETY: The caller gives room for the time.
+        unsafe { time.write(read) };
+        scheduler::step();
+        0
+    }
+
+    fn getrandom(buffer: *mut u8, count: usize, flags: c_uint) -> isize = |original| {
+        for position in 0..count {
+            // SAFETY: The caller gives room for `count` bytes.
+            unsafe { buffer.wrapping_add(position).write(scheduler::random().to_le_bytes()[0]) };
+        }
+        count.cast_signed()
+    }
+}
+
+/// Waits for at most `limit` on the clock of the current process.
+fn wait(event: Event, limit: Duration) -> bool {
+    scheduler::wait(event, scheduler::read_clock().0.true_span(limit))
+}
+
+/// Does what all locks, condition variables and channels need.
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the upper halves of these registers mean nothing"
+)]
+unsafe fn futex(address: usize, operation: usize, value: usize, time: usize) -> c_long {
+    let (operation, value) = (operation as c_int & !libc::FUTEX_PRIVATE_FLAG, value as u32);
+    if operation == libc::FUTEX_WAKE {
+        let woken = scheduler::wake(Event::Futex(address), value as usize);
+        scheduler::step();
+        return woken as c_long;
+    }
+    let begin = match (operation, scheduler::read_clock()) {
+        (libc::FUTEX_WAIT, _) => Duration::ZERO,
+        (libc::FUTEX_WAIT_BITSET, (clock, now)) => clock.steady(now),
+        _ => panic!("the simulator lacks the operation {operation} of futex"),
+    };
+    // SAFETY: A wait has the address of an atomic number.
+    let word = unsafe { &*(address as *const AtomicU32) };
+    // SAFETY: A wait has the address of a time, or null.
+    let end = unsafe { (time as *const timespec).as_ref() };
+    let end = end.map_or(Duration::MAX, |it| Duration::new(it.tv_sec as u64, it.tv_nsec as u32));
+    match word.load(Relaxed) == value {
+        true if wait(Event::Futex(address), end.saturating_sub(begin)) => return 0,
+        true => Errno::ETIMEDOUT.set(),
+        false => Errno::EAGAIN.set(),
+    }
+    -1
+}
+
+type Start = (&'static Thread, Routine, *mut c_void);
+
+unsafe extern "C" fn run_thread(start: *mut c_void) -> *mut c_void {
+    thread_local!(static END: End = const { End });
+    // SAFETY: `pthread_create` has given up this box.
+    let (thread, routine, argument) = *unsafe { Box::from_raw(start.cast::<Start>()) };
+    thread.await_turn();
+    // The variables of a thread are dropped in reverse order. So all others are dropped within the thread's turn.
+    END.with(|_| ());
+    // SAFETY: The caller of `pthread_create` has asked for this call.
+    unsafe { routine(argument) }
+}
+
+struct End;
+
+impl Drop for End {
+    fn drop(&mut self) {
+        if is_simulated() {
+            // SAFETY: This call has no condition.
+            let id = unsafe { libc::pthread_self() };
+            RUNNING.with(|running| running.remove(&id));
+            scheduler::end_thread();
+        }
+    }
+}
+
+/// Keeps this program on one of its processors, where a switch of threads is fastest. Ends it after `seconds_max`.
+pub(crate) fn confine(worker: usize, seconds_max: u32) {
+    let mut set = [0_u64; 16];
+    // SAFETY: The set has this size.
+    unsafe { libc::sched_getaffinity(0, size_of_val(&set), set.as_mut_ptr().cast()) };
+    let allowed = (0..1024).filter(|number| set[number / 64] >> (number % 64) & 1 == 1);
+    let number = allowed.cycle().nth(worker).expect("the program has a processor");
+    set.fill(0);
+    set[number / 64] = 1 << (number % 64);
+    // SAFETY: The set has this size.
+    unsafe { libc::sched_setaffinity(0, size_of_val(&set), set.as_ptr().cast()) };
+    // With this policy, a woken thread lets the one that has woken it go to sleep first.
+    // SAFETY: The parameter is valid.
+    unsafe {
+        libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 })
+    };
+    // SAFETY: This call has no condition.
+    unsafe { libc::alarm(seconds_max) };
+}

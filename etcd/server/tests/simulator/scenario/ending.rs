@@ -1,0 +1,135 @@
+//! The checks after the last fault: the cluster serves, all leases end, and all members have the same files.
+
+use super::operator::{await_health, list};
+use crate::clients::maintenance::{compact_at, disarm};
+use crate::cluster::{Client, Cluster, DATA_DIR, Host, peer_url, retry, within};
+use crate::judge::files::{self, Records};
+use crate::machine::ms;
+use crate::timeline::note;
+use futures_util::future::join_all;
+use raftwire_etcd::messages::LeaseLeasesResponse;
+use raftwire_mvcc::messages::{PutRequest, Request};
+use std::collections::BTreeSet;
+use std::path::Path;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
+    note(0, "END", "the faults have ended");
+    await_health(cluster).await;
+    cluster.is_ending.set(true);
+    within(ms(120_000), "for the clients to end", clients.join_all()).await;
+    within(
+        ms(20_000),
+        "for all leases to expire",
+        retry(async || {
+            let listed: LeaseLeasesResponse =
+                Client::new(cluster).call("Lease/LeaseLeases", &()).await.ok()?;
+            listed.leases.is_empty().then_some(())
+        }),
+    )
+    .await;
+    for host in cluster.hosts() {
+        within(ms(60_000), "to read all keys", retry(async || check_member(cluster, host).await))
+            .await;
+        within(ms(120_000), "to compact", retry(async || compact_all(cluster, host).await)).await;
+    }
+    cluster.ledger().close();
+    let pairs = cluster.ledger().history.pairs(i64::MAX, b"\0", b"\0");
+    assert_eq!(pairs.iter().find(|pair| pair.lease != 0), None, "a key has outlived its lease");
+
+    await_health(cluster).await;
+    // The members finish the compaction meanwhile.
+    sleep(ms(3000)).await;
+    let hosts = cluster.hosts();
+    let _held: Vec<_> = hosts.iter().map(|host| host.hold()).collect();
+    let stopped = join_all(hosts.iter().map(|host| host.stop(ms(6000)))).await;
+    assert!(stopped.iter().all(|it| *it), "a member does not stop");
+    let databases: Vec<_> = hosts.iter().map(|host| check_files(cluster, host)).collect();
+    for (host, records) in hosts.iter().zip(&databases) {
+        for id in records.keys().chain(databases[0].keys()) {
+            assert_eq!(
+                records.get(id),
+                databases[0].get(id),
+                "m{} and m{} differ in {id:?}",
+                host.number,
+                hosts[0].number
+            );
+        }
+        assert_eq!(
+            files::changes(records).len(),
+            pairs.len(),
+            "m{} has not finished a compaction",
+            host.number
+        );
+    }
+}
+
+async fn check_member(cluster: &'static Cluster, host: &Host) -> Option<()> {
+    let mut client = Client::at(cluster, host.number);
+    client.read("\0", "\0").await.ok()?;
+    let listed =
+        list(&mut client, true).await?.into_iter().map(|it| (it.name, it.peer_urls, it.is_learner));
+    let expected = cluster
+        .hosts()
+        .into_iter()
+        .map(|it| (format!("m{}", it.number), vec![peer_url(it.number)], false));
+    assert_eq!(
+        BTreeSet::from_iter(listed),
+        BTreeSet::from_iter(expected),
+        "m{} lists other members",
+        host.number
+    );
+    Some(())
+}
+
+/// Makes a revision, and waits until the member has removed all older versions.
+async fn compact_all(cluster: &'static Cluster, host: &Host) -> Option<()> {
+    let mut client = Client { patience: ms(8000), ..Client::at(cluster, host.number) };
+    disarm(&mut client).await.ok()?;
+    let put = PutRequest {
+        key: "last".into(),
+        value: cluster.unique().to_string().into(),
+        ..Default::default()
+    };
+    client.send(Request::Put(put)).await.ok()?;
+    let last = cluster.ledger().seen;
+    retry(async || (cluster.ledger().history.revision() >= last).then_some(())).await;
+    compact_at(&mut client, last, true).await.ok()
+}
+
+/// Checks the directory of a stopped member. Returns the records that all members must share.
+fn check_files(cluster: &Cluster, host: &Host) -> Records {
+    let (paths, kept) = (host.drive.disk().files(), cluster.plan.kept_files);
+    // As in etcd, the copies of torn segments stay until an operator removes them.
+    let names: Vec<_> = paths
+        .iter()
+        .filter_map(|path| path.file_name()?.to_str())
+        .filter(|it| !it.ends_with(".broken"))
+        .collect();
+    let indexes =
+        |end| names.iter().filter_map(move |name| Some(name.strip_suffix(end)?.split_once('-')?.1));
+    let unneeded_segments =
+        indexes(".wal").filter(|first| Some(*first) < indexes(".snap").min()).count();
+    let is_bounded = indexes(".snap").count() <= 2 * kept + 1
+        && unneeded_segments <= kept + 1
+        && names.len() - indexes(".snap").count() - indexes(".wal").count() <= 5;
+    assert!(is_bounded, "m{} keeps too many files: {names:?}", host.number);
+
+    // A clean stop leaves nothing that a loss of power could take.
+    host.lose_power();
+    let disk = host.drive.disk();
+    let mut records =
+        files::read(&disk.contents(&Path::new(DATA_DIR).join("member/snap/db")).unwrap());
+    let last = files::compare(&records, &mut cluster.ledger());
+    assert_eq!(
+        last,
+        cluster.ledger().seen,
+        "the database of m{} lacks the last writes",
+        host.number
+    );
+    // A member may have seen an election while the others stopped.
+    records
+        .retain(|(bucket, key), _| bucket != "meta" || key != "consistent_index" && key != "term");
+    records
+}

@@ -1,0 +1,215 @@
+//! Begins each fault at its time, and ends it. Faults overlap, except for losses of files.
+
+use super::{losses, operator};
+use crate::cluster::logs::{ELECTED, LEADER};
+use crate::cluster::{Cluster, Host, within};
+use crate::machine::drive::Trap;
+use crate::machine::scheduler::{Interruptions, now};
+use crate::machine::{ms, network, one_in, one_of, up_to};
+use crate::plan::{Aim, Fault, Kind};
+use crate::timeline::{count, note};
+use futures_util::future::join_all;
+use std::time::Duration;
+use tokio::sync::{Mutex, RwLock, oneshot};
+use tokio::time::{sleep, timeout};
+
+/// How long a change of members may take, while other faults come and go.
+const CHANGE_TIME_MAX: Duration = ms(180_000);
+/// How long a fault waits for an election, or for its operation of the disk.
+const AMBUSH_TIME_MAX: Duration = ms(6000);
+
+/// Leaves out the faults with a bit in `skipped`.
+pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: u64) {
+    let (alone, changing) = (RwLock::new(()), Mutex::new(()));
+    let run = async |(position, Fault { begin, span, kind, aim }): (usize, Fault)| {
+        // A skipped fault waits too, so that the run stays the same until then.
+        sleep(begin).await;
+        if skipped >> position & 1 == 1 {
+            return;
+        }
+        count("faults");
+        match kind {
+            Kind::Lose(loss, is_needed) => {
+                let _alone = alone.write().await;
+                within(
+                    CHANGE_TIME_MAX,
+                    "to replace a member",
+                    losses::run(cluster, targets(cluster, aim).await[0], loss, is_needed),
+                )
+                .await;
+            }
+            Kind::AddMember | Kind::RemoveMember => {
+                let _guards = (alone.read().await, changing.lock().await);
+                let host = targets(cluster, aim).await[0];
+                match (kind, cluster.hosts().len()) {
+                    (Kind::AddMember, ..7) | (_, ..3) => {
+                        within(CHANGE_TIME_MAX, "to add a member", operator::add(cluster)).await
+                    }
+                    _ => {
+                        within(
+                            CHANGE_TIME_MAX,
+                            "to remove a member",
+                            operator::remove(cluster, host),
+                        )
+                        .await
+                    }
+                }
+            }
+            _ => {
+                let _together = alone.read().await;
+                join_all(
+                    targets(cluster, aim)
+                        .await
+                        .into_iter()
+                        .map(|host| strike(cluster, host, kind, span)),
+                )
+                .await;
+            }
+        }
+    };
+    tokio::join!(join_all(faults.into_iter().enumerate().map(run)), sleep(cluster.plan.span));
+}
+
+async fn targets(cluster: &Cluster, aim: Aim) -> Vec<&'static Host> {
+    if matches!(aim, Aim::Winner) && timeout(AMBUSH_TIME_MAX, ELECTED.notified()).await.is_ok() {
+        sleep(up_to(3 * (cluster.plan.latency + cluster.plan.sync_time))).await;
+    }
+    let (hosts, leader) = (cluster.hosts(), LEADER.with(|it| *it));
+    let position = match aim {
+        Aim::Leader | Aim::Winner => hosts.iter().position(|it| it.number == leader).unwrap_or(0),
+        Aim::Any(position) => position % hosts.len(),
+        Aim::All => return hosts,
+    };
+    vec![hosts[position]]
+}
+
+async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Duration) {
+    note(host.number, "FAULT", format_args!("{kind:?} for {span:?}"));
+    let (number, drive, plan) = (host.number, &host.drive.0, &cluster.plan);
+    let others: Vec<_> =
+        cluster.hosts().iter().map(|it| it.number).filter(|it| *it != number).collect();
+    match kind {
+        Kind::Kill => keep_down(host, Host::kill, span).await,
+        Kind::PowerLoss => keep_down(host, Host::lose_power, span).await,
+        Kind::KillThenPowerLoss => {
+            host.kill();
+            sleep(up_to(ms(one_of(&[50, 1000])))).await;
+            keep_down(host, Host::lose_power, span).await;
+        }
+        Kind::Stop => {
+            let _held = host.hold();
+            host.stop(ms(10_000)).await;
+            sleep(span).await;
+        }
+        Kind::CrashAt(area, operations) => {
+            let (halt, halted) = oneshot::channel();
+            drive.with(|it| it.trap = Some((area, operations, Trap::Halt(halt))));
+            if timeout(AMBUSH_TIME_MAX, halted).await == Ok(Ok(())) {
+                let keeps_power = one_in(3);
+                note(
+                    number,
+                    "FAULT",
+                    if keeps_power { "is killed there" } else { "loses power there" },
+                );
+                keep_down(host, if keeps_power { Host::kill } else { Host::lose_power }, span)
+                    .await;
+            }
+        }
+        Kind::Pause => {
+            host.process().inspect(|it| it.pause(span));
+            sleep(span).await;
+        }
+        Kind::Stalls => {
+            let long = Interruptions {
+                steps_max: one_of(&[300, 3000]),
+                time_max: ms(one_of(&[200, 4000])),
+            };
+            let set = |value| host.process().into_iter().for_each(|it| it.set_interruptions(value));
+            swap(span, set, long, plan.interruptions).await;
+            sleep(long.time_max).await;
+        }
+        Kind::ClockJump(seconds) => {
+            host.clock_error.set(host.clock_error.get() + seconds);
+            host.process().inspect(|it| it.set_clock_error(host.clock_error.get()));
+        }
+        Kind::Isolate => split(&[number], &others, span).await,
+        Kind::Mute => cut(&[number], &others, span).await,
+        Kind::Deafen => cut(&others, &[number], span).await,
+        Kind::Split(mask, is_whole) => {
+            let (far, mut near): (Vec<u8>, _) =
+                others.iter().partition(|it| mask >> (*it % 8) & 1 == 1);
+            near.retain(|_| is_whole);
+            near.push(number);
+            note(number, "FAULT", format_args!("{near:?} are cut off from {far:?}"));
+            split(&near, &far, span).await;
+        }
+        Kind::Resets => {
+            for _ in 0..4 {
+                network::with(|it| it.reset_some(number));
+                sleep(span / 4).await;
+            }
+        }
+        Kind::SlowLink => {
+            let set = |delay| network::with(|it| *it.delays.entry(number).or_default() = delay);
+            swap(span, set, ms(one_of(&[100, 1500])), Duration::ZERO).await;
+        }
+        Kind::SlowDisk => {
+            swap(
+                span,
+                |time| drive.with(|it| it.sync_time = time),
+                ms(one_of(&[50, 300])),
+                plan.sync_time,
+            )
+            .await
+        }
+        Kind::HungDisk(area) => {
+            swap(span, |hang| drive.with(|it| it.hang = hang), Some((area, now() + span)), None)
+                .await
+        }
+        Kind::DiskError(area, operations) => {
+            swap(
+                span,
+                |trap| drive.with(|it| it.trap = trap),
+                Some((area, operations, Trap::Error)),
+                None,
+            )
+            .await;
+        }
+        Kind::FullDisk(area) => {
+            swap(span, |full| drive.with(|it| it.full = full), Some(area), None).await
+        }
+        Kind::MoveLeader => operator::move_leader(cluster, host)
+            .await
+            .into_iter()
+            .for_each(|()| count("moved leaders")),
+        Kind::AddMember | Kind::RemoveMember | Kind::Lose(..) => {
+            unreachable!("`run` handles these")
+        }
+    }
+}
+
+async fn keep_down(host: &Host, end: fn(&Host), span: Duration) {
+    let _held = host.hold();
+    end(host);
+    sleep(span).await;
+}
+
+/// Gives a setting a faulty value for a while.
+async fn swap<T>(span: Duration, set: impl Fn(T), faulty: T, usual: T) {
+    set(faulty);
+    sleep(span).await;
+    set(usual);
+}
+
+async fn split(one: &[u8], two: &[u8], span: Duration) {
+    tokio::join!(cut(one, two, span), cut(two, one, span));
+}
+
+async fn cut(senders: &[u8], receivers: &[u8], span: Duration) {
+    let links = senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to)));
+    network::with(|it| it.cuts.extend(links.clone()));
+    sleep(span).await;
+    for link in links {
+        network::with(|it| it.cuts.remove(it.cuts.iter().position(|cut| *cut == link).unwrap()));
+    }
+}

@@ -1,0 +1,91 @@
+//! Damages or replaces the files of one member, lets it run, and then replaces the member.
+//!
+//! The member may end, or refuse requests. Each answer that it gives must still be right. No other fault runs meanwhile,
+//! because `docs/damage.md` names combinations that lose writes.
+
+use super::operator;
+use crate::cluster::logs::HARMED;
+use crate::cluster::{Cluster, DATA_DIR, Host};
+use crate::machine::{ms, one_in};
+use crate::plan::Loss;
+use crate::timeline::{count, note};
+use raftwire_testkit::{Disk, FaultDisk, SECTOR_BYTES};
+use std::path::Path;
+use tokio::time::sleep;
+
+pub(super) async fn run(cluster: &'static Cluster, host: &Host, loss: Loss, is_needed: bool) {
+    // Two members cannot replace one of them.
+    while cluster.hosts().len() < 3 {
+        operator::add(cluster).await;
+    }
+    operator::await_health(cluster).await;
+    let (copy, mut others) = (host.drive.disk().copy(), cluster.hosts());
+    others.retain(|other| other.number != host.number && is_needed && loss != Loss::RecentWrites);
+    let (behind, current) = others.split_at(others.len() / 2);
+    let behind: Vec<_> = behind.iter().map(|it| take_down(it)).collect();
+    sleep(ms(2000)).await;
+
+    let current: Vec<_> = current.iter().map(|it| take_down(it)).collect();
+    let held = (loss != Loss::SectorsOfDatabase || one_in(3)).then(|| take_down(host));
+    drop(behind);
+    sleep(ms(3000)).await;
+    if loss == Loss::RecentWrites {
+        // The member may vote again, so all others must have what it forgets.
+        for other in cluster.hosts().into_iter().filter(|it| it.number != host.number) {
+            operator::await_service(cluster, other).await;
+        }
+    }
+    harm(host, loss, copy);
+    drop(held);
+    sleep(ms(6000)).await;
+    drop(current);
+    sleep(ms(3000)).await;
+
+    let _held = take_down(host);
+    operator::remove(cluster, host).await;
+    operator::add(cluster).await;
+}
+
+fn take_down(host: &Host) -> impl Sized {
+    note(host.number, "FAULT", "is killed, and stays down");
+    host.kill();
+    host.hold()
+}
+
+fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
+    note(host.number, "FAULT", format_args!("loses {loss:?}"));
+    count("losses of files");
+    HARMED.with(|hosts| hosts.insert(host.number));
+    let disk = host.drive.disk();
+    match loss {
+        Loss::SectorOfLog => {
+            let segments = disk
+                .files()
+                .into_iter()
+                .filter(|path| path.extension().is_some_and(|it| it == "wal"));
+            damage_sector(&disk, &segments.rev().take(fastrand::usize(1..3)).last().unwrap());
+        }
+        Loss::SectorsOfDatabase => {
+            for _ in 0..fastrand::u8(1..20) {
+                damage_sector(&disk, &Path::new(DATA_DIR).join("member/snap/db"));
+            }
+        }
+        Loss::Directory => host.drive.0.with(|it| it.disk = FaultDisk::new(0)),
+        Loss::RecentWrites => host.drive.0.with(|it| it.disk = copy),
+    }
+}
+
+/// Zeroes a sector that is in use, or flips one of its bits.
+fn damage_sector(disk: &FaultDisk, path: &Path) {
+    let mut bytes = disk.contents(path).unwrap();
+    let used = bytes
+        .chunks_mut(SECTOR_BYTES)
+        .enumerate()
+        .filter(|(_, sector)| sector.iter().any(|byte| *byte != 0));
+    let Some((number, sector)) = fastrand::choice(used.collect::<Vec<_>>()) else { return };
+    match one_in(2) {
+        true => sector.fill(0),
+        false => sector[fastrand::usize(..sector.len())] ^= 1 << fastrand::u8(..8),
+    }
+    disk.open(path).unwrap().write_durably_at(sector, (number * SECTOR_BYTES) as u64).unwrap();
+}

@@ -1,0 +1,68 @@
+//! A run: the cluster is founded, clients use it during the faults, and in the end it must be whole.
+//!
+//! ```text
+//! operator   waits for a healthy cluster, and changes its members
+//! losses     damages or replaces the files of one member
+//! faults     all other faults
+//! ending     the checks after the last fault
+//! ```
+
+mod ending;
+mod faults;
+mod losses;
+mod operator;
+
+use crate::clients::{self, recorder, users};
+use crate::cluster::{Cluster, logs, within};
+use crate::machine::{ms, network, scheduler};
+use crate::plan::{Aim, Fault, Kind, Plan};
+use crate::runner::Case;
+use crate::timeline::{Logs, note};
+use tokio::task::{LocalSet, spawn_local};
+
+pub(crate) fn run(case: Case) {
+    run_plan(Plan::of(case.seed), case.skipped, |_| {});
+}
+
+/// Runs a cluster that must fail, because its disks ignore syncs. Only the second of its three faults shows that.
+pub(crate) fn run_with_lying_disks(case: Case) {
+    let fault = |(begin, kind)| Fault { begin: ms(begin), span: ms(100), kind, aim: Aim::All };
+    let faults =
+        [(500, Kind::Resets), (1000, Kind::PowerLoss), (1500, Kind::Pause)].map(fault).to_vec();
+    let plan =
+        Plan { members: 1, span: ms(2000), pause_max: ms(100), faults, ..Plan::of(case.seed) };
+    run_plan(plan, case.skipped, |cluster| cluster.hosts()[0].drive.disk().ignore_syncs());
+}
+
+fn run_plan(mut plan: Plan, skipped: u64, prepare: fn(&Cluster)) {
+    let faults = std::mem::take(&mut plan.faults);
+    note(0, "PLAN", format_args!("{plan:?}"));
+    tracing::subscriber::set_global_default(Logs(logs::read_line)).unwrap();
+    network::start(plan.latency, plan.window_bytes);
+    let cluster = Cluster::new(plan);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    LocalSet::new().block_on(&runtime, async {
+        found(cluster).await;
+        prepare(cluster);
+        spawn_local(recorder::run(cluster));
+        let clients = clients::start(cluster);
+        faults::run(cluster, faults, skipped).await;
+        ending::run(cluster, clients).await;
+    });
+}
+
+async fn found(cluster: &'static Cluster) {
+    let founders: Vec<_> =
+        (1..=if cluster.plan.is_grown { 1 } else { cluster.plan.members }).collect();
+    for _ in &founders {
+        cluster.add_host(&founders, "new");
+    }
+    operator::await_health(cluster).await;
+    while cluster.next_host() <= cluster.plan.members {
+        within(ms(60_000), "to add a member", operator::add(cluster)).await;
+    }
+    if cluster.plan.has_users {
+        users::enable(cluster).await;
+    }
+    cluster.begin.set(scheduler::now());
+}
