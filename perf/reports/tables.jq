@@ -87,7 +87,7 @@ def with_further_reports:
     reduce inputs as $more (. + {more: []};
         if [.rows[] | test_of] - [$more.rows[] | test_of] != [.rows[] | test_of]
         then error("two reports measure the same row") else . end
-        | .rows += $more.rows | .losses += $more.losses | .more += [$more.run.command_line | join(" ")]
+        | .rows += $more.rows | .losses += $more.losses | .more += [$more | "`\(.run.command_line | join(" "))`, commit \(.versions.commit), \(.machine.cpu)"]
         | .verdicts += [$more.verdicts[] | select(.value != null)]);
 
 def outcomes($outcome): [.verdicts[] | select(.outcome == $outcome)] | length;
@@ -112,18 +112,20 @@ def embed:
     | def by_load($heads; cells): "", (["library", "load"] + $heads | header),
         ($loads | sort_by(.operation)[] | [(.operation | ltrimstr("commit with ")), .input, cells] | line);
     def within_goal($contender): [$loads[] | value($contender; "share_of_tonic") | values | select(. <= 0.5)] | length;
-    ["raftwire", "tonic", "JSON over HTTP", "bare socket"] as $networks
-    | if any($loads[]; value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
+    ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket"] as $networks
+    | if any($loads[]; value("plain socket"; "cpu") == null) then error("a report has no plain socket: measure again") else . end
     | "Source: [\($report)](../\($report)) and the reports beside it.",
     "Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
     ($reports[] | "- `raftwire \(.run.command_line[1:] | join(" "))`"),
     ([$reports[].run.used_by_others] | max * 100 | round | select(. > 10)
         | "", "**Not reliable:** other programs took up to \(.) % of the processors' time."),
     "", "CPU time of a commit in µs. A share is the time above `bare raft`, divided by that of tonic. The goal is at most 0.5.",
-    "raftwire meets it in \(within_goal("raftwire")) of \($loads | length) rows, and the bare socket in \(within_goal("bare socket")).",
+    "raftwire meets it in \(within_goal("raftwire")) of \([$loads[] | value("raftwire"; "share_of_tonic") | values] | length) rows, and the bare socket in \(within_goal("bare socket")).",
     by_load($networks + ["bare raft", "raftwire's share", "the bare socket's share"];
         of($networks[], "bare raft"; "cpu"), share("raftwire", "bare socket")),
-    "", "Commits per second:", by_load($networks; of($networks[]; "rate")),
+    "", "Commits per second, and raftwire's figures divided by those of the plain socket. The goals are 1.15 and 0.85.",
+    by_load($networks + ["rate x plain", "CPU x plain"];
+        of($networks[]; "rate"), (("rate", "cpu") as $metric | value("raftwire"; $metric) / value("plain socket"; $metric) | figure(3))),
     "", "Writes to sockets for each commit, of the leader + of both followers:", by_load($networks; writes($networks[])),
     "", (["a message to", "CPU µs"] | header),
     (.rows[] | select(.operation == "send in groups")
@@ -150,7 +152,7 @@ else
     "Source: [\($report)](../\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
     "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
     "Command: `\(.run.command_line | join(" "))`.",
-    (.more[] | "Further rows: `\(.)`."),
+    (.more[] | "Further rows: \(.)."),
     (.run.used_by_others * 100 | round | select(. > 10)
         | "**Not reliable:** other programs took \(.) % of the processors' time."),
     "", "### Clients", "",
