@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 /// One of so many seeds runs twice, to check that it gives the same run.
-const REPEAT_PERIOD: u64 = 9;
+const REPEAT_PERIOD: u64 = 11;
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many warnings of the members a failure shows.
 const WARNINGS_MAX: usize = 12;

@@ -26,6 +26,10 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 
 /// Sends many requests at once. A member applies large batches on another thread.
 pub(super) async fn burst(client: &mut Client) -> Result<(), Status> {
+    put_many(client, one_of(&[10, 30, 30, 30, 30, 400])).await
+}
+
+pub(crate) async fn put_many(client: &mut Client, count: u32) -> Result<(), Status> {
     let (cluster, host) = (client.cluster, Some(client.connect().await?.host));
     let send = async |_| {
         let put = PutRequest {
@@ -34,7 +38,7 @@ pub(super) async fn burst(client: &mut Client) -> Result<(), Status> {
         };
         Client { host, ..client.clone() }.send(Request::Put(put)).await
     };
-    join_all((0..one_of(&[10, 30, 30, 400])).map(send)).await;
+    join_all((0..count).map(send)).await;
     Ok(())
 }
 

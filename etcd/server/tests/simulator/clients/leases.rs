@@ -57,6 +57,18 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     Ok(())
 }
 
+/// Returns `None` unless a new lease can be renewed and revoked.
+pub(crate) async fn try_out(client: &mut Client) -> Option<()> {
+    let (id, _) = grant(client).await.ok()?;
+    let renewed: LeaseKeepAliveResponse =
+        client.call("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id }).await.ok()?;
+    client
+        .command("Lease/LeaseRevoke", &LeaseRevokeRequest { id })
+        .await
+        .ok()
+        .filter(|()| renewed.ttl > 0)
+}
+
 /// Returns the id and the time to live of a new lease.
 pub(super) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status> {
     let request = LeaseGrantRequest {

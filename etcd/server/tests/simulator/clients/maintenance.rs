@@ -10,12 +10,20 @@ use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest,
     HashKvResponse, SnapshotResponse,
 };
-use raftwire_mvcc::messages::Request;
+use raftwire_mvcc::messages::{RangeRequest, Request};
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 pub(super) async fn compact(client: &mut Client) -> Result<(), Status> {
+    // The ledger checks that the last compaction still holds.
+    let revision = client.cluster.ledger().compacted - 1;
+    let old = RangeRequest {
+        key: any_key(client.cluster),
+        revision: revision.max(0),
+        ..Default::default()
+    };
+    let _ = Client::new(client.cluster).send(Request::Range(old)).await;
     let revision = client.cluster.ledger().history.revision() - one_of(&[0, 3, 50]);
     compact_at(client, revision.max(1), one_in(2)).await
 }
@@ -41,13 +49,17 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
             .command("Maintenance/Defragment", &())
             .await
             .inspect(|()| count("defragmentations")),
-        2 | 3 => timeout(ms(15_000), back_up(client)).await.map_err(unavailable)?,
+        2 | 3 => back_up(client).await,
         4 | 5 => compare_hashes(client).await,
         _ => raise_alarm(client).await,
     }
 }
 
-async fn back_up(client: &Client) -> Result<(), Status> {
+pub(super) async fn back_up(client: &mut Client) -> Result<(), Status> {
+    timeout(ms(15_000), check_backup(client)).await.map_err(unavailable)?
+}
+
+async fn check_backup(client: &Client) -> Result<(), Status> {
     let mut client = Client::at(client.cluster, client.cluster.any_host().number);
     let known = client.read("none", "").await?.header.unwrap().revision;
     let (mut parts, mut bytes) =

@@ -3,8 +3,8 @@
 //! A client works in rounds. A round ends at the first change whose outcome is unknown. The next one uses new names, because
 //! that change may still take effect.
 
-mod keys;
-mod leases;
+pub(crate) mod keys;
+pub(crate) mod leases;
 mod locks;
 pub(crate) mod maintenance;
 pub(crate) mod recorder;
@@ -20,14 +20,17 @@ use tonic::Status;
 /// Starts a random mix of clients.
 pub(crate) fn start(cluster: &'static Cluster) -> JoinSet<()> {
     let mut clients = Clients { cluster, tasks: JoinSet::new() };
-    clients.add(one_of(&[2, 4, 6]), 1, keys::round);
-    clients.add(one_of(&[0, 0, 1]), 60, keys::burst);
-    clients.add(one_of(&[0, 1, 3]), 3, watches::round);
-    clients.add(one_of(&[0, 2, 6]), 3, leases::round);
-    clients.add(one_of(&[0, 0, 3]), 3, locks::round);
-    clients.add(one_of(&[0, 1, 1]), one_of(&[5, 30]), maintenance::compact);
-    clients.add(one_of(&[0, 1, 2]), 15, maintenance::round);
-    clients.add(cluster.plan.has_users.into(), 8, users::round);
+    let mix = cluster.plan.clients;
+    clients.add(mix.keys, 1, keys::round);
+    clients.add(mix.bursts, 60, keys::burst);
+    clients.add(mix.floods, 40, watches::flood);
+    clients.add(mix.watches, 3, watches::round);
+    clients.add(mix.leases, 3, leases::round);
+    clients.add(mix.locks, 3, locks::round);
+    clients.add(mix.compactions, one_of(&[5, 30]), maintenance::compact);
+    clients.add(mix.backups, 15, maintenance::back_up);
+    clients.add(mix.maintenance, 15, maintenance::round);
+    clients.add(2 * u8::from(cluster.plan.has_users), 8, users::round);
     clients.add(cluster.plan.has_v2.into(), 3, v2::round);
     clients.tasks
 }

@@ -1,6 +1,6 @@
 //! Watches that share a stream, and resume at other members. Each response must be the next part of the history.
 
-use super::keys::{old_revision, span};
+use super::keys::{any_key, old_revision, span};
 use super::recorder::change;
 use crate::cluster::grpc::unavailable;
 use crate::cluster::{Client, Cluster};
@@ -12,7 +12,9 @@ use raftwire_etcd::messages::{
     WatchCancelRequest, WatchOperation, WatchProgressRequest, WatchRequest,
 };
 use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{Event, WatchCreateRequest, WatchFilter, WatchResponse};
+use raftwire_mvcc::messages::{
+    Event, PutRequest, Request, WatchCreateRequest, WatchFilter, WatchResponse,
+};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -36,13 +38,39 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
         (1..=one_of(&[1, 2, 5])).map(|id| Watch::new(client.cluster, id)).collect();
     while !watches.is_empty() && client.cluster.pause(3).await && !one_in(4) {
         client.connection = None;
-        let _ = follow(client, &mut watches).await;
+        let _ = follow(client, &mut watches, async {}).await;
         watches.retain(|watch| !watch.is_canceled);
     }
     Ok(())
 }
 
-async fn follow(client: &mut Client, watches: &mut Vec<Watch>) -> Result<(), Status> {
+/// Writes more than a member keeps for a stream, while a watch is not read.
+pub(super) async fn flood(client: &mut Client) -> Result<(), Status> {
+    let (cluster, mut writer, mut watch) =
+        (client.cluster, client.clone(), Watch::new(client.cluster, 1));
+    (watch.request.key, watch.request.range_end, watch.request.prev_kv) =
+        ("k".into(), "l".into(), true);
+    let write = async {
+        for _ in 0..40 {
+            let value = format!("{:9}.", cluster.unique()).repeat(10_000).into();
+            let _ = writer
+                .send(Request::Put(PutRequest {
+                    key: any_key(cluster),
+                    value,
+                    ..Default::default()
+                }))
+                .await;
+        }
+    };
+    follow(client, &mut vec![watch], write).await
+}
+
+/// Creates the watches, waits for `delay`, and then reads them.
+async fn follow(
+    client: &mut Client,
+    watches: &mut Vec<Watch>,
+    delay: impl Future,
+) -> Result<(), Status> {
     let (cluster, connection) = (client.cluster, client.connect().await?);
     let mut same_member = Client { host: Some(connection.host), ..client.clone() };
     let (requests, responses) = connection.begin("Watch/Watch");
@@ -52,6 +80,7 @@ async fn follow(client: &mut Client, watches: &mut Vec<Watch>) -> Result<(), Sta
         send(WatchOperation::Create(watch.request.clone()));
     }
     let mut responses = timeout(client.patience, responses).await.map_err(unavailable)??;
+    delay.await;
     let (mut left, mut overdue, is_slow, is_loyal) =
         (one_of(&[10, 100, 1000]), 0, one_in(4), one_in(2));
     let is_behind =
@@ -156,6 +185,7 @@ impl Watch {
         };
         self.fragments.extend_from_slice(&response.events);
         if response.fragment {
+            count("fragments");
             return true;
         }
         let events = std::mem::take(&mut self.fragments);

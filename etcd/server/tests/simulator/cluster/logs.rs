@@ -10,6 +10,11 @@ pub(crate) static HARMED: Shared<BTreeSet<u8>> = Shared::new(BTreeSet::new());
 /// The host of the member that has won the last election.
 pub(crate) static LEADER: Shared<u8> = Shared::new(0);
 pub(crate) static ELECTED: Notify = Notify::const_new();
+/// A leader has begun to send a snapshot.
+pub(crate) static SENDING: Notify = Notify::const_new();
+
+/// With pauses that double up to 10 s, no run has time for more attempts to send one follower a snapshot.
+const ATTEMPTS_MAX: u32 = 25;
 
 pub(crate) fn is_harmed(host: u8) -> bool {
     HARMED.with(|hosts| hosts.contains(&host))
@@ -20,6 +25,11 @@ pub(crate) fn read_line(host: u8, line: &str) {
         count("elections");
         LEADER.with(|leader| *leader = host);
         ELECTED.notify_waiters();
+    } else if line.starts_with("sending a snapshot") {
+        SENDING.notify_waiters();
+    } else if let Some((_, attempts)) = line.split_once(" attempts=") {
+        let attempts: u32 = attempts.split(' ').next().unwrap().parse().unwrap();
+        assert!(attempts <= ATTEMPTS_MAX, "m{host} repeats a snapshot without pauses");
     } else if line.contains("installed a snapshot") {
         count("snapshots from a leader");
     } else if line.contains("this member is damaged") {

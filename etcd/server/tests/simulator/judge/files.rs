@@ -1,11 +1,13 @@
-//! Reads a database, and compares it with the history.
+//! Compares a database with the history, and checks the votes in a log.
 
 use super::history::{brief, deletion};
 use super::ledger::Ledger;
 use bytes::Bytes;
 use prost::Message;
+use raftwire::raftpb::{HardState, Wire};
 use raftwire_bolt::{Database, Options};
 use raftwire_mvcc::KeyValue;
+use raftwire_storage::wal::{RecordKind, WalReader};
 use raftwire_testkit::{Disk, FaultDisk};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -47,9 +49,9 @@ pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
     let (changes, compacting) = (changes(records), ledger.compacting);
     let last = changes.last().map_or(1, |it| it.mod_revision);
     ledger.check_at(last, move |history| {
-        let kept = (compacting + 1..=last).flat_map(|revision| history.changes(revision));
+        let kept = (compacting..=last).flat_map(|revision| history.changes(revision));
         assert!(
-            changes.iter().filter(|it| it.mod_revision > compacting).eq(kept),
+            changes.iter().filter(|it| it.mod_revision >= compacting).eq(kept),
             "a database has a wrong history"
         );
         let newest: BTreeMap<_, _> = changes.iter().map(|it| (&it.key, it)).collect();
@@ -65,4 +67,19 @@ pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
         );
     });
     last
+}
+
+/// Checks that the term in a log never falls, and that no vote changes within a term.
+pub(crate) fn check_votes(disk: &FaultDisk, dir: &Path) {
+    // The member judges a log that is missing or torn.
+    let Ok(mut reader) = WalReader::open(disk, dir) else { return };
+    let mut old = HardState::default();
+    while let Ok(Some(record)) = reader.next_record() {
+        if record.kind == RecordKind::HARD_STATE {
+            let new = HardState::decode(&record.data).unwrap();
+            let keeps_vote = new.term == old.term && [0, new.vote.0].contains(&old.vote.0);
+            assert!(new.term > old.term || keeps_vote, "a log has {new:?} after {old:?}");
+            old = new;
+        }
+    }
 }

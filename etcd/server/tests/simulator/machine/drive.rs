@@ -34,6 +34,8 @@ pub(crate) struct DriveState {
     pub(crate) sync_time: Duration,
     /// Whether some reads wait for the disk.
     pub(crate) is_cold: bool,
+    /// Until when the reads of the thread that applies slow requests hang.
+    pub(crate) slow_until: Duration,
     /// Which operations hang, and until when.
     pub(crate) hang: Option<(Area, Duration)>,
     /// A trap, and how many operations of an area pass before it.
@@ -52,7 +54,16 @@ impl Drive {
     pub(crate) fn new(sync_time: Duration, is_cold: bool) -> Self {
         let disk = FaultDisk::new(fastrand::u64(..));
         let (hang, trap, full) = (None, None, None);
-        let state = DriveState { disk, sync_time, is_cold, hang, trap, full, has_failed: false };
+        let state = DriveState {
+            disk,
+            sync_time,
+            is_cold,
+            hang,
+            trap,
+            full,
+            has_failed: false,
+            slow_until: Duration::ZERO,
+        };
         Self(Arc::new(Shared::new(state)))
     }
 
@@ -189,7 +200,12 @@ impl DriveFile {
     }
 
     fn misses_cache(&self) -> bool {
-        self.drive.0.with(|it| it.is_cold) && one_in(8)
+        self.drive.0.with(|it| it.is_cold) && one_in(8) || self.delay().is_some()
+    }
+
+    fn delay(&self) -> Option<Duration> {
+        let left = self.drive.0.with(|it| it.slow_until).checked_sub(now());
+        left.filter(|_| std::thread::current().name() == Some("apply"))
     }
 
     fn read_into(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -249,7 +265,7 @@ impl raftwire_bolt::File for DriveFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         if self.misses_cache() {
-            sleep(up_to(ms(1)));
+            sleep(self.delay().unwrap_or_else(|| up_to(ms(1))));
         }
         self.read_into(buffer, offset)
     }

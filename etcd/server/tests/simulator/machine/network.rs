@@ -161,7 +161,18 @@ impl Network {
 
     /// Resets about half of the connections of a host. Their packets are lost.
     pub(crate) fn reset_some(&mut self, host: u8) {
-        for id in self.ends_of(host).into_iter().filter(|_| fastrand::bool()) {
+        self.reset_if(host, |_| fastrand::bool());
+    }
+
+    /// Resets all connections between a host and some others.
+    pub(crate) fn reset_with(&mut self, host: u8, others: &[u8]) {
+        self.reset_if(host, |end| others.contains(&end.other_host));
+    }
+
+    fn reset_if(&mut self, host: u8, is_meant: impl Fn(&End) -> bool) {
+        let mut ids = self.ends_of(host);
+        ids.retain(|id| is_meant(&self.ends[id]));
+        for id in ids {
             self.fail(id, ErrorKind::ConnectionReset);
             self.fail(id ^ 1, ErrorKind::ConnectionReset);
         }

@@ -1,6 +1,7 @@
 //! The checks after the last fault: the cluster serves, all leases end, and all members have the same files.
 
-use super::operator::{await_health, list};
+use super::operator::{await_health, list, move_leader};
+use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::{Client, Cluster, DATA_DIR, Host, peer_url, retry, within};
 use crate::judge::files::{self, Records};
@@ -19,6 +20,22 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     await_health(cluster).await;
     cluster.is_ending.set(true);
     within(ms(120_000), "for the clients to end", clients.join_all()).await;
+    for host in cluster.hosts() {
+        // This shows what a member knows wrongly about the others, or has kept from an earlier term.
+        within(
+            ms(20_000),
+            "to move the leader",
+            retry(async || move_leader(cluster, host.number).await),
+        )
+        .await;
+        await_health(cluster).await;
+        within(
+            ms(20_000),
+            "to renew a lease",
+            retry(async || leases::try_out(&mut Client::new(cluster)).await),
+        )
+        .await;
+    }
     within(
         ms(20_000),
         "for all leases to expire",

@@ -1,6 +1,7 @@
 //! Begins each fault at its time, and ends it. Faults overlap, except for losses of files.
 
-use super::{losses, operator};
+use super::outages::{cut, keep_down, split, swap};
+use super::{losses, operator, sequences};
 use crate::cluster::logs::{ELECTED, LEADER};
 use crate::cluster::{Cluster, Host, within};
 use crate::machine::drive::Trap;
@@ -20,7 +21,7 @@ const AMBUSH_TIME_MAX: Duration = ms(6000);
 
 /// Leaves out the faults with a bit in `skipped`.
 pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: u64) {
-    let (alone, changing) = (RwLock::new(()), Mutex::new(()));
+    let (alone, changing, sequence) = (RwLock::new(()), Mutex::new(()), Mutex::new(()));
     let run = async |(position, Fault { begin, span, kind, aim }): (usize, Fault)| {
         // A skipped fault waits too, so that the run stays the same until then.
         sleep(begin).await;
@@ -56,6 +57,8 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
                 }
             }
             _ => {
+                let is_sequence = matches!(kind, Kind::Depose | Kind::Lag | Kind::LongWrite);
+                let _turn = if is_sequence { Some(sequence.lock().await) } else { None };
                 let _together = alone.read().await;
                 join_all(
                     targets(cluster, aim)
@@ -77,6 +80,7 @@ async fn targets(cluster: &Cluster, aim: Aim) -> Vec<&'static Host> {
     let (hosts, leader) = (cluster.hosts(), LEADER.with(|it| *it));
     let position = match aim {
         Aim::Leader | Aim::Winner => hosts.iter().position(|it| it.number == leader).unwrap_or(0),
+        Aim::Follower => hosts.iter().rposition(|it| it.number != leader).unwrap_or(0),
         Aim::Any(position) => position % hosts.len(),
         Aim::All => return hosts,
     };
@@ -132,16 +136,16 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
             host.clock_error.set(host.clock_error.get() + seconds);
             host.process().inspect(|it| it.set_clock_error(host.clock_error.get()));
         }
-        Kind::Isolate => split(&[number], &others, span).await,
-        Kind::Mute => cut(&[number], &others, span).await,
-        Kind::Deafen => cut(&others, &[number], span).await,
+        Kind::Isolate => split(&[number], &others, sleep(span)).await,
+        Kind::Mute => cut(&[number], &others, sleep(span)).await,
+        Kind::Deafen => cut(&others, &[number], sleep(span)).await,
         Kind::Split(mask, is_whole) => {
             let (far, mut near): (Vec<u8>, _) =
                 others.iter().partition(|it| mask >> (*it % 8) & 1 == 1);
             near.retain(|_| is_whole);
             near.push(number);
             note(number, "FAULT", format_args!("{near:?} are cut off from {far:?}"));
-            split(&near, &far, span).await;
+            split(&near, &far, sleep(span)).await;
         }
         Kind::Resets => {
             for _ in 0..4 {
@@ -178,38 +182,12 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
         Kind::FullDisk(area) => {
             swap(span, |full| drive.with(|it| it.full = full), Some(area), None).await
         }
-        Kind::MoveLeader => operator::move_leader(cluster, host)
-            .await
-            .into_iter()
-            .for_each(|()| count("moved leaders")),
+        Kind::LongWrite => sequences::write_for_long(cluster, host, span).await,
+        Kind::Depose => sequences::depose(cluster, host, &others, span).await,
+        Kind::Lag => sequences::lag(cluster, host, &others, span).await,
+        Kind::MoveLeader => drop(operator::move_leader(cluster, cluster.any_host().number).await),
         Kind::AddMember | Kind::RemoveMember | Kind::Lose(..) => {
             unreachable!("`run` handles these")
         }
-    }
-}
-
-async fn keep_down(host: &Host, end: fn(&Host), span: Duration) {
-    let _held = host.hold();
-    end(host);
-    sleep(span).await;
-}
-
-/// Gives a setting a faulty value for a while.
-async fn swap<T>(span: Duration, set: impl Fn(T), faulty: T, usual: T) {
-    set(faulty);
-    sleep(span).await;
-    set(usual);
-}
-
-async fn split(one: &[u8], two: &[u8], span: Duration) {
-    tokio::join!(cut(one, two, span), cut(two, one, span));
-}
-
-async fn cut(senders: &[u8], receivers: &[u8], span: Duration) {
-    let links = senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to)));
-    network::with(|it| it.cuts.extend(links.clone()));
-    sleep(span).await;
-    for link in links {
-        network::with(|it| it.cuts.remove(it.cuts.iter().position(|cut| *cut == link).unwrap()));
     }
 }

@@ -3,14 +3,20 @@
 //! ```text
 //! operator   waits for a healthy cluster, and changes its members
 //! losses     damages or replaces the files of one member
-//! faults     all other faults
+//! outages    takes a host, a link or a disk away for a while
+//! sequences  faults of several steps
+//! faults     begins each fault at its time
+//! audits     checks beside the faults
 //! ending     the checks after the last fault
 //! ```
 
+mod audits;
 mod ending;
 mod faults;
 mod losses;
 mod operator;
+mod outages;
+mod sequences;
 
 use crate::clients::{self, recorder, users};
 use crate::cluster::{Cluster, logs, within};
@@ -45,6 +51,11 @@ fn run_plan(mut plan: Plan, skipped: u64, prepare: fn(&Cluster)) {
         found(cluster).await;
         prepare(cluster);
         spawn_local(recorder::run(cluster));
+        spawn_local(audits::read_files(cluster));
+        if cluster.plan.is_calm {
+            spawn_local(audits::allow_compactions(cluster));
+            spawn_local(audits::forbid_elections(cluster));
+        }
         let clients = clients::start(cluster);
         faults::run(cluster, faults, skipped).await;
         ending::run(cluster, clients).await;

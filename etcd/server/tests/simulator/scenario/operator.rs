@@ -1,5 +1,6 @@
 //! Waits for a healthy cluster, and changes its members. It tries each step until it has succeeded.
 
+use crate::cluster::logs::LEADER;
 use crate::cluster::{Client, Cluster, Host, peer_url, retry, within};
 use crate::machine::{ms, one_in};
 use crate::timeline::{count, note};
@@ -106,9 +107,10 @@ pub(super) async fn remove(cluster: &'static Cluster, host: &Host) {
     count("removed members");
 }
 
-/// Asks a member to hand over to a random one.
-pub(super) async fn move_leader(cluster: &'static Cluster, host: &Host) -> Option<()> {
-    let mut client = Client::at(cluster, host.number);
-    let target_id = fastrand::choice(list(&mut client, false).await?)?.id;
-    client.command("Maintenance/MoveLeader", &MoveLeaderRequest { target_id }).await.ok()
+/// Asks the last leader to hand over to the member on a host.
+pub(super) async fn move_leader(cluster: &'static Cluster, to: u8) -> Option<()> {
+    let mut client = Client::at(cluster, LEADER.with(|it| *it));
+    let target_id = find(list(&mut client, false).await?, to)?.id;
+    let moved = client.command("Maintenance/MoveLeader", &MoveLeaderRequest { target_id }).await;
+    moved.ok().inspect(|()| count("moved leaders"))
 }

@@ -1,0 +1,136 @@
+//! The kinds of faults, and when they begin.
+
+use crate::machine::drive::Area;
+use crate::machine::{ms, one_in, one_of, up_to};
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fault {
+    pub(crate) begin: Duration,
+    pub(crate) span: Duration,
+    pub(crate) kind: Kind,
+    pub(crate) aim: Aim,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Aim {
+    Leader,
+    /// The next member that wins an election, right after it has won.
+    Winner,
+    Follower,
+    /// The member at this position, modulo their number.
+    Any(usize),
+    All,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    Kill,
+    Stop,
+    PowerLoss,
+    /// A kill, and a loss of power soon after the next start.
+    KillThenPowerLoss,
+    /// A kill or a loss of power, after so many operations of the disk.
+    CrashAt(Area, u32),
+    Pause,
+    /// Single threads stand still, wherever they are.
+    Stalls,
+    ClockJump(i64),
+    Isolate,
+    /// What the member sends is lost.
+    Mute,
+    /// What the others send to it is lost.
+    Deafen,
+    /// Cuts the member off from those with a bit in the mask. With `true`, the rest is cut off from them too.
+    Split(u8, bool),
+    Resets,
+    SlowLink,
+    SlowDisk,
+    HungDisk(Area),
+    DiskError(Area, u32),
+    FullDisk(Area),
+    /// A write that takes seconds, because it has to read from the disk.
+    LongWrite,
+    /// A leader is cut off with many entries, and returns when its successor has few.
+    Depose,
+    /// A member falls behind, has trouble with its snapshot, and then leads.
+    Lag,
+    MoveLeader,
+    AddMember,
+    RemoveMember,
+    /// With `true`, the member then meets only those that have missed the last writes.
+    Lose(Loss, bool),
+}
+
+/// After each of these, the operator replaces the member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loss {
+    SectorOfLog,
+    SectorsOfDatabase,
+    Directory,
+    /// The directory is put back from an older copy.
+    RecentWrites,
+}
+
+/// Returns each kind of fault once or more.
+fn kinds() -> Vec<Kind> {
+    use Kind::*;
+    let area = one_of(&[Area::Log, Area::State, Area::Names]);
+    let loss =
+        one_of(&[Loss::SectorOfLog, Loss::SectorsOfDatabase, Loss::Directory, Loss::RecentWrites]);
+    let (crash, split) =
+        (CrashAt(area, fastrand::u32(..12)), Split(fastrand::u8(..), fastrand::bool()));
+    let processes =
+        [Kill, Stop, PowerLoss, PowerLoss, KillThenPowerLoss, crash, crash, Pause, Stalls];
+    let network = [Isolate, Isolate, Mute, Deafen, split, split, Resets, SlowLink, Depose, Lag];
+    let disks =
+        [SlowDisk, LongWrite, HungDisk(area), DiskError(area, fastrand::u32(..12)), FullDisk(area)];
+    let people =
+        [MoveLeader, AddMember, RemoveMember, ClockJump(one_of(&[-86_400, -3, 3, 86_400]))];
+    [&processes[..], &network, &disks, &people, &[Lose(loss, fastrand::bool())]].concat()
+}
+
+/// Returns faults of some random kinds.
+pub(super) fn of_any_kinds(span: Duration) -> Vec<Fault> {
+    let chosen: Vec<_> =
+        (0..one_of(&[2, 4, 8, 30])).map(|_| fastrand::usize(..kinds().len())).collect();
+    spread(fastrand::usize(4..24), span, || {
+        let aim = one_of(&[
+            Aim::Leader,
+            Aim::Leader,
+            Aim::Leader,
+            Aim::Winner,
+            any(),
+            any(),
+            any(),
+            Aim::All,
+        ]);
+        (kinds()[one_of(&chosen)], aim, one_of(&[300, 3000, 3000, 10_000]))
+    })
+}
+
+pub(super) fn any() -> Aim {
+    Aim::Any(fastrand::usize(..420))
+}
+
+/// Spreads up to 64 faults over a time. `draw` returns a kind, an aim, and the most milliseconds that the fault lasts.
+pub(super) fn spread(
+    count: usize,
+    span: Duration,
+    draw: impl Fn() -> (Kind, Aim, u64),
+) -> Vec<Fault> {
+    let (mut faults, mut begin, mut changes) = (Vec::new(), Duration::ZERO, 0..3);
+    for _ in 0..count {
+        // Faults often come together.
+        begin = if one_in(3) { begin + up_to(ms(1500)) } else { up_to(span) };
+        let (kind, aim, ms_max) = draw();
+        // Changes of members take long.
+        if !matches!(kind, Kind::AddMember | Kind::RemoveMember | Kind::Lose(..))
+            || changes.next().is_some()
+        {
+            faults.push(Fault { begin, span: ms(fastrand::u64(..ms_max)), kind, aim });
+        }
+    }
+    faults.sort_by_key(|fault| fault.begin);
+    faults
+}

@@ -1,0 +1,109 @@
+//! Most seeds aim at one part of the member. Independent choices rarely bring together all that a fault there needs.
+
+use super::faults::Kind::*;
+use super::faults::{any, spread};
+use super::{Aim, Loss, Mix, Plan, RETENTION};
+use crate::machine::drive::Area;
+use crate::machine::{ms, one_in, one_of};
+
+/// Consecutive seeds take turns. Two of nine keep their random plan.
+pub(super) fn narrow(plan: &mut Plan, seed: u64) {
+    let focus = match seed % 9 {
+        1 => elections,
+        2 => snapshots,
+        3 => crashes,
+        4 => much_data,
+        5 => calm,
+        6 => losses,
+        7 => commits,
+        _ => return,
+    };
+    (plan.members, plan.is_grown, plan.has_users) = (3, false, false);
+    (plan.keys, plan.value_bytes_max) = (plan.keys.min(20), plan.value_bytes_max.min(1000));
+    (plan.pause_max, plan.span) = (ms(200), ms(30_000));
+    focus(plan);
+}
+
+fn elections(plan: &mut Plan) {
+    (plan.latency, plan.sync_time) = (ms(one_of(&[2, 10])), ms(8));
+    plan.clients = Mix { keys: 8, leases: 3, ..Mix::default() };
+    plan.flags += " --snapshot-count=300 --snapshot-catchup-entries=500";
+    plan.faults = spread(16, plan.span, || {
+        let kind = one_of(&[Depose, Depose, Depose, Mute, Kill, PowerLoss, MoveLeader]);
+        (kind, one_of(&[Aim::Leader, Aim::Leader, Aim::Leader, Aim::Winner]), 1500)
+    });
+}
+
+fn snapshots(plan: &mut Plan) {
+    (plan.members, plan.has_users) = (one_of(&[3, 4]), one_in(2));
+    plan.clients =
+        Mix { keys: 5, watches: 3, leases: 1, compactions: one_of(&[0, 0, 1]), ..Mix::default() };
+    plan.flags += " --snapshot-count=10 --snapshot-catchup-entries=5 --auth-token-ttl=300";
+    plan.faults = spread(6, plan.span, || (Lag, Aim::Follower, 2000));
+    // A member misses this change.
+    let mut change = one_of(&plan.faults);
+    (change.kind, change.aim) = (if plan.members == 3 { AddMember } else { RemoveMember }, any());
+    plan.faults.push(change);
+}
+
+fn crashes(plan: &mut Plan) {
+    plan.segment_bytes = 16 << 10;
+    plan.clients = Mix { keys: 6, leases: 1, compactions: 1, maintenance: 1, ..Mix::default() };
+    plan.flags += " --backend-batch-interval=100ms --compaction-batch-limit=1";
+    plan.faults = spread(50, plan.span, || {
+        let (area, count) =
+            (one_of(&[Area::Log, Area::State, Area::State, Area::Names]), fastrand::u32(..12));
+        let crash = CrashAt(area, count);
+        (one_of(&[crash, crash, crash, DiskError(area, count), KillThenPowerLoss]), any(), 500)
+    });
+}
+
+/// One busy member, whose threads often interrupt each other.
+fn commits(plan: &mut Plan) {
+    (plan.members, plan.pause_max, plan.sync_time) = (1, ms(20), ms(1));
+    plan.interruptions.steps_max = 60;
+    plan.clients = Mix { keys: 3, bursts: 2, compactions: 1, ..Mix::default() };
+    plan.flags += " --backend-batch-limit=10 --snapshot-count=50";
+    plan.span = ms(15_000);
+    plan.faults = spread(60, plan.span, || (CrashAt(Area::State, fastrand::u32(..30)), any(), 50));
+}
+
+/// Fills the buffers of slow watches and backups.
+fn much_data(plan: &mut Plan) {
+    (plan.members, plan.span, plan.value_bytes_max) = (1, ms(8000), 1 << 20);
+    (plan.latency, plan.window_bytes, plan.segment_bytes) = (ms(1) / 10, 256 << 10, 1 << 20);
+    plan.clients = Mix {
+        keys: 1,
+        floods: 1,
+        watches: 3,
+        compactions: one_of(&[0, 1]),
+        backups: 1,
+        ..Mix::default()
+    };
+    plan.flags += " --backend-batch-interval=100ms --snapshot-count=50";
+    plan.faults = spread(1, plan.span, || (one_of(&[Kill, SlowDisk, Stalls]), any(), 1000));
+}
+
+fn calm(plan: &mut Plan) {
+    plan.is_calm = true;
+    plan.clients = Mix { keys: 2, watches: 1, leases: 24, ..Mix::default() };
+    plan.flags +=
+        &format!(" --backend-batch-interval=100ms --auto-compaction-retention={RETENTION:?}");
+    plan.faults = spread(12, plan.span, || {
+        (
+            one_of(&[LongWrite, LongWrite, LongWrite, ClockJump(86_400), ClockJump(-3)]),
+            Aim::Leader,
+            2800,
+        )
+    });
+}
+
+fn losses(plan: &mut Plan) {
+    (plan.is_grown, plan.span) = (true, ms(3000));
+    plan.clients = Mix { keys: 4, watches: 1, maintenance: 1, ..Mix::default() };
+    plan.faults = spread(2, plan.span, || {
+        use Loss::*;
+        let loss = one_of(&[SectorOfLog, SectorOfLog, SectorsOfDatabase, Directory, RecentWrites]);
+        (Lose(loss, !one_in(4)), one_of(&[Aim::Any(0), Aim::Leader]), 1)
+    });
+}

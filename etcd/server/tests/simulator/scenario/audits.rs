@@ -1,0 +1,42 @@
+//! Checks that run beside the faults.
+
+use crate::cluster::logs::{ELECTED, is_harmed};
+use crate::cluster::{Cluster, DATA_DIR};
+use crate::judge::files;
+use crate::machine::ms;
+use crate::plan::RETENTION;
+use crate::timeline::count;
+use std::collections::VecDeque;
+use std::path::Path;
+use tokio::time::sleep;
+
+/// Reads the files of the first members now and then. At each moment they must be good for a start.
+pub(super) async fn read_files(cluster: &Cluster) {
+    let (hosts, dir) = (cluster.hosts(), Path::new(DATA_DIR).join("member"));
+    for host in hosts.iter().cycle() {
+        sleep(ms(if cluster.plan.value_bytes_max > 1000 { 10_000 } else { 1000 })).await;
+        if !is_harmed(host.number) && !cluster.is_ending.get() {
+            let disk = host.drive.disk();
+            files::check_votes(&disk, &dir.join("wal"));
+            let records = files::read(&disk.contents(&dir.join("snap/db")).unwrap());
+            files::compare(&records, &mut cluster.ledger());
+            count("readings of files");
+        }
+    }
+}
+
+/// Lets the members compact what is old enough. The recorder may be late, so half of their time is enough here.
+pub(super) async fn allow_compactions(cluster: &Cluster) {
+    let mut revisions = VecDeque::from([0; 10]);
+    loop {
+        sleep(RETENTION / 20).await;
+        let mut ledger = cluster.ledger();
+        revisions.push_back(ledger.seen);
+        ledger.compacting = ledger.compacting.max(revisions.pop_front().unwrap());
+    }
+}
+
+pub(super) async fn forbid_elections(cluster: &Cluster) {
+    ELECTED.notified().await;
+    assert!(cluster.is_ending.get(), "an election had no reason");
+}

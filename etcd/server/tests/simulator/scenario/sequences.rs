@@ -1,0 +1,93 @@
+//! Faults of several steps, each of which waits for the cluster. Random times would rarely meet these moments.
+
+use super::operator::{await_service, move_leader};
+use super::outages::{cut, keep_down, split, swap};
+use crate::clients::keys::put_many;
+use crate::cluster::logs::{ELECTED, LEADER, SENDING};
+use crate::cluster::{Client, Cluster, Host};
+use crate::machine::drive::Area;
+use crate::machine::scheduler::now;
+use crate::machine::{ms, network, one_in, up_to};
+use crate::timeline::{count, note};
+use raftwire_mvcc::messages::{DeleteRangeRequest, Request};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long a step waits for the cluster.
+const STEP_TIME_MAX: Duration = ms(3000);
+
+pub(super) async fn write_for_long(cluster: &'static Cluster, host: &Host, span: Duration) {
+    let end = now() + span;
+    host.drive.0.with(|it| it.slow_until = end);
+    let all = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true };
+    if Client::at(cluster, host.number).send(Request::DeleteRange(all)).await.is_ok() && now() > end
+    {
+        count("long writes");
+    }
+    sleep(end.saturating_sub(now()) + ms(500)).await;
+}
+
+pub(super) async fn depose(cluster: &'static Cluster, host: &Host, others: &[u8], span: Duration) {
+    let mut client = Client { patience: ms(500), ..Client::at(cluster, host.number) };
+    // The others may never hear that this write is committed. Their reads must see it all the same.
+    let _ = put_many(&mut client, 1).await;
+    split(&[host.number], others, async {
+        for other in others.iter().copied() {
+            tokio::task::spawn_local(
+                async move { Client::at(cluster, other).read("none", "").await },
+            );
+        }
+        let _ = tokio::join!(put_many(&mut client, 60), timeout(STEP_TIME_MAX, ELECTED.notified()));
+        sleep(up_to(ms(300))).await;
+    })
+    .await;
+    if one_in(2) {
+        let winner = LEADER.with(|it| *it);
+        note(winner, "FAULT", "is cut off in turn");
+        let rest: Vec<_> = cluster.hosts().iter().map(|it| it.number).collect();
+        split(&[winner], &rest, timeout(STEP_TIME_MAX, ELECTED.notified())).await;
+    } else {
+        sleep(up_to(ms(600))).await;
+        note(host.number, "FAULT", "is killed after its return");
+        keep_down(host, Host::kill, span).await;
+    }
+}
+
+pub(super) async fn lag(cluster: &'static Cluster, host: &Host, others: &[u8], span: Duration) {
+    let mut client = Client { patience: ms(8000), ..Client::at(cluster, host.number) };
+    let _ = client.connect().await;
+    let fall_behind = async {
+        cut(others, &[host.number], async {
+            sleep(ms(2000) + span).await;
+            if let Some(other) = fastrand::choice(others).filter(|_| !one_in(3)) {
+                move_leader(cluster, *other).await;
+            }
+            network::with(|it| it.reset_with(host.number, others));
+        })
+        .await;
+        if timeout(STEP_TIME_MAX, SENDING.notified()).await.is_ok() {
+            hinder_snapshot(cluster, host, span).await;
+        }
+    };
+    // The others commit these writes, and the member learns that only from the snapshot.
+    let _ = tokio::join!(fall_behind, put_many(&mut client, 2));
+    if timeout(STEP_TIME_MAX, await_service(cluster, host)).await.is_ok() && one_in(2) {
+        move_leader(cluster, host.number).await;
+    }
+}
+
+async fn hinder_snapshot(cluster: &Cluster, host: &Host, span: Duration) {
+    match fastrand::u8(..5) {
+        0 => {
+            note(host.number, "FAULT", "has no room for a snapshot");
+            let set = |full| host.drive.0.with(|it| it.full = full);
+            swap(3 * span, set, Some(Area::State), None).await;
+        }
+        1 => {
+            sleep(up_to(12 * (cluster.plan.latency + cluster.plan.sync_time))).await;
+            note(host.number, "FAULT", "crashes during a snapshot");
+            keep_down(host, if one_in(2) { Host::kill } else { Host::lose_power }, span).await;
+        }
+        _ => {}
+    }
+}
