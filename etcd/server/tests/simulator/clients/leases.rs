@@ -59,6 +59,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 
 /// Returns `None` unless a new lease can be renewed and revoked.
 pub(crate) async fn try_out(client: &mut Client) -> Option<()> {
+    super::maintenance::disarm(client).await.ok()?;
     let (id, _) = grant(client).await.ok()?;
     let renewed: LeaseKeepAliveResponse =
         client.call("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id }).await.ok()?;

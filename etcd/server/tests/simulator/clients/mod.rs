@@ -30,7 +30,7 @@ pub(crate) fn start(cluster: &'static Cluster) -> JoinSet<()> {
     clients.add(mix.compactions, one_of(&[5, 30]), maintenance::compact);
     clients.add(mix.backups, 15, maintenance::back_up);
     clients.add(mix.maintenance, 15, maintenance::round);
-    clients.add(2 * u8::from(cluster.plan.has_users), 8, users::round);
+    clients.add(4 * u8::from(cluster.plan.has_users), 8, users::round);
     clients.add(cluster.plan.has_v2.into(), 3, v2::round);
     clients.tasks
 }

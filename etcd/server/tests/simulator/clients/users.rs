@@ -69,6 +69,8 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     );
     check_refused(&mut user, one_of(&[("k000", "k002"), ("k003", ""), ("k003", "\0")])).await;
 
+    // A member may fall behind meanwhile.
+    cluster.pause(20).await;
     let role = name.clone();
     match fastrand::u8(..6) {
         0 => {
@@ -91,7 +93,7 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
         }
     }?;
     // Both the old token and the old password are tried, at once and later.
-    for _ in 0..8 {
+    for _ in 0..12 {
         let host = cluster.any_host().number;
         let mut connection =
             timeout(user.patience, Connection::open(host)).await.map_err(unavailable)??;

@@ -34,14 +34,14 @@ pub(crate) struct DriveState {
     pub(crate) sync_time: Duration,
     /// Whether some reads wait for the disk.
     pub(crate) is_cold: bool,
-    /// Until when the reads of the thread that applies slow requests hang.
-    pub(crate) slow_until: Duration,
     /// Which operations hang, and until when.
     pub(crate) hang: Option<(Area, Duration)>,
     /// A trap, and how many operations of an area pass before it.
     pub(crate) trap: Option<(Area, u32, Trap)>,
     /// In this area no file can grow. `Names` stands for the whole disk.
     pub(crate) full: Option<Area>,
+    /// In this area each change fails.
+    pub(crate) broken: Option<Area>,
     /// Whether a fault has made an operation fail.
     pub(crate) has_failed: bool,
 }
@@ -53,17 +53,9 @@ pub(crate) struct Drive(pub(crate) Arc<Shared<DriveState>>);
 impl Drive {
     pub(crate) fn new(sync_time: Duration, is_cold: bool) -> Self {
         let disk = FaultDisk::new(fastrand::u64(..));
-        let (hang, trap, full) = (None, None, None);
-        let state = DriveState {
-            disk,
-            sync_time,
-            is_cold,
-            hang,
-            trap,
-            full,
-            has_failed: false,
-            slow_until: Duration::ZERO,
-        };
+        let (hang, trap, full, broken) = (None, None, None, None);
+        let state =
+            DriveState { disk, sync_time, is_cold, hang, trap, full, broken, has_failed: false };
         Self(Arc::new(Shared::new(state)))
     }
 
@@ -87,7 +79,7 @@ impl Drive {
             *aim == area && std::mem::replace(left, left.saturating_sub(1)) == 0
         };
         let trap = self.0.with(|it| it.trap.take_if(is_due)).map(|it| it.2);
-        let fails = matches!(trap, Some(Trap::Error));
+        let fails = matches!(trap, Some(Trap::Error)) || self.0.with(|it| it.broken) == Some(area);
         if let Some(Trap::Halt(halted)) = trap {
             self.0.with(|_| halted.send(()).ok());
             Process::current().pause(ms(10));
@@ -200,12 +192,7 @@ impl DriveFile {
     }
 
     fn misses_cache(&self) -> bool {
-        self.drive.0.with(|it| it.is_cold) && one_in(8) || self.delay().is_some()
-    }
-
-    fn delay(&self) -> Option<Duration> {
-        let left = self.drive.0.with(|it| it.slow_until).checked_sub(now());
-        left.filter(|_| std::thread::current().name() == Some("apply"))
+        self.drive.0.with(|it| it.is_cold) && one_in(8)
     }
 
     fn read_into(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -265,7 +252,7 @@ impl raftwire_bolt::File for DriveFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         if self.misses_cache() {
-            sleep(self.delay().unwrap_or_else(|| up_to(ms(1))));
+            sleep(up_to(ms(1)));
         }
         self.read_into(buffer, offset)
     }

@@ -22,6 +22,8 @@ thread_local! {
     static CURRENT: Cell<Option<&'static Thread>> = const { Cell::new(None) };
     /// After how many [steps](step) this thread is interrupted. 0 means never.
     static STEPS_LEFT: Cell<u32> = const { Cell::new(0) };
+    /// Whether this thread applies a member's slow requests.
+    pub(super) static APPLIES: Cell<bool> = const { Cell::new(false) };
     /// The process of the next thread that this one starts, if that is not its own.
     static NEXT_PROCESS: Cell<Option<Process>> = const { Cell::new(None) };
 }
@@ -55,8 +57,19 @@ struct ProcessState {
     host: u8,
     clock: Clock,
     interruptions: Interruptions,
+    applies_slowly: bool,
     paused_until: Duration,
     is_killed: bool,
+}
+
+impl ProcessState {
+    /// Returns the interruptions of the current thread.
+    fn interruptions(&self) -> Interruptions {
+        match self.applies_slowly && APPLIES.get() && !self.is_killed {
+            true => Interruptions { steps_max: 10, time_max: Duration::from_millis(150) },
+            false => self.interruptions,
+        }
+    }
 }
 
 pub(super) struct Thread {
@@ -89,6 +102,7 @@ impl Scheduler {
             host,
             clock: Clock { rate, error: 0 },
             interruptions: Interruptions::default(),
+            applies_slowly: false,
             paused_until: Duration::ZERO,
             is_killed: false,
         });
@@ -97,7 +111,10 @@ impl Scheduler {
 
     fn add_waiter(&mut self, thread: &'static Thread, event: Event, limit: Duration) {
         if !self.processes[thread.process.0].is_killed {
-            let lateness = Duration::from_nanos(self.random.u64(1..LATENESS_MAX));
+            // Now and then an idle thread takes much longer to wake.
+            let factor =
+                if matches!(event, Event::Futex(_)) && self.random.u8(..4) == 0 { 100 } else { 1 };
+            let lateness = Duration::from_nanos(self.random.u64(1..factor * LATENESS_MAX));
             let due = self.now.saturating_add(limit);
             self.waiters.push(Waiter { thread, event, due, lateness, is_woken: false });
         }
@@ -155,7 +172,8 @@ impl Thread {
             self.opened.wait_while(gate, |it| it.is_none()).unwrap().take() == Some(true);
         CURRENT.set(Some(self));
         STEPS_LEFT.set(with(|scheduler, _| {
-            scheduler.random.u32(..=scheduler.processes[self.process.0].interruptions.steps_max)
+            let steps_max = scheduler.processes[self.process.0].interruptions().steps_max;
+            scheduler.random.u32(steps_max.min(1)..=steps_max)
         }));
         is_woken
     }
@@ -184,6 +202,11 @@ impl Process {
 
     pub(crate) fn set_interruptions(self, interruptions: Interruptions) {
         self.state(|it| it.interruptions = interruptions);
+    }
+
+    /// Lets a large request take seconds, as it does with much data.
+    pub(crate) fn apply_slowly(self, is_slow: bool) {
+        self.state(|it| it.applies_slowly = is_slow);
     }
 
     /// Makes the time of day wrong by so many seconds.
@@ -317,16 +340,24 @@ pub(super) fn end_thread() {
     next.resume();
 }
 
-/// Marks a place where the thread may be interrupted: an allocation, a reading of a clock, or a wake-up of another thread.
+/// Marks a place where the thread may be interrupted: an allocation, or a reading of a clock.
 pub(super) fn step() {
     if STEPS_LEFT.replace(STEPS_LEFT.get().saturating_sub(1)) == 1 {
         let span = with(|scheduler, current| {
             // Short interruptions are the most frequent ones.
             let share = scheduler.random.f64() / f64::from(1 << scheduler.random.u32(..10));
-            scheduler.processes[current.process.0].interruptions.time_max.mul_f64(share)
+            scheduler.processes[current.process.0].interruptions().time_max.mul_f64(share)
         });
         wait(Event::Processor, span);
     }
+}
+
+/// Marks the place after a wake-up of another thread. That one often comes first, and takes the lock that it has waited for.
+pub(super) fn give_way() {
+    if STEPS_LEFT.get() > 0 && random().is_multiple_of(2) {
+        STEPS_LEFT.set(1);
+    }
+    step();
 }
 
 /// Runs `work` without an interruption. In a killed process it never returns.

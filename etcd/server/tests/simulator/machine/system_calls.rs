@@ -74,6 +74,12 @@ replace! {
         original(id, result)
     }
 
+    fn pthread_setname_np(id: pthread_t, name: *const libc::c_char) -> c_int = |original| {
+        // SAFETY: The name ends with a zero. In Rust, each thread names itself.
+        scheduler::APPLIES.set(unsafe { std::ffi::CStr::from_ptr(name) } == c"database");
+        original(id, name)
+    }
+
     fn clock_nanosleep(id: c_int, flags: c_int, time: *const timespec, left: *mut timespec) -> c_int = |original| {
         panic!("the simulator lacks thread::sleep")
     }
@@ -136,7 +142,9 @@ unsafe fn futex(address: usize, operation: usize, value: usize, time: usize) -> 
     let (operation, value) = (operation as c_int & !libc::FUTEX_PRIVATE_FLAG, value as u32);
     if operation == libc::FUTEX_WAKE {
         let woken = scheduler::wake(Event::Futex(address), value as usize);
-        scheduler::step();
+        if woken > 0 {
+            scheduler::give_way();
+        }
         return woken as c_long;
     }
     let begin = match (operation, scheduler::read_clock()) {

@@ -49,7 +49,8 @@ pub(crate) enum Kind {
     HungDisk(Area),
     DiskError(Area, u32),
     FullDisk(Area),
-    /// A write that takes seconds, because it has to read from the disk.
+    BrokenDisk(Area),
+    /// A write that takes seconds, and holds the store meanwhile.
     LongWrite,
     /// A leader is cut off with many entries, and returns when its successor has few.
     Depose,
@@ -83,8 +84,14 @@ fn kinds() -> Vec<Kind> {
     let processes =
         [Kill, Stop, PowerLoss, PowerLoss, KillThenPowerLoss, crash, crash, Pause, Stalls];
     let network = [Isolate, Isolate, Mute, Deafen, split, split, Resets, SlowLink, Depose, Lag];
-    let disks =
-        [SlowDisk, LongWrite, HungDisk(area), DiskError(area, fastrand::u32(..12)), FullDisk(area)];
+    let disks = [
+        SlowDisk,
+        LongWrite,
+        HungDisk(area),
+        DiskError(area, fastrand::u32(..12)),
+        FullDisk(area),
+        BrokenDisk(area),
+    ];
     let people =
         [MoveLeader, AddMember, RemoveMember, ClockJump(one_of(&[-86_400, -3, 3, 86_400]))];
     [&processes[..], &network, &disks, &people, &[Lose(loss, fastrand::bool())]].concat()

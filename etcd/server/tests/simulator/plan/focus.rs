@@ -2,7 +2,7 @@
 
 use super::faults::Kind::*;
 use super::faults::{any, spread};
-use super::{Aim, Loss, Mix, Plan, RETENTION};
+use super::{Aim, Fault, Loss, Mix, Plan, RETENTION};
 use crate::machine::drive::Area;
 use crate::machine::{ms, one_in, one_of};
 
@@ -35,15 +35,20 @@ fn elections(plan: &mut Plan) {
 }
 
 fn snapshots(plan: &mut Plan) {
-    (plan.members, plan.has_users) = (one_of(&[3, 4]), one_in(2));
+    (plan.members, plan.has_users) =
+        one_of(&[(3, true), (3, true), (3, false), (3, false), (4, false)]);
     plan.clients =
         Mix { keys: 5, watches: 3, leases: 1, compactions: one_of(&[0, 0, 1]), ..Mix::default() };
     plan.flags += " --snapshot-count=10 --snapshot-catchup-entries=5 --auth-token-ttl=300";
     plan.faults = spread(6, plan.span, || (Lag, Aim::Follower, 2000));
-    // A member misses this change.
-    let mut change = one_of(&plan.faults);
-    (change.kind, change.aim) = (if plan.members == 3 { AddMember } else { RemoveMember }, any());
-    plan.faults.push(change);
+    if !plan.has_users {
+        // A member misses a change of the members. The cluster allows one only after 5 s without a fault.
+        let lag = Fault { begin: ms(6000), ..plan.faults[0] };
+        let kind = if plan.members == 3 { AddMember } else { RemoveMember };
+        plan.faults =
+            vec![lag, Fault { kind, aim: any(), ..lag }, Fault { begin: ms(12_000), ..lag }];
+        plan.span = ms(15_000);
+    }
 }
 
 fn crashes(plan: &mut Plan) {
@@ -54,18 +59,30 @@ fn crashes(plan: &mut Plan) {
         let (area, count) =
             (one_of(&[Area::Log, Area::State, Area::State, Area::Names]), fastrand::u32(..12));
         let crash = CrashAt(area, count);
-        (one_of(&[crash, crash, crash, DiskError(area, count), KillThenPowerLoss]), any(), 500)
+        (
+            one_of(&[
+                crash,
+                crash,
+                crash,
+                DiskError(area, count),
+                BrokenDisk(Area::Log),
+                KillThenPowerLoss,
+            ]),
+            any(),
+            500,
+        )
     });
 }
 
 /// One busy member, whose threads often interrupt each other.
 fn commits(plan: &mut Plan) {
-    (plan.members, plan.pause_max, plan.sync_time) = (1, ms(20), ms(1));
-    plan.interruptions.steps_max = 60;
-    plan.clients = Mix { keys: 3, bursts: 2, compactions: 1, ..Mix::default() };
+    (plan.members, plan.pause_max, plan.sync_time) = (1, ms(30), ms(1) / 10);
+    (plan.interruptions.steps_max, plan.interruptions.time_max) = (30, ms(5));
+    plan.clients = Mix { keys: 24, bursts: 1, compactions: 1, ..Mix::default() };
     plan.flags += " --backend-batch-limit=10 --snapshot-count=50";
     plan.span = ms(15_000);
-    plan.faults = spread(60, plan.span, || (CrashAt(Area::State, fastrand::u32(..30)), any(), 50));
+    plan.faults =
+        spread(60, plan.span, || (CrashAt(Area::State, fastrand::u32(10..60)), any(), 50));
 }
 
 /// Fills the buffers of slow watches and backups.
@@ -73,11 +90,11 @@ fn much_data(plan: &mut Plan) {
     (plan.members, plan.span, plan.value_bytes_max) = (1, ms(8000), 1 << 20);
     (plan.latency, plan.window_bytes, plan.segment_bytes) = (ms(1) / 10, 256 << 10, 1 << 20);
     plan.clients = Mix {
-        keys: 1,
+        keys: 3,
         floods: 1,
         watches: 3,
         compactions: one_of(&[0, 1]),
-        backups: 1,
+        backups: 3,
         ..Mix::default()
     };
     plan.flags += " --backend-batch-interval=100ms --snapshot-count=50";
@@ -101,9 +118,22 @@ fn calm(plan: &mut Plan) {
 fn losses(plan: &mut Plan) {
     (plan.is_grown, plan.span) = (true, ms(3000));
     plan.clients = Mix { keys: 4, watches: 1, maintenance: 1, ..Mix::default() };
+    if !one_in(3) {
+        // Then only the log has the last writes.
+        plan.flags +=
+            " --snapshot-count=10000 --backend-batch-interval=10s --backend-batch-limit=10000";
+        plan.clients.maintenance = 0;
+    }
     plan.faults = spread(2, plan.span, || {
         use Loss::*;
-        let loss = one_of(&[SectorOfLog, SectorOfLog, SectorsOfDatabase, Directory, RecentWrites]);
-        (Lose(loss, !one_in(4)), one_of(&[Aim::Any(0), Aim::Leader]), 1)
+        let loss = one_of(&[
+            SectorOfLog,
+            SectorOfLog,
+            SectorsOfDatabase,
+            Directory,
+            Directory,
+            RecentWrites,
+        ]);
+        (Lose(loss, !one_in(4)), one_of(&[Aim::Any(0), Aim::Any(0), any()]), 1)
     });
 }

@@ -182,6 +182,11 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
         Kind::FullDisk(area) => {
             swap(span, |full| drive.with(|it| it.full = full), Some(area), None).await
         }
+        Kind::BrokenDisk(area) => {
+            swap(span, |broken| drive.with(|it| it.broken = broken), Some(area), None).await;
+            // A member that has gone on must have all that it has acknowledged.
+            host.kill();
+        }
         Kind::LongWrite => sequences::write_for_long(cluster, host, span).await,
         Kind::Depose => sequences::depose(cluster, host, &others, span).await,
         Kind::Lag => sequences::lag(cluster, host, &others, span).await,

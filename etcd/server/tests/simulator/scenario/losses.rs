@@ -63,7 +63,7 @@ fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
                 .files()
                 .into_iter()
                 .filter(|path| path.extension().is_some_and(|it| it == "wal"));
-            damage_sector(&disk, &segments.rev().take(fastrand::usize(1..3)).last().unwrap());
+            damage_sector(&disk, &segments.rev().take(1 + usize::from(one_in(4))).last().unwrap());
         }
         Loss::SectorsOfDatabase => {
             for _ in 0..fastrand::u8(1..20) {
@@ -82,7 +82,9 @@ fn damage_sector(disk: &FaultDisk, path: &Path) {
         .chunks_mut(SECTOR_BYTES)
         .enumerate()
         .filter(|(_, sector)| sector.iter().any(|byte| *byte != 0));
-    let Some((number, sector)) = fastrand::choice(used.collect::<Vec<_>>()) else { return };
+    // Near its end, damage to a log looks like a torn write.
+    let used: Vec<_> = used.rev().take(if one_in(3) { usize::MAX } else { 8 }).collect();
+    let Some((number, sector)) = fastrand::choice(used) else { return };
     match one_in(2) {
         true => sector.fill(0),
         false => sector[fastrand::usize(..sector.len())] ^= 1 << fastrand::u8(..8),
