@@ -66,7 +66,7 @@ impl ProcessState {
     /// Returns the interruptions of the current thread.
     fn interruptions(&self) -> Interruptions {
         match self.applies_slowly && APPLIES.get() && !self.is_killed {
-            true => Interruptions { steps_max: 10, time_max: Duration::from_millis(150) },
+            true => Interruptions { steps_max: 2, time_max: Duration::from_millis(100) },
             false => self.interruptions,
         }
     }

@@ -2,14 +2,14 @@
 
 use super::operator::{await_service, move_leader};
 use super::outages::{cut, keep_down, split, swap};
-use crate::clients::keys::{put, put_many};
+use crate::clients::keys::put_many;
 use crate::cluster::logs::{ELECTED, LEADER, SENDING};
 use crate::cluster::{Client, Cluster, Host};
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, network, one_in, up_to};
 use crate::timeline::{count, note};
-use raftwire_mvcc::messages::{RangeRequest, Request, RequestOp, TxnRequest};
+use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -17,21 +17,21 @@ use tokio::time::{sleep, timeout};
 const STEP_TIME_MAX: Duration = ms(3000);
 
 pub(super) async fn write_for_long(cluster: &'static Cluster, host: &Host, span: Duration) {
-    let read = RangeRequest {
-        key: "k".into(),
-        range_end: "l".into(),
-        limit: 1,
-        keys_only: true,
-        min_mod_revision: 1,
-        ..Default::default()
+    let put = |number| {
+        let (key, value) = (format!("big{number}").into(), cluster.unique().to_string().into());
+        RequestOp { request: Some(Request::Put(PutRequest { key, value, ..Default::default() })) }
     };
-    let mut success = vec![RequestOp { request: Some(Request::Range(read)) }; 100];
-    success[0].request = Some(Request::Put(put(cluster, "k000".into())));
+    let mut client = Client::at(cluster, host.number);
+    let _ = client
+        .send(Request::Txn(TxnRequest {
+            success: (0..100).map(put).collect(),
+            ..Default::default()
+        }))
+        .await;
     let write = async {
-        let (begin, txn) = (now(), TxnRequest { success, ..Default::default() });
-        let answer = Client::at(cluster, host.number).send(Request::Txn(txn)).await;
-        note(host.number, "FAULT", format_args!("the write has taken {:?}", now() - begin));
-        if answer.is_ok() && now() > begin + ms(1500) {
+        let (begin, all) =
+            (now(), DeleteRangeRequest { key: "b".into(), range_end: "c".into(), prev_kv: false });
+        if client.send(Request::DeleteRange(all)).await.is_ok() && now() > begin + ms(1500) {
             count("long writes");
         }
     };
