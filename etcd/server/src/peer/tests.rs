@@ -117,7 +117,7 @@ async fn the_user_of_a_certificate_promotes_a_learner_at_a_follower() {
     cluster.propose(Proposal::control(tags::GRANT_ROLE, &role)).await;
     cluster.propose(Proposal::control(tags::ENABLE, &AuthEnableRequest {})).await;
     let follower = cluster.members[1].clone();
-    let leader = Arc::new(LeaderClient::new(follower.clone(), Arc::new(PeerClient::of(follower))));
+    let leader = Arc::new(LeaderClient::new(follower.clone(), Arc::new(PeerClient::of(&follower))));
     let promote = async |user: &str, id| {
         let caller = Connection::new(&follower, Some(user.to_owned())).caller(None);
         leader.promote(MemberId(id), &caller).await
