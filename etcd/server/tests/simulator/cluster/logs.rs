@@ -7,6 +7,8 @@ use tokio::sync::Notify;
 
 /// The hosts whose files a fault has damaged or replaced.
 pub(crate) static HARMED: Shared<BTreeSet<u8>> = Shared::new(BTreeSet::new());
+/// The hosts whose member has removed old files since its start. A crash may leave some until the next snapshot.
+pub(crate) static PURGED: Shared<BTreeSet<u8>> = Shared::new(BTreeSet::new());
 /// The host of the member that has won the last election.
 pub(crate) static LEADER: Shared<u8> = Shared::new(0);
 pub(crate) static ELECTED: Notify = Notify::const_new();
@@ -25,6 +27,10 @@ pub(crate) fn read_line(host: u8, line: &str) {
         count("elections");
         LEADER.with(|leader| *leader = host);
         ELECTED.notify_waiters();
+    } else if line.starts_with("starting a member") {
+        PURGED.with(|hosts| hosts.remove(&host));
+    } else if line.starts_with("saved snapshot") {
+        PURGED.with(|hosts| hosts.insert(host));
     } else if line.starts_with("sending a snapshot") {
         SENDING.notify_waiters();
     } else if let Some((_, attempts)) = line.split_once(" attempts=") {

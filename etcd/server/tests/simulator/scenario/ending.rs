@@ -3,6 +3,7 @@
 use super::operator::{await_health, list, move_leader};
 use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
+use crate::cluster::logs::PURGED;
 use crate::cluster::{Client, Cluster, DATA_DIR, Host, peer_url, retry, within};
 use crate::judge::files::{self, Records};
 use crate::machine::ms;
@@ -131,7 +132,8 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
     let is_bounded = indexes(".snap").count() <= 2 * kept + 1
         && unneeded_segments <= kept + 1
         && names.len() - indexes(".snap").count() - indexes(".wal").count() <= 5;
-    assert!(is_bounded, "m{} keeps too many files: {names:?}", host.number);
+    let has_purged = PURGED.with(|hosts| hosts.contains(&host.number));
+    assert!(is_bounded || !has_purged, "m{} keeps too many files: {names:?}", host.number);
 
     // A clean stop leaves nothing that a loss of power could take.
     host.lose_power();
