@@ -46,6 +46,9 @@ struct Transfer<C: RaftTypes> {
     flight: Flight<Nine<C>>,
     /// What the node has accepted, and openraft does not know yet.
     accepted: Option<LogId<C::NodeId>>,
+    /// Whether the node has answered the last large request within a quarter of its time. The next one then gets that
+    /// quarter before its heartbeat leaves.
+    is_quick: bool,
 }
 
 impl<C: RaftTypes> Appends<C> {
@@ -91,6 +94,7 @@ impl<C: RaftTypes> Appends<C> {
             vote: request.vote.clone(),
             flight: Flight::new(target, within),
             accepted: None,
+            is_quick: false,
         });
         let outcome = transfer.go_on(target, request, &mut self.alarm, began, within).await;
         if !matches!(outcome, Ok(Some(Outcome::Accepted(_)) | None)) {
@@ -165,11 +169,18 @@ impl<C: RaftTypes> Transfer<C> {
             };
         }
         sent?;
+        let is_large = is_new && self.flight.bytes() >= LARGE_BYTES;
+        if is_large
+            && std::mem::take(&mut self.is_quick)
+            && let Some(refusal) = self.answers(target, alarm, now.checked_add(within / 4)).await?
+        {
+            return Ok(Some(refusal));
+        }
         let needs_heartbeat = !is_new || self.flight.bytes() >= LARGE_BYTES;
         let answers = self.answers(target, alarm, now.checked_add(within));
         let (refusal, confirmed) = if needs_heartbeat {
             let both = async {
-                let alarm = &mut Alarm::default();
+                let (alarm, within) = (&mut Alarm::default(), within.saturating_sub(now.elapsed()));
                 let confirmed = async { Ok(heartbeat(target, request, alarm, within).await) };
                 // An error does not wait for the heartbeat.
                 tokio::try_join!(answers, confirmed)
@@ -179,6 +190,7 @@ impl<C: RaftTypes> Transfer<C> {
         } else {
             (answers.await?, None)
         };
+        self.is_quick |= is_large && now.elapsed() < within / 4;
         match (refusal, confirmed) {
             (Some(refusal), _) if is_new => return Ok(Some(refusal)),
             (_, Some(Ok(refusal @ (Outcome::Conflict(_) | Outcome::HigherVote(_))))) => {

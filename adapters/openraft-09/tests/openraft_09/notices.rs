@@ -58,6 +58,16 @@ async fn appends_replace_the_notices_and_the_last_notice_follows_soon() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn large_appends_that_are_answered_quickly_need_no_heartbeat() {
+    let (leader, _follower, _) = after_quick_writes().await;
+    let before = heartbeats(&leader);
+    for _ in 0..30 {
+        leader.write("key", &"v".repeat(70_000)).await;
+    }
+    assert!(heartbeats(&leader) - before < 5, "{} heartbeats", heartbeats(&leader) - before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_notice_that_waits_confirms_no_read_and_no_later_heartbeat() {
     let (leader, follower, _) = after_quick_writes().await;
     follower.raft.runtime_config().elect(false);

@@ -1,5 +1,6 @@
 //! How an application's types become bytes.
 
+mod spares;
 mod strict;
 #[cfg(feature = "serde")]
 mod tagged;
@@ -45,7 +46,7 @@ pub trait Format<T> {
 
 type Write<T> = fn(&T, &mut Vec<u8>) -> Result<(), BoxError>;
 
-/// The size of a block for the commands of appends. A command of more than a quarter gets its own memory.
+/// The size of a block for the commands of appends. A command of more than a quarter gets a buffer of its own.
 const BLOCK_BYTES: usize = 16 << 10;
 
 thread_local! {
@@ -71,15 +72,23 @@ impl<T> Coder<T> {
     pub(crate) fn encode_briefly(&self, value: &T) -> Result<Bytes, BoxError> {
         let Some(write) = self.write else { return (self.encode)(value) };
         let (mut written, mut block) = BUFFERS.take();
+        // The last command was large, and has taken the buffer. The next one is probably large too.
+        if written.capacity() == 0 {
+            written = spares::SPARES.take();
+        }
         written.clear();
         write(value, &mut written)?;
         let bytes = if written.len() > BLOCK_BYTES / 4 {
-            std::mem::take(&mut written).into()
+            spares::SPARES.lend(std::mem::take(&mut written))
         } else {
             if block.capacity() < written.len() {
                 block.reserve(BLOCK_BYTES);
             }
             block.extend_from_slice(&written);
+            if written.capacity() > BLOCK_BYTES {
+                spares::SPARES
+                    .keep(std::mem::replace(&mut written, Vec::with_capacity(BLOCK_BYTES / 4)));
+            }
             block.split().freeze()
         };
         BUFFERS.set((written, block));
