@@ -43,7 +43,13 @@ pub(crate) async fn check_initially(
     info!("local-member-id" = %id, "starting initial corruption check");
     // A new member has nothing to compare, and the only member has nobody to compare with.
     if member.store().revision() > 1 && member.cluster().members().len() > 1 {
-        let own = member.hash_kv(0).await.map_err(|error| InitialCheckError::Hash(id, error))?;
+        let own = loop {
+            match member.hash_kv(0).await {
+                // The member catches up meanwhile.
+                Err(Error::Replaced) => {}
+                hashed => break hashed.map_err(|error| InitialCheckError::Hash(id, error))?,
+            }
+        };
         let hashes = others.hashes(own.hash_revision, member.timeout).await;
         warn_of_missing(&hashes);
         for (peer, other) in answered(&hashes).filter(|(_, other)| other.hash != own.hash) {
