@@ -45,6 +45,11 @@ fn seeds() {
             search::show(&runner, Case { seed, skipped: variable("RAFTWIRE_SKIP").unwrap_or(0) })
         }
         _ => {
+            assert_eq!(
+                variable("RAFTWIRE_SKIP"),
+                None,
+                "RAFTWIRE_SKIP needs RAFTWIRE_SEED, and no RAFTWIRE_SECONDS"
+            );
             let first = seed.unwrap_or_else(|| fastrand::u32(..).into());
             search::run(&runner, first, Duration::from_secs(seconds.unwrap_or(60)))
         }

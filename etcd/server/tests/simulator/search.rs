@@ -16,9 +16,9 @@ const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many warnings of the members a failure shows.
 const WARNINGS_MAX: usize = 12;
 
-/// Runs one case, and prints its whole timeline. Returns whether it has passed.
+/// Runs one case twice, and prints its whole timeline. Returns whether it has passed.
 pub(crate) fn show(runner: &Runner, case: Case) -> bool {
-    let outcome = runner.run(case, 0);
+    let outcome = run_and_compare(runner, case, 0, true);
     print!("{}", outcome.output);
     outcome.failure.inspect(|failure| println!("seed {} fails: {failure}", case.seed)).is_none()
 }

@@ -43,6 +43,8 @@ pub(crate) struct Host {
     /// Whether the operator has begun to remove the member, and whether that is done.
     pub(crate) is_leaving: Cell<bool>,
     pub(crate) is_gone: Cell<bool>,
+    /// Whether no fault can hold up a stop any more.
+    pub(crate) must_end_well: Cell<bool>,
 }
 
 #[derive(Clone)]
@@ -104,6 +106,7 @@ impl Host {
             holds: RwLock::new(()),
             is_leaving: Cell::new(false),
             is_gone: Cell::new(false),
+            must_end_well: Cell::new(false),
         }
     }
 
@@ -147,14 +150,11 @@ impl Host {
         let has_reason = match &result {
             Ok(()) => was_stopped || self.is_leaving.get(),
             Err(_) if is_harmed(self.number) || self.drive.0.with(|it| it.has_failed) => true,
+            Err(_) if text.starts_with("it has not stopped in time") => !self.must_end_well.get(),
             // A new member may reach nobody, or only one that is behind.
-            Err(_) => [
-                "no member of --initial-cluster answers",
-                "the cluster has no member with",
-                "it has not stopped in time",
-            ]
-            .iter()
-            .any(|begin| text.starts_with(begin)),
+            Err(_) => ["no member of --initial-cluster answers", "the cluster has no member with"]
+                .iter()
+                .any(|begin| text.starts_with(begin)),
         };
         assert!(has_reason, "m{} has ended without a reason: {text}", self.number);
     }

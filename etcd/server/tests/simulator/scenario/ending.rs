@@ -7,7 +7,7 @@ use crate::cluster::logs::PURGED;
 use crate::cluster::{Client, Cluster, DATA_DIR, Host, peer_url, retry, within};
 use crate::judge::files::{self, Records};
 use crate::machine::ms;
-use crate::timeline::note;
+use crate::timeline::{count, note};
 use futures_util::future::join_all;
 use raftwire_etcd::messages::LeaseLeasesResponse;
 use raftwire_mvcc::messages::{PutRequest, Request};
@@ -61,6 +61,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     sleep(ms(3000)).await;
     let hosts = cluster.hosts();
     let _held: Vec<_> = hosts.iter().map(|host| host.hold()).collect();
+    hosts.iter().for_each(|host| host.must_end_well.set(true));
     let stopped = join_all(hosts.iter().map(|host| host.stop(ms(6000)))).await;
     assert!(stopped.iter().all(|it| *it), "a member does not stop");
     let databases: Vec<_> = hosts.iter().map(|host| check_files(cluster, host)).collect();
@@ -132,8 +133,10 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
     let is_bounded = indexes(".snap").count() <= 2 * kept + 1
         && unneeded_segments <= kept + 1
         && names.len() - indexes(".snap").count() - indexes(".wal").count() <= 5;
-    let has_purged = PURGED.with(|hosts| hosts.contains(&host.number));
-    assert!(is_bounded || !has_purged, "m{} keeps too many files: {names:?}", host.number);
+    if PURGED.with(|hosts| hosts.contains(&host.number)) {
+        assert!(is_bounded, "m{} keeps too many files: {names:?}", host.number);
+        count("counts of files");
+    }
 
     // A clean stop leaves nothing that a loss of power could take.
     host.lose_power();
