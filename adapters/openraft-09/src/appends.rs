@@ -46,8 +46,8 @@ struct Transfer<C: RaftTypes> {
     flight: Flight<Nine<C>>,
     /// What the node has accepted, and openraft does not know yet.
     accepted: Option<LogId<C::NodeId>>,
-    /// Whether the node has answered the last large request within a quarter of its time. The next one then gets that
-    /// quarter before its heartbeat leaves.
+    /// Whether the node answered the last large append within a quarter of the timeout. If so, the heartbeat
+    /// for the next large append is delayed by that time, and is not sent if the answer arrives first.
     is_quick: bool,
 }
 

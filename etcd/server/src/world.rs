@@ -1,4 +1,4 @@
-//! What surrounds a member: its disk, its network, and whoever stops it.
+//! The environment of a member: its disk, its network, and its stop signal.
 //!
 //! The simulator replaces these. Threads, clocks and random numbers are not here, because it replaces them below the
 //! standard library. See `docs/simulation.md`.
@@ -14,19 +14,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The surroundings of one member. By default, each method uses the operating system.
+/// The environment of one member. By default, each method uses the operating system.
 pub trait World: Send + Sync + Debug {
     /// Returns the disk of the log and of the database.
     fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(OsDisk::new())
     }
 
-    /// Returns what connects to other members in place of TCP and TLS.
+    /// Returns a simulated dialer for connections to other members. `None` means real TCP and TLS.
     fn dial(&self, _options: SocketOptions) -> Option<Arc<dyn Dial>> {
         None
     }
 
-    /// Returns what listens at an address in place of a socket.
+    /// Returns a simulated listener for an address. `None` means a real socket.
     fn listen(&self, _address: SocketAddr) -> Option<Arc<dyn Accept>> {
         None
     }
@@ -60,7 +60,7 @@ pub(crate) struct OsWorld;
 
 impl World for OsWorld {}
 
-/// Where connections arrive.
+/// A real or a simulated listener.
 #[derive(Debug)]
 pub(crate) enum AnyListener {
     Os(Listener),

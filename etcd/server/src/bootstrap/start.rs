@@ -71,7 +71,7 @@ impl Settings {
         if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    /// Runs a member in a simulator. It logs to the subscriber that the process has.
+    /// Runs a member in a simulator. The caller must install a `tracing` subscriber to see the logs.
     ///
     /// # Errors
     ///

@@ -60,7 +60,7 @@ impl Runner {
             "--quiet",
             "--test-threads=1",
         ]);
-        // The members read variables.
+        // Environment variables would change the settings of the members.
         command.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LLVM_PROFILE_FILE"));
         command.env(CASE, format!("[{seed},{skipped},{worker}]"));
         command.env("RAFTWIRE_CLIENT_THREADS", if seed % 4 == 3 { "3" } else { "1" });

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
-/// One of so many seeds runs twice, to check that it gives the same run.
+/// Every n-th seed runs twice, to check that the simulator is deterministic.
 const REPEAT_PERIOD: u64 = 11;
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many warnings of the members a failure shows.

@@ -33,7 +33,7 @@ pub(crate) fn note(host: u8, kind: &str, text: impl Display) {
     undisturbed(|| println!("{:10.6} {who:3} {kind:5} {text}", now().as_secs_f64()));
 }
 
-/// Counts something that a run has reached. A check that never runs finds nothing.
+/// Increments a counter for the final report, which shows how often each case was tested.
 pub(crate) fn count(name: &'static str) {
     COUNTS.with(|counts| *counts.entry(name).or_default() += 1);
 }

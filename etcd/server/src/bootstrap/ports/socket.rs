@@ -29,7 +29,7 @@ enum Source {
 }
 
 impl Bound {
-    /// Listens in `world`, if that has a network of its own.
+    /// Opens a simulated listener. Returns `None` if `world` uses the real network.
     pub(super) fn simulated(world: &dyn World, plan: &Plan<'_>) -> Option<Self> {
         let Address::Tcp(address) = plan.address else { return None };
         Some(Self {

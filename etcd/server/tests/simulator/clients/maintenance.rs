@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 pub(super) async fn compact(client: &mut Client) -> Result<(), Status> {
-    // The ledger checks that the last compaction still holds.
+    // This read must fail, because its revision is compacted.
     let revision = client.cluster.ledger().compacted - 1;
     let old = RangeRequest {
         key: any_key(client.cluster),
@@ -82,7 +82,7 @@ async fn compare_hashes(client: &mut Client) -> Result<(), Status> {
     let one: HashKvResponse = client.call("Maintenance/HashKV", &request).await?;
     let two: HashKvResponse =
         Client::new(client.cluster).call("Maintenance/HashKV", &request).await?;
-    // Without a key, etcd also hashes what a compaction has not removed yet.
+    // If the store is empty, etcd's hash includes old versions that a running compaction has not removed yet.
     let has_keys =
         !client.cluster.ledger().history.pairs(request.revision, b"\0", b"\0").is_empty();
     if has_keys && one.compact_revision == two.compact_revision {
@@ -92,7 +92,7 @@ async fn compare_hashes(client: &mut Client) -> Result<(), Status> {
     Ok(())
 }
 
-/// Raises an alarm for a member that does not exist, so that no late request of an earlier round ends it.
+/// Raises an alarm with a new member id each time. So a delayed request from an earlier round cannot clear it.
 async fn raise_alarm(client: &mut Client) -> Result<(), Status> {
     let (cluster, member_id) = (client.cluster, client.cluster.unique().unsigned_abs());
     let request = |action: AlarmAction| AlarmRequest {
@@ -112,7 +112,7 @@ async fn raise_alarm(client: &mut Client) -> Result<(), Status> {
     Ok(())
 }
 
-/// Ends the alarms whose requests have arrived late.
+/// Clears all alarms. A delayed request may have raised one after its client had stopped.
 pub(crate) async fn disarm(client: &mut Client) -> Result<(), Status> {
     let AlarmResponse { alarms, .. } =
         client.call("Maintenance/Alarm", &AlarmRequest::default()).await?;

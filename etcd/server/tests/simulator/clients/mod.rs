@@ -41,7 +41,7 @@ struct Clients {
 }
 
 impl Clients {
-    /// Adds clients that make so many usual `pauses` between two rounds.
+    /// Adds `count` clients. Between two rounds, each waits `pauses` times as long as the plan's normal pause.
     fn add(
         &mut self,
         count: u8,
@@ -52,7 +52,7 @@ impl Clients {
             let mut client = Client::new(self.cluster);
             self.tasks.spawn_local(async move {
                 while client.cluster.pause(pauses).await {
-                    // The client has judged the error already.
+                    // `Client` has already checked that the error is allowed.
                     let _ = round(&mut client).await;
                 }
             });

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-/// After this time without an event, it tries another member.
+/// The recorder connects to another member if no event arrives for this time.
 const SILENCE_MAX: Duration = ms(1500);
 
 pub(crate) async fn run(cluster: &'static Cluster) {

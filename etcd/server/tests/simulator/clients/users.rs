@@ -1,4 +1,4 @@
-//! Gives a new user a right, and takes it away. Each member must follow as soon as a change is acknowledged.
+//! Grants a permission to a new user, and revokes it. All members must enforce each acknowledged change.
 
 use super::keys::put;
 use crate::cluster::grpc::{Connection, unavailable};
@@ -16,7 +16,7 @@ use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest, Request, Request
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-/// Turns authentication on. No fault may have begun.
+/// Turns authentication on. Call it before the first fault.
 pub(crate) async fn enable(cluster: &'static Cluster) {
     let mut client = Client::at(cluster, 1);
     add_user(&mut client, ROOT).await.unwrap();

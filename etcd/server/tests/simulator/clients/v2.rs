@@ -1,4 +1,4 @@
-//! Counts in a key of the v2 API, with compare-and-swap at any member.
+//! Increments a counter through the v2 API, with compare-and-swap at random members.
 
 use crate::cluster::grpc::unavailable;
 use crate::cluster::{CLIENT_PORT, Client};
@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tonic::Status;
 
-/// The errors from this code on say nothing about the key.
+/// Error codes from this value up are server errors. The outcome of the request is then unknown.
 const RAFT_ERROR: u64 = 300;
 const NOT_FOUND: u64 = 100;
 

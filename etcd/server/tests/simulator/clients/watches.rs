@@ -18,7 +18,7 @@ use raftwire_mvcc::messages::{
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-/// For how many seconds a member that answers reads may keep an event back.
+/// The maximum delay of a watch event, in seconds, at a member that still answers reads.
 const OVERDUE_MAX: u32 = 25;
 /// The id in a response for all watches of a stream.
 const ALL: i64 = -1;
@@ -44,7 +44,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     Ok(())
 }
 
-/// Writes more than a member keeps for a stream, while a watch is not read.
+/// Overflows the member's event queue: writes large values while the client does not read its watch.
 pub(super) async fn flood(client: &mut Client) -> Result<(), Status> {
     let (cluster, mut writer, mut watch) =
         (client.cluster, client.clone(), Watch::new(client.cluster, 1));

@@ -19,9 +19,9 @@ pub(crate) const ROOT: &str = "root";
 pub(crate) struct Client {
     pub(crate) cluster: &'static Cluster,
     pub(crate) login: AuthenticateRequest,
-    /// How long it waits for a connection, and for an answer.
+    /// The timeout for connecting, and for each call.
     pub(crate) patience: Duration,
-    /// The only host that it calls, if there is one.
+    /// If set, the client calls only this host.
     pub(crate) host: Option<u8>,
     pub(crate) connection: Option<Connection>,
 }
@@ -42,7 +42,7 @@ impl Client {
         Self { host: Some(host), patience: ms(3000), ..Self::new(cluster) }
     }
 
-    /// Returns its connection. Now and then it moves to another member.
+    /// Returns the client's connection. Sometimes the client switches to another member first.
     pub(crate) async fn connect(&mut self) -> Result<Connection, Status> {
         if let Some(connection) =
             self.connection.clone().filter(|_| self.host.is_some() || !one_in(30))
@@ -75,7 +75,7 @@ impl Client {
         answer.inspect_err(|status| self.judge_error(connection.host, method, status))
     }
 
-    /// Calls a method whose response says nothing.
+    /// Calls a gRPC method, and ignores the contents of the response.
     pub(crate) async fn command(
         &mut self,
         method: &str,
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// Sends a request for keys. The ledger checks its outcome.
+    /// Sends a range, put, delete or transaction, and records the result for the linearizability check.
     pub(crate) async fn send(&mut self, request: Request) -> Result<Response, Status> {
         self.connect().await?;
         let begun = self.cluster.ledger().begin(request);

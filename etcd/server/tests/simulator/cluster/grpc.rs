@@ -98,7 +98,7 @@ impl Connection {
 impl Requests {
     pub(crate) fn send(&self, request: &impl Message) {
         let length = u32::try_from(request.encoded_len()).unwrap().to_be_bytes();
-        // The responses show it if the call has ended.
+        // Sending fails if the call has ended. The caller sees that error when it reads the responses.
         let _ = self
             .0
             .send(Ok(Frame::data([&[0], &length[..], &request.encode_to_vec()].concat().into())));

@@ -1,4 +1,4 @@
-//! A machine with one member, which it starts again after each end, as systemd would.
+//! A machine that runs one member, and restarts it after each exit, like systemd.
 
 use super::logs::is_harmed;
 use crate::machine::drive::Drive;
@@ -38,12 +38,12 @@ pub(crate) struct Host {
     clock_rate: f64,
     pub(crate) clock_error: Cell<i64>,
     life: RefCell<Option<Life>>,
-    /// The member does not start while this has a reader.
+    /// A fault holds a read lock on this to prevent the member from restarting.
     holds: RwLock<()>,
     /// Whether the operator has begun to remove the member, and whether that is done.
     pub(crate) is_leaving: Cell<bool>,
     pub(crate) is_gone: Cell<bool>,
-    /// Whether no fault can hold up a stop any more.
+    /// Set after the last fault. From then on, a shutdown that times out fails the run.
     pub(crate) must_end_well: Cell<bool>,
 }
 

@@ -1,4 +1,4 @@
-//! What the members say about themselves.
+//! Checks the log lines of the members, and detects elections and snapshots in them.
 
 use crate::machine::Shared;
 use crate::timeline::count;
@@ -15,7 +15,7 @@ pub(crate) static ELECTED: Notify = Notify::const_new();
 /// A leader has begun to send a snapshot.
 pub(crate) static SENDING: Notify = Notify::const_new();
 
-/// With pauses that double up to 10 s, no run has time for more attempts to send one follower a snapshot.
+/// The maximum number of attempts to send a follower a snapshot. A leader with correct backoff stays below it.
 const ATTEMPTS_MAX: u32 = 25;
 
 pub(crate) fn is_harmed(host: u8) -> bool {

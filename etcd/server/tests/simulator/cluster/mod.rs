@@ -1,7 +1,7 @@
 //! The hosts with their members, and what all tasks of a run share. These tasks run on one thread of host 0.
 //!
 //! ```text
-//! logs     what the members say about themselves
+//! logs     checks the log lines of the members
 //! host     starts, kills and restarts one member, and judges why it ends
 //! grpc     a connection to a member
 //! client   calls any member, and reports to the ledger
@@ -65,7 +65,7 @@ impl Cluster {
         self.last_number.get()
     }
 
-    /// Returns the hosts of today's members.
+    /// Returns the hosts of the current members.
     pub(crate) fn hosts(&self) -> Vec<&'static Host> {
         self.hosts.borrow().iter().copied().filter(|host| !host.is_gone.get()).collect()
     }
@@ -86,7 +86,7 @@ impl Cluster {
         host
     }
 
-    /// Makes a client's pause, `factor` times as long as usual. Returns whether the client goes on.
+    /// Sleeps `factor` times as long as a client's normal pause. Returns false if the client must stop.
     pub(crate) async fn pause(&self, factor: u32) -> bool {
         // Changes of members can make a run much longer than planned.
         let usual = if now() > self.begin.get() + self.plan.span + ms(3000) {

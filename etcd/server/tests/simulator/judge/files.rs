@@ -71,7 +71,7 @@ pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
 
 /// Checks that the term in a log never falls, and that no vote changes within a term.
 pub(crate) fn check_votes(disk: &FaultDisk, dir: &Path) {
-    // The member judges a log that is missing or torn.
+    // Skip a missing or torn log. The member itself checks for these when it starts.
     let Ok(mut reader) = WalReader::open(disk, dir) else { return };
     let mut old = HardState::default();
     while let Ok(Some(record)) = reader.next_record() {

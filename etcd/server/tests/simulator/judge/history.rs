@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raftwire_mvcc::KeyValue;
 use std::collections::BTreeMap;
 
-/// A change is the new pair. That of a deletion has only its key and its revision.
+/// Each change is stored as the new key-value pair. A deletion has only a key and a revision.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// The changes of each revision. The first one is 2.

@@ -18,7 +18,7 @@ struct Lease {
 }
 
 impl Leases {
-    /// Notes the answer to a grant or a renewal that began at the time `asked`.
+    /// Records a successful grant or renewal. `asked` is the start time of the request.
     pub(crate) fn promise(&mut self, id: i64, asked: Duration, ttl: i64) {
         let lease = self.0.entry(id).or_default();
         let end = asked + Duration::from_secs(ttl.unsigned_abs()).div_f64(1.0 + DRIFT_MAX);
@@ -26,7 +26,7 @@ impl Leases {
         lease.check(id);
     }
 
-    /// Notes that a request that began at the time `asked` has found the lease.
+    /// Checks that a lease that a request has found had not ended before. `asked` is the start time of the request.
     pub(crate) fn saw_alive(&self, id: i64, asked: Duration) {
         let end = self.0.get(&id).and_then(|lease| lease.seen_end);
         assert!(

@@ -35,7 +35,7 @@ pub(crate) struct Ledger {
     /// The highest compaction that was asked for, and the highest that was acknowledged.
     pub(crate) compacting: i64,
     pub(crate) compacted: i64,
-    /// The checks that wait for the history to reach a revision.
+    /// Postponed checks, by revision. Each runs when the changes of its revision have been recorded.
     checks: BTreeMap<i64, Vec<Check>>,
     /// When the history got each revision.
     arrivals: Vec<(i64, Duration)>,
@@ -169,7 +169,7 @@ impl Ledger {
     fn take_unanswered(&mut self, revision: i64) -> bool {
         let fits = |it: &Begun| it.seen < revision && self.explains(&it.request, revision);
         let Some(position) = self.unanswered.iter().position(fits) else { return false };
-        // Only a new value names its request. A deletion fits many, so it uses up none.
+        // Each put has a unique value, so it may explain only one revision. Deletions are not unique, so they stay in the list.
         let is_new = |it: &KeyValue| {
             self.history.pairs(revision - 1, &it.key, b"").iter().all(|old| old.value != it.value)
         };

@@ -1,11 +1,11 @@
-//! What must hold for keys, leases and files. Of the store, this uses only the types of its messages.
+//! The checks for keys, leases and files. They share only the message types with the store.
 //!
 //! ```text
 //! history   all changes of keys, by revision
 //! model     what a request does to them
 //! leases    what the cluster has promised about each lease
-//! ledger    checks that requests and history explain each other
-//! files     compares a database with the history
+//! ledger    checks that all requests are linearizable
+//! files     compares a database file with the recorded changes of keys
 //! ```
 
 pub(crate) mod files;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Which operations a fault is aimed at. Without aim, nearly all faults would hit an append to the log.
+/// The group of disk operations that a fault affects. Without groups, nearly all faults would hit log appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Area {
     Log,
@@ -20,11 +20,11 @@ pub(crate) enum Area {
     Names,
 }
 
-/// What happens at a certain operation.
+/// A fault that one chosen disk operation triggers.
 #[derive(Debug)]
 pub(crate) enum Trap {
     Error,
-    /// The process stands still, and the receiver may kill it there.
+    /// Pauses the process and notifies the channel, so that the scenario can kill it at this operation.
     Halt(oneshot::Sender<()>),
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct DriveState {
     pub(crate) is_cold: bool,
     /// Which operations hang, and until when.
     pub(crate) hang: Option<(Area, Duration)>,
-    /// A trap, and how many operations of an area pass before it.
+    /// The next fault: its area, the number of operations that succeed first, and its effect.
     pub(crate) trap: Option<(Area, u32, Trap)>,
     /// In this area no file can grow. `Names` stands for the whole disk.
     pub(crate) full: Option<Area>,
@@ -69,7 +69,7 @@ impl Drive {
         sleep(usual / 2 + up_to(usual) * if one_in(100) { 20 } else { 1 });
     }
 
-    /// Makes a change, unless a fault is in its way.
+    /// Runs an operation that modifies the disk. An active fault may delay it or make it fail.
     fn change<T>(&self, area: Area, work: impl FnOnce(&FaultDisk) -> T) -> T {
         if let Some((_, end)) = self.0.with(|it| it.hang).filter(|it| it.0 == area && it.1 > now())
         {

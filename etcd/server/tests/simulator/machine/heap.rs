@@ -1,6 +1,6 @@
 //! The memory of simulated threads. A seed gives the same addresses again, because some code orders things by them.
 //!
-//! The scheduler may interrupt a thread at each allocation. So it also stops between two locks, and within one.
+//! The scheduler may interrupt a thread at each allocation, also while the thread holds a lock.
 
 use super::scheduler::{self, is_simulated};
 use nix::libc;
@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Linux puts nothing here by itself. A run that needs more memory fails.
+/// The address range of the heap. Linux normally leaves it unused. A run that needs more memory fails.
 const ADDRESSES: Range<usize> = 128 << 30..136 << 30;
 
 /// Only one simulated thread runs at a time, so this needs no lock.

@@ -9,9 +9,9 @@ use std::sync::LazyLock;
 use std::task::Waker;
 use std::time::Duration;
 
-/// When a lost packet is sent again.
+/// The delay before a lost packet is sent again.
 const RESEND_PAUSE: Duration = ms(200);
-/// The same for the first packet of a connection.
+/// The delay before a lost SYN is sent again.
 const SYN_PAUSE: Duration = ms(1000);
 /// When a socket without `TCP_USER_TIMEOUT` gives up.
 const SILENCE_MAX: Duration = ms(120_000);
@@ -67,7 +67,7 @@ pub(crate) struct Network {
     pub(super) ends: BTreeMap<u64, End>,
     pub(super) ports: BTreeMap<(u8, u16), Backlog>,
     last_id: u64,
-    /// When to look at which end.
+    /// The pending timers, each with its time and the id of a connection end.
     timers: BTreeSet<(Duration, u64)>,
     pub(super) woken: Vec<Waker>,
 }
@@ -205,7 +205,7 @@ impl Network {
         }
     }
 
-    /// Leaves it to keepalive to find out that the other end is gone.
+    /// Starts the keepalive timer of a socket whose peer has disappeared.
     fn abandon(&mut self, id: u64) {
         if let Some(end) = self.ends.get_mut(&id)
             && let Some(period) = end.options.keepalive

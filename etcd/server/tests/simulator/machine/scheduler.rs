@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
-/// How late a thread may run after it became due, in nanoseconds.
+/// The usual maximum delay before a ready thread runs, in nanoseconds.
 const LATENESS_MAX: u64 = 40_000;
 /// What reading a clock costs. Without it, a loop that waits for the clock would never end.
 const CLOCK_COST: Duration = Duration::from_nanos(50);
@@ -31,7 +31,7 @@ thread_local! {
 /// What a thread can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    /// Only its time limit.
+    /// The thread waits only for its timeout.
     Nothing,
     /// The end of an interruption. The thread may hold any lock meanwhile.
     Processor,
@@ -74,7 +74,7 @@ impl ProcessState {
 
 pub(super) struct Thread {
     process: Process,
-    /// Has a value when the thread may run: whether its event has happened.
+    /// Set when the thread may run. True if the awaited event happened, and false after a timeout.
     gate: Mutex<Option<bool>>,
     opened: Condvar,
 }
@@ -111,7 +111,7 @@ impl Scheduler {
 
     fn add_waiter(&mut self, thread: &'static Thread, event: Event, limit: Duration) {
         if !self.processes[thread.process.0].is_killed {
-            // Now and then an idle thread takes much longer to wake.
+            // Sometimes delay the wake-up much longer, as a busy machine does.
             let factor =
                 if matches!(event, Event::Futex(_)) && self.random.u8(..4) == 0 { 100 } else { 1 };
             let lateness = Duration::from_nanos(self.random.u64(1..factor * LATENESS_MAX));
@@ -209,7 +209,7 @@ impl Process {
         self.state(|it| it.applies_slowly = is_slow);
     }
 
-    /// Makes the time of day wrong by so many seconds.
+    /// Sets the offset of the wall clock, in seconds.
     pub(crate) fn set_clock_error(self, seconds: i64) {
         self.state(|it| it.clock.error = seconds);
     }
@@ -332,7 +332,7 @@ pub(super) fn wake_at(event: Event, due: Duration) {
     });
 }
 
-/// Gives the turn away for good.
+/// Removes the current thread from the simulation, and runs the next thread.
 pub(super) fn end_thread() {
     wake(Event::Exit, usize::MAX);
     let next = with(|scheduler, _| scheduler.take_next());
@@ -352,7 +352,7 @@ pub(super) fn step() {
     }
 }
 
-/// Marks the place after a wake-up of another thread. That one often comes first, and takes the lock that it has waited for.
+/// Call it after waking another thread. It may interrupt the caller, so that the woken thread runs first.
 pub(super) fn give_way() {
     if STEPS_LEFT.get() > 0 && random().is_multiple_of(2) {
         STEPS_LEFT.set(1);

@@ -133,7 +133,11 @@ fn wait(event: Event, limit: Duration) -> bool {
     scheduler::wait(event, scheduler::read_clock().0.true_span(limit))
 }
 
-/// Does what all locks, condition variables and channels need.
+/// Simulates `futex`, which locks, condition variables and channels use.
+///
+/// # Safety
+///
+/// For a wait, `address` must point to an `AtomicU32`, and `time` must be 0 or point to a `timespec`.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the upper halves of these registers mean nothing"
@@ -167,6 +171,11 @@ unsafe fn futex(address: usize, operation: usize, value: usize, time: usize) -> 
 
 type Start = (&'static Thread, Routine, *mut c_void);
 
+/// Runs a new thread under the scheduler.
+///
+/// # Safety
+///
+/// `start` must come from `Box::<Start>::into_raw`, and nobody else may use it.
 unsafe extern "C" fn run_thread(start: *mut c_void) -> *mut c_void {
     thread_local!(static END: End = const { End });
     // SAFETY: `pthread_create` has given up this box.

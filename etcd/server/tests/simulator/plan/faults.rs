@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     PowerLoss,
     /// A kill, and a loss of power soon after the next start.
     KillThenPowerLoss,
-    /// A kill or a loss of power, after so many operations of the disk.
+    /// A kill or a loss of power, after the given number of disk operations.
     CrashAt(Area, u32),
     Pause,
     /// Single threads stand still, wherever they are.
@@ -41,7 +41,7 @@ pub(crate) enum Kind {
     Mute,
     /// What the others send to it is lost.
     Deafen,
-    /// Cuts the member off from those with a bit in the mask. With `true`, the rest is cut off from them too.
+    /// Disconnects the member from the hosts in the bit mask. With `true`, all other hosts lose those links too.
     Split(u8, bool),
     Resets,
     SlowLink,
@@ -52,14 +52,14 @@ pub(crate) enum Kind {
     BrokenDisk(Area),
     /// A write that takes seconds, and holds the store meanwhile.
     LongWrite,
-    /// A leader is cut off with many entries, and returns when its successor has few.
+    /// Isolates a leader while it appends many entries. Reconnects it while the new leader's log is still shorter.
     Depose,
     /// A member falls behind, has trouble with its snapshot, and then leads.
     Lag,
     MoveLeader,
     AddMember,
     RemoveMember,
-    /// With `true`, the member then meets only those that have missed the last writes.
+    /// Damages or replaces files. With `true`, the other members that have the latest writes are down at first.
     Lose(Loss, bool),
 }
 

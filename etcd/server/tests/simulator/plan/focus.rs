@@ -1,4 +1,4 @@
-//! Most seeds aim at one part of the member. Independent choices rarely bring together all that a fault there needs.
+//! Most seeds test one part of the member. Fully random settings rarely meet all conditions of a bug.
 
 use super::faults::Kind::*;
 use super::faults::{any, spread};

@@ -31,7 +31,7 @@ pub(crate) struct Plan {
     pub(crate) sync_time: Duration,
     pub(crate) is_cold: bool,
     pub(crate) interruptions: Interruptions,
-    /// Whether no fault is a reason for an election. The members then compact by themselves, and keep [`RETENTION`].
+    /// If true, the faults must cause no election. Automatic compaction is then on, with [`RETENTION`].
     pub(crate) is_calm: bool,
     pub(crate) clients: Mix,
     pub(crate) keys: u32,

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use tokio::time::sleep;
 
-/// Reads the files of the first members now and then. At each moment they must be good for a start.
+/// Periodically checks the log and the database of each initial member. They must be valid at all times.
 pub(super) async fn read_files(cluster: &Cluster) {
     let (hosts, dir) = (cluster.hosts(), Path::new(DATA_DIR).join("member"));
     for host in hosts.iter().cycle() {
@@ -25,7 +25,7 @@ pub(super) async fn read_files(cluster: &Cluster) {
     }
 }
 
-/// Lets the members compact what is old enough. The recorder may be late, so half of their time is enough here.
+/// Tells the checks which revisions may be compacted. It enforces only half the retention, because clients see revisions late.
 pub(super) async fn allow_compactions(cluster: &Cluster) {
     let mut revisions = VecDeque::from([0; 10]);
     loop {

@@ -22,7 +22,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     cluster.is_ending.set(true);
     within(ms(120_000), "for the clients to end", clients.join_all()).await;
     for host in cluster.hosts() {
-        // This shows what a member knows wrongly about the others, or has kept from an earlier term.
+        // Each member leads once. That reveals a wrong list of members, or stale state from an earlier term.
         within(
             ms(20_000),
             "to move the leader",
@@ -138,7 +138,7 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
         count("counts of files");
     }
 
-    // A clean stop leaves nothing that a loss of power could take.
+    // After a clean stop, all data must survive a loss of power.
     host.lose_power();
     let disk = host.drive.disk();
     let mut records =

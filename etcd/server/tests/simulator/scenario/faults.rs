@@ -23,7 +23,7 @@ const AMBUSH_TIME_MAX: Duration = ms(6000);
 pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: u64) {
     let (alone, changing, sequence) = (RwLock::new(()), Mutex::new(()), Mutex::new(()));
     let run = async |(position, Fault { begin, span, kind, aim }): (usize, Fault)| {
-        // A skipped fault waits too, so that the run stays the same until then.
+        // Sleep even if the fault is skipped. The run is then identical to the original one up to this time.
         sleep(begin).await;
         if skipped >> position & 1 == 1 {
             return;
@@ -184,7 +184,7 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
         }
         Kind::BrokenDisk(area) => {
             swap(span, |broken| drive.with(|it| it.broken = broken), Some(area), None).await;
-            // A member that has gone on must have all that it has acknowledged.
+            // Restart the member. If it has ignored a write error, data is now missing.
             host.kill();
         }
         Kind::LongWrite => sequences::write_for_long(cluster, host, span).await,

@@ -14,7 +14,7 @@ use std::path::Path;
 use tokio::time::sleep;
 
 pub(super) async fn run(cluster: &'static Cluster, host: &Host, loss: Loss, is_needed: bool) {
-    // Two members cannot replace one of them.
+    // A cluster of two has no quorum to remove a failed member.
     while cluster.hosts().len() < 3 {
         operator::add(cluster).await;
     }

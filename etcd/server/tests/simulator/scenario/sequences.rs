@@ -1,4 +1,4 @@
-//! Faults of several steps, each of which waits for the cluster. Random times would rarely meet these moments.
+//! Faults with several steps. Each step waits for an event, such as an election, which random timing would miss.
 
 use super::operator::{await_service, move_leader};
 use super::outages::{cut, keep_down, split, swap};
