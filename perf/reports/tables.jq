@@ -113,7 +113,7 @@ def embed:
         ($loads | sort_by(.operation)[] | [(.operation | ltrimstr("commit with ")), .input, cells] | line);
     def within_goal($contender): [$loads[] | value($contender; "share_of_tonic") | values | select(. <= 0.5)] | length;
     ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket"] as $networks
-    | if any($loads[]; value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
+    | if any($loads[]; value("tonic"; "cpu") != null and value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
     | if any($loads[]; value("plain socket"; "cpu") == null) then error("a report has no plain socket: measure again") else . end
     | "Source: [\($report)](../\($report)) and the reports beside it.",
     "Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
