@@ -25,17 +25,38 @@ static HEAP: Heap =
 
 /// Call it before the first thread is simulated.
 pub(super) fn reserve() {
+    map(ADDRESSES);
+}
+
+/// The size of each thread's stack.
+pub(super) const STACK_BYTES: usize = 8 << 20;
+
+/// Returns a new stack, with unmapped pages below it.
+///
+/// The C library would reuse the stack of a thread as soon as that has really ended. A stack's address is also its
+/// thread's id, and the order of the ids decides when a tree of threads allocates.
+pub(super) fn stack() -> *mut libc::c_void {
+    static NEXT: AtomicUsize = AtomicUsize::new(ADDRESSES.end + STACK_BYTES);
+    let start = NEXT.fetch_add(2 * STACK_BYTES, Relaxed);
+    let stack = map(start..start + STACK_BYTES);
+    // SAFETY: This advice changes no content. Without it, each thread might take 2 MiB.
+    unsafe { libc::madvise(stack, STACK_BYTES, libc::MADV_NOHUGEPAGE) };
+    stack
+}
+
+fn map(addresses: Range<usize>) -> *mut libc::c_void {
     let (rights, kind) = (
         libc::PROT_READ | libc::PROT_WRITE,
         libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
     );
     // SAFETY: Without `MAP_FIXED`, this replaces no other memory.
     let start =
-        unsafe { libc::mmap(ADDRESSES.start as *mut _, ADDRESSES.len(), rights, kind, -1, 0) };
+        unsafe { libc::mmap(addresses.start as *mut _, addresses.len(), rights, kind, -1, 0) };
     assert_eq!(
-        start as usize, ADDRESSES.start,
-        "the simulator needs 8 GiB of addresses. Check `ulimit -v`"
+        start as usize, addresses.start,
+        "the simulator needs more addresses. Check `ulimit -v`"
     );
+    start
 }
 
 fn power(layout: Layout) -> usize {

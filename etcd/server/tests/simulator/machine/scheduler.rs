@@ -184,7 +184,7 @@ impl Process {
     pub(crate) fn start(host: u8, rate: f64, main: impl FnOnce() + Send + 'static) -> Self {
         let process = with(|scheduler, _| scheduler.add_process(host, rate));
         NEXT_PROCESS.set(Some(process));
-        std::thread::Builder::new().stack_size(8 << 20).spawn(main).unwrap();
+        std::thread::spawn(main);
         process
     }
 
@@ -273,6 +273,11 @@ pub(crate) fn simulate(seed: u64, main: impl FnOnce() + Send + 'static) -> ! {
 pub(crate) fn leave() {
     STEPS_LEFT.set(0);
     CURRENT.set(None);
+}
+
+/// Runs `work` with real system calls and the real heap. No other thread runs meanwhile.
+pub(super) fn unsimulated<T>(work: impl FnOnce() -> T) -> T {
+    with(|_, _| work())
 }
 
 pub(crate) fn is_simulated() -> bool {

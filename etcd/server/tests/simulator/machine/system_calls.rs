@@ -7,10 +7,12 @@
 //!
 //! Each function has the contract of the one that it replaces.
 
-use super::Shared;
 use super::scheduler::{self, Event, Thread, is_simulated};
+use super::{Shared, heap};
 use nix::errno::Errno;
-use nix::libc::{self, c_int, c_long, c_uint, c_void, epoll_event, pthread_t, timespec};
+use nix::libc::{
+    self, c_int, c_long, c_uint, c_void, epoll_event, pthread_attr_t, pthread_t, timespec,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering::Relaxed};
@@ -57,14 +59,24 @@ replace! {
         }
     }
 
-    fn pthread_create(id: *mut pthread_t, options: *const c_void, routine: Routine, argument: *mut c_void) -> c_int = |original| {
+    fn pthread_create(id: *mut pthread_t, options: *mut pthread_attr_t, routine: Routine, argument: *mut c_void) -> c_int = |original| {
         RUNNING.with(|running| {
+            assert!(!options.is_null(), "the simulator lacks threads without attributes");
+            // SAFETY: The standard library makes new attributes for each thread. Nothing else uses this stack.
+            assert_eq!(unsafe { libc::pthread_attr_setstack(options, heap::stack(), heap::STACK_BYTES) }, 0);
             let start: Box<Start> = Box::new((Thread::announce(), routine, argument));
             assert_eq!(original(id, options, run_thread, Box::into_raw(start).cast()), 0, "too many threads");
             // SAFETY: The original has written the id.
             running.insert(unsafe { *id });
             0
         })
+    }
+
+    // The C library does not know the unmapped pages below each stack, and the standard library insists on one.
+    fn pthread_attr_getguardsize(options: *const pthread_attr_t, bytes: *mut usize) -> c_int = |original| {
+        // SAFETY: The caller gives room for the size.
+        unsafe { bytes.write(4096) };
+        0
     }
 
     fn pthread_join(id: pthread_t, result: *mut *mut c_void) -> c_int = |original| {
@@ -90,7 +102,8 @@ replace! {
     }
 
     fn epoll_ctl(epoll: c_int, operation: c_int, file: c_int, event: *mut epoll_event) -> c_int = |original| {
-        WATCHED.with(|watched| watched.insert(file, epoll));
+        // The numbers of files may differ between runs, so they must not shape the simulated heap.
+        WATCHED.with(|watched| scheduler::unsimulated(|| watched.insert(file, epoll)));
         original(epoll, operation, file, event)
     }
 

@@ -65,3 +65,19 @@ fn the_seed_decides_random_numbers_and_a_race_between_two_locks() {
     }
     assert_eq!(is_lost, [None, Some(true)].into());
 }
+
+#[test]
+fn the_ids_of_real_threads_change_no_address() {
+    let runner = Runner::new(|case| {
+        for number in 0..300 {
+            // The C library reuses the stack of an ended thread, and with it the id, only if the size fits.
+            let bytes = 1 << (17 + number * case.skipped % 5);
+            let life = ms(fastrand::u64(..100));
+            thread::Builder::new().stack_size(bytes).spawn(move || sleep(life)).unwrap();
+            sleep(ms(1));
+            println!("{:?}", [64, 128, 256].map(|bytes| vec![0_u8; bytes].leak().as_ptr()));
+        }
+    });
+    let [first, second] = [0, 1].map(|skipped| runner.run(Case { seed: 1, skipped }, 0));
+    assert_eq!((&first.failure, first.first_difference(&second)), (&None, None));
+}
