@@ -42,11 +42,14 @@ const MAP: u8 = 13;
 const END: u8 = 14;
 
 /// Counts one more level.
+#[inline]
 fn descend(depth: &mut usize, depth_max: usize) -> Result<(), Error> {
     *depth += 1;
-    if *depth > depth_max {
-        let text = format!("the value is nested deeper than the limit of {depth_max} levels");
-        return Err(serde::de::Error::custom(text));
-    }
-    Ok(())
+    if *depth > depth_max { Err(too_deep(depth_max)) } else { Ok(()) }
+}
+
+#[cold]
+fn too_deep(depth_max: usize) -> Error {
+    let text = format!("the value is nested deeper than the limit of {depth_max} levels");
+    serde::de::Error::custom(text)
 }

@@ -1,9 +1,9 @@
 //! Reads a value from untrusted bytes.
 
 use super::*;
-use serde::de::value::{MapAccessDeserializer, StrDeserializer};
+use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _};
-use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 type Result<T> = std::result::Result<T, Error>;
@@ -73,6 +73,8 @@ struct Reader<'a> {
     may_have_dropped: bool,
     /// Collects the keys of all maps, if it is set.
     keys: Option<Vec<Key<'a>>>,
+    /// What the next name probably is.
+    guesses: Names,
 }
 
 impl<'a> Reader<'a> {
@@ -91,7 +93,21 @@ impl<'a> Reader<'a> {
         rest.inspect(|rest| self.bytes = rest).is_some()
     }
 
+    #[inline]
     fn number(&mut self) -> Result<u128> {
+        let mut number = 0_u64;
+        for (at, byte) in self.bytes.iter().take(9).enumerate() {
+            number |= u64::from(byte & 0x7f) << (7 * at);
+            if *byte < 0x80 {
+                self.bytes = &self.bytes[at + 1..];
+                return Ok(number.into());
+            }
+        }
+        self.long_number()
+    }
+
+    #[cold]
+    fn long_number(&mut self) -> Result<u128> {
         let mut number = 0;
         for shift in (0..u128::BITS).step_by(7) {
             let [byte] = self.take()?;
@@ -119,7 +135,21 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn string(&mut self) -> Result<&'a str> {
-        str::from_utf8(self.slice()?).map_err(Error::custom)
+        let bytes = self.slice()?;
+        // Only the slower check tells what is wrong.
+        simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes).map_err(Error::custom))
+    }
+
+    /// Takes the next value if it is the string `name`. That is faster than to check its UTF-8.
+    #[inline(always)]
+    fn skip_name(&mut self, name: &str) -> bool {
+        let [STRING, len @ ..0x80, rest @ ..] = self.bytes else { return false };
+        let is_name =
+            self.run == 0 && usize::from(*len) == name.len() && rest.starts_with(name.as_bytes());
+        if is_name {
+            self.bytes = &rest[name.len()..];
+        }
+        is_name
     }
 
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
@@ -133,7 +163,7 @@ impl<'a> Reader<'a> {
     fn items<T>(&mut self, len: u128, read: impl FnOnce(Items<'_, 'a>) -> Result<T>) -> Result<T> {
         // A type may reserve memory for the expected length, and each item has at least one byte.
         let len = usize::try_from(len).unwrap_or(0).min(self.bytes.len());
-        let value = self.nested(|reader| read(Items { reader, len }))?;
+        let value = self.nested(|reader| read(Items { reader, len, names: &[] }))?;
         self.skip(END).then_some(value).ok_or_else(|| Error::custom("a list or a map is too long"))
     }
 
@@ -218,13 +248,40 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         self.nested(|reader| visitor.visit_newtype_struct(reader))
     }
 
-    fn deserialize_enum<V: Visitor<'a>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value> {
+    #[inline]
+    fn deserialize_struct<V: Visitor<'a>>(
+        self,
+        _: &str,
+        names: Names,
+        visitor: V,
+    ) -> Result<V::Value> {
+        if self.skip(MAP) {
+            self.items(0, |items| visitor.visit_map(Items { names, ..items }))
+        } else {
+            self.value(visitor)
+        }
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(
+        self,
+        _: &str,
+        names: Names,
+        visitor: V,
+    ) -> Result<V::Value> {
         if self.skip(STRING) {
             visitor.visit_enum(StrDeserializer::new(self.string()?))
         } else if self.skip(MAP) {
-            self.items(0, |items| visitor.visit_enum(MapAccessDeserializer::new(items)))
+            self.items(0, |items| visitor.visit_enum(Items { names, ..items }))
         } else {
             self.value(visitor)
+        }
+    }
+
+    #[inline]
+    fn deserialize_identifier<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        match self.guesses.iter().take(GUESSES_MAX).find(|name| self.skip_name(name)) {
+            Some(name) => visitor.visit_borrowed_str(name),
+            None => self.value(visitor),
         }
     }
 
@@ -236,15 +293,23 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
-        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf() deserialize_identifier()
+        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf()
         deserialize_unit() deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
-        deserialize_tuple(usize) deserialize_tuple_struct(&str, usize) deserialize_struct(&str, &[&str])
+        deserialize_tuple(usize) deserialize_tuple_struct(&str, usize)
     }
 }
+
+/// The fields of a struct, or the variants of an enum.
+type Names = &'static [&'static str];
+
+/// How many names a key is compared with, before it is read like any other string.
+const GUESSES_MAX: usize = 4;
 
 struct Items<'r, 'a> {
     reader: &'r mut Reader<'a>,
     len: usize,
+    /// The keys that may still come, in their usual order.
+    names: Names,
 }
 
 impl<'a> SeqAccess<'a> for Items<'_, 'a> {
@@ -266,7 +331,10 @@ impl<'a> SeqAccess<'a> for Items<'_, 'a> {
 impl<'a> MapAccess<'a> for Items<'_, 'a> {
     type Error = Error;
 
+    #[inline]
     fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        self.reader.guesses = self.names;
+        self.names = self.names.get(1..).unwrap_or_default();
         let Reader { bytes, run, depth, .. } = *self.reader;
         if let Some(keys) = &mut self.reader.keys {
             let mut ahead = Reader { bytes, run, ..Reader::default() };
@@ -279,5 +347,37 @@ impl<'a> MapAccess<'a> for Items<'_, 'a> {
 
     fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value> {
         seed.deserialize(&mut *self.reader)
+    }
+}
+
+/// A variant with content is a map with one key.
+impl<'a> EnumAccess<'a> for Items<'_, 'a> {
+    type Error = Error;
+    type Variant = Self;
+
+    #[inline]
+    fn variant_seed<S: DeserializeSeed<'a>>(mut self, seed: S) -> Result<(S::Value, Self)> {
+        let variant = self.next_key_seed(seed)?;
+        Ok((variant.ok_or_else(|| Error::custom("an empty map is no enum"))?, self))
+    }
+}
+
+impl<'a> VariantAccess<'a> for Items<'_, 'a> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<()> {
+        Deserialize::deserialize(self.reader)
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value> {
+        seed.deserialize(self.reader)
+    }
+
+    fn tuple_variant<V: Visitor<'a>>(self, _: usize, visitor: V) -> Result<V::Value> {
+        self.reader.value(visitor)
+    }
+
+    fn struct_variant<V: Visitor<'a>>(self, names: Names, visitor: V) -> Result<V::Value> {
+        self.reader.deserialize_struct("", names, visitor)
     }
 }

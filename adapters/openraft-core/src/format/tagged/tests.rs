@@ -188,3 +188,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn reads_fields_in_any_order_and_numbers_of_any_length_and_no_invalid_text() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Wide {
+        key: u64,
+        keys: u64,
+        k: u64,
+        d: u64,
+        c: u64,
+        b: u64,
+    }
+    for number in (0..64).flat_map(|bits| [1 << bits, u64::MAX >> bits]) {
+        let map =
+            BTreeMap::from([("key", number), ("keys", 1), ("k", 2), ("d", 3), ("c", 4), ("b", 5)]);
+        let bytes = write(&map).unwrap();
+        assert_eq!(read(&bytes), Ok(Wide { key: number, keys: 1, k: 2, d: 3, c: 4, b: 5 }));
+        assert!((0..bytes.len()).all(|len| read::<Wide>(&bytes[..len]).is_err()));
+    }
+    for len in [1, 1000] {
+        let mut bytes = write(&"ä".repeat(len)).unwrap();
+        *bytes.last_mut().unwrap() = b'a';
+        assert!(read::<String>(&bytes).unwrap_err().to_string().starts_with("invalid utf-8"));
+    }
+}

@@ -41,6 +41,7 @@ impl Writer {
         Ok(())
     }
 
+    #[inline]
     fn number(&mut self, tag: u8, mut number: u128) -> Result {
         self.put(tag, &[])?;
         while number >= 0x80 {
@@ -62,12 +63,14 @@ impl Writer {
     }
 
     /// Begins a map with one key.
+    #[inline]
     fn variant(&mut self, name: &str) -> Result<&mut Self> {
         self.serialize_map(None)?.serialize_str(name)?;
         Ok(self)
     }
 
     /// Ends lists and maps.
+    #[inline]
     fn close(&mut self, levels: usize) -> Result {
         self.depth -= levels;
         (0..levels).try_for_each(|_| self.put(END, &[]))
@@ -84,6 +87,7 @@ impl Writer {
 
 macro_rules! widen {
     ($($method:ident($type:ty) => $wider:ident,)*) => {$(
+        #[inline]
         fn $method(self, value: $type) -> Result {
             self.$wider(value.into())
         }
@@ -124,15 +128,18 @@ impl Serializer for &mut Writer {
         Ok(())
     }
 
+    #[inline]
     fn serialize_u128(self, value: u128) -> Result {
         self.number(POSITIVE, value)
     }
 
+    #[inline]
     fn serialize_i128(self, value: i128) -> Result {
         let (tag, value) = if value < 0 { (NEGATIVE, !value) } else { (POSITIVE, value) };
         self.number(tag, value.cast_unsigned())
     }
 
+    #[inline]
     fn serialize_bool(self, value: bool) -> Result {
         self.put(if value { TRUE } else { FALSE }, &[])
     }
@@ -158,6 +165,7 @@ impl Serializer for &mut Writer {
         self.slice(BYTES, value)
     }
 
+    #[inline]
     fn serialize_none(self) -> Result {
         self.put(NONE, &[])
     }
@@ -200,6 +208,7 @@ impl Serializer for &mut Writer {
         self.close(1)
     }
 
+    #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Self> {
         descend(&mut self.depth, self.depth_max)?;
         self.number(LIST, len.unwrap_or(0) as u128)?;
@@ -218,16 +227,19 @@ impl Serializer for &mut Writer {
         self.variant(variant)?.serialize_tuple(len)
     }
 
+    #[inline]
     fn serialize_map(self, _: Option<usize>) -> Result<Self> {
         descend(&mut self.depth, self.depth_max)?;
         self.put(MAP, &[])?;
         Ok(self)
     }
 
+    #[inline]
     fn serialize_struct(self, _: &str, _: usize) -> Result<Self> {
         self.serialize_map(None)
     }
 
+    #[inline]
     fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Self> {
         self.variant(variant)?.serialize_map(None)
     }
@@ -248,6 +260,7 @@ macro_rules! items {
                 }
             )*
 
+            #[inline]
             fn end(self) -> Result {
                 self.close($levels)
             }
