@@ -1,7 +1,7 @@
 //! Many messages that leave together.
 
 use super::send::Sending;
-use super::{SendError, Transport};
+use super::{SendError, StreamKind, Transport};
 use crate::raftpb::RaftMessage;
 use crate::{GroupId, MemberId};
 use std::fmt;
@@ -19,7 +19,18 @@ impl<M: RaftMessage> Burst<'_, M> {
     /// The message was not queued.
     #[inline]
     pub fn send_in(&self, group: GroupId, peer: MemberId, message: &M) -> Result<(), SendError> {
-        self.transport.peers.send(peer, message, Sending { group, wakes: false })
+        self.transport.peers.send(peer, message, Sending { wakes: false, ..Sending::of(group) })
+    }
+
+    /// Sends an append of group 0 to a follower whose log is not known to reach the commit index. It may be deferred.
+    #[doc(hidden)]
+    pub fn send_to_straggler(&self, peer: MemberId, message: &M) -> Result<(), SendError> {
+        let Transport { peers, config, .. } = self.transport;
+        let is_deferred = config.defers_appends
+            && peers.find(peer).is_some_and(|peer| {
+                !peer.has_clients() && peer.queue(StreamKind::MsgApp).defer(message)
+            });
+        peers.send(peer, message, Sending { group: GroupId(0), wakes: false, is_deferred })
     }
 
     /// Returns the transport of this burst.

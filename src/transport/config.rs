@@ -51,6 +51,14 @@ pub struct TransportConfig {
     ///
     /// This takes effect only between two members that both have the setting.
     pub is_duplex: bool,
+    /// Whether the adapters for openraft and raft-rs may defer appends. True by default. Nothing else uses this setting.
+    ///
+    /// While commits follow each other within a millisecond, a follower that is not needed for the quorum gets its appends
+    /// together, every 1 to 2 ms. That saves most of its writes, wake-ups and answers. The price: that follower is up to
+    /// 2 ms further behind, and a commit waits as long if a follower of the quorum stalls.
+    ///
+    /// A follower's appends are not deferred for 10 s after it has sent a proposal, a read or a call.
+    pub defers_appends: bool,
     /// The memory for received messages. The process-wide pool by default.
     pub pool: Pool,
     /// The limits of the send queues.
@@ -110,6 +118,7 @@ impl TransportConfig {
             codec: codec::CodecConfig { dialect: Dialect::V3_6, ..codec::CodecConfig::default() },
             has_groups: false,
             is_duplex: false,
+            defers_appends: true,
             pool: Pool::default(),
             queue: QueueLimits::default(),
             large_bytes: 64 << 10,

@@ -115,6 +115,7 @@ mod client;
 mod config;
 mod connection_slots;
 mod context;
+mod deferral;
 mod driver;
 mod drops;
 mod error;
@@ -159,6 +160,8 @@ pub use burst::Burst;
 pub use calls::{Call, CallError, CallErrorKind};
 pub use cleartext::Cleartext;
 pub use config::{Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
+#[doc(hidden)]
+pub use deferral::{Commits, Deferral};
 pub use driver::Driver;
 pub use error::{ConnectionError, SendError, TransportError};
 pub use event::{Direction, Event, StreamKind};

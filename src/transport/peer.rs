@@ -3,6 +3,7 @@
 //! `peers.rs` has the set of all peers. The queues and their writers are in `send`.
 
 use super::calls::PeerCalls;
+use super::deferral::PAUSE_AFTER_REQUEST;
 use super::drops::Drops;
 use super::peer_status::PeerStatus;
 use super::probe::Measurements;
@@ -73,6 +74,8 @@ pub(crate) struct Peer {
     #[cfg(feature = "etcd-2")]
     term_raised: Notify,
     pub(crate) calls: PeerCalls,
+    /// When the last proposal, read or call has come from the peer.
+    last_request: Mutex<Option<Instant>>,
     pub(crate) drops: Drops,
     pub(crate) status: PeerStatus,
     pub(crate) probes: Measurements,
@@ -153,6 +156,7 @@ impl Peer {
             #[cfg(feature = "etcd-2")]
             term_raised: Notify::new(),
             calls: PeerCalls::new(config.call_bytes_max),
+            last_request: Mutex::default(),
             drops: Drops::default(),
             status: PeerStatus::default(),
             probes: Measurements::default(),
@@ -254,7 +258,11 @@ impl Peer {
             }
             let earlier = if way == *last { None } else { queue(*last).flush() };
             // The end of a burst does not wake the pipeline.
-            let sending = Sending { wakes: sending.wakes || way == Way::Pipeline, ..sending };
+            let sending = Sending {
+                wakes: sending.wakes || way == Way::Pipeline,
+                is_deferred: false,
+                ..sending
+            };
             match queue(way).send_after(message, class, sending, earlier) {
                 Err(SendError::NoStream) => {}
                 Err(error) => return Err(error),
@@ -286,6 +294,16 @@ impl Peer {
 
     pub(crate) fn pipeline(&self, lane: PipelineLane) -> &SendQueue {
         &self.pipeline[lane as usize]
+    }
+
+    pub(crate) fn record_request(&self) {
+        *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether the peer has recently made a request, so that its appends must not be deferred.
+    pub(crate) fn has_clients(&self) -> bool {
+        let last = *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
+        last.is_some_and(|last| last.elapsed() < PAUSE_AFTER_REQUEST)
     }
 
     pub(crate) fn is_cut(&self) -> bool {

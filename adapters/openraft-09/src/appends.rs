@@ -13,7 +13,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{LogId, Vote};
 use raftwire::raftpb::MessageType;
 use raftwire::transport::Alarm;
-use raftwire_openraft_core::internal::{Append, Codec, Fault, Flight, Outcome, Target};
+use raftwire_openraft_core::internal::{Append, Codec, Fault, Flight, Outcome, Straggler, Target};
 use std::future::poll_fn;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -25,6 +25,12 @@ const LARGE_BYTES: usize = 64 << 10;
 /// A call with entries returns this long before openraft would drop it.
 const MARGIN: Duration = Duration::from_millis(3);
 
+/// A call that has taken longer is not deferred. Many entries gather during such a call anyway.
+const DEFERRED_CALL_MAX: Duration = Duration::from_millis(2);
+
+/// With a shorter `heartbeat_interval`, openraft might drop a deferred call.
+const DEFERRED_TIMEOUT_MIN: Duration = Duration::from_millis(10);
+
 type Response<C> = Result<
     AppendEntriesResponse<<C as openraft::RaftTypeConfig>::NodeId>,
     Fault<<C as openraft::RaftTypeConfig>::NodeId>,
@@ -35,6 +41,7 @@ type Response<C> = Result<
 pub(crate) struct Appends<C: RaftTypes> {
     transfer: Option<Transfer<C>>,
     notices: Notices<C>,
+    straggler: Straggler,
     /// The timer for the deadline of each call.
     alarm: Alarm,
     pub(crate) pause: Pause,
@@ -53,8 +60,8 @@ struct Transfer<C: RaftTypes> {
 
 impl<C: RaftTypes> Appends<C> {
     pub(crate) fn new() -> Self {
-        let (notices, alarm, pause) = Default::default();
-        Self { transfer: None, notices, alarm, pause }
+        let (notices, straggler, alarm, pause) = Default::default();
+        Self { transfer: None, notices, straggler, alarm, pause }
     }
 
     /// openraft drops the call after `within`. It sends the rest of the entries after a partial success.
@@ -68,16 +75,29 @@ impl<C: RaftTypes> Appends<C> {
         if self.notices.take(target, &request, began, within) {
             return Ok(AppendEntriesResponse::Success);
         }
+        let mut has_caught_up = false;
         let outcome = if request.entries.is_empty() {
             self.heartbeat(target, &request, within).await?
         } else if self.pause.is_on() {
             return Box::pin(self.wait(target, &request, within)).await;
         } else {
+            has_caught_up = target.record_append(
+                began,
+                &Append { entries: &request.entries, ..without_entries(&request) },
+            );
             self.entries(target, &request, began, within).await?
         };
         let response = response(target, &request, outcome);
         if let Ok(AppendEntriesResponse::Success) = response {
+            let is_deferred = has_caught_up
+                && within >= DEFERRED_TIMEOUT_MIN
+                && began.elapsed() < DEFERRED_CALL_MAX
+                && self.straggler.defer(target, request.entries.last().map(|entry| &entry.log_id));
             self.notices.accepted(request, began);
+            if is_deferred {
+                // openraft makes its next request once this call returns.
+                poll_fn(|cx| self.straggler.poll(target, cx)).await;
+            }
         }
         response
     }

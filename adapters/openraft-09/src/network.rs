@@ -38,6 +38,7 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
     /// From now on the host also follows the addresses in the membership of `raft`.
     pub fn serve(&self, raft: &Raft<C>) {
         let link = &self.link;
+        link.set_kept_entries(raft.config().max_in_snapshot_log_to_keep);
         link.serve(Server::<C, S>::new(link.clone(), raft.clone()));
         link.host.runtime.spawn(follow_addresses(link.clone(), raft));
     }

@@ -36,6 +36,8 @@ mod restart;
 #[doc(hidden)]
 mod snapshots;
 #[doc(hidden)]
+mod straggler;
+#[doc(hidden)]
 mod target;
 mod throttle;
 #[doc(hidden)]
@@ -63,6 +65,7 @@ pub mod internal {
     pub use crate::pace::{NOTICE_DELAY, Pace};
     pub use crate::places::Place;
     pub use crate::release::{Content, Leader, Release};
+    pub use crate::straggler::Straggler;
     pub use crate::target::{Fault, Target};
     pub use crate::wire::append::{Append, ENTRIES_MAX, Encoded, Outcome, REQUEST_BYTES, Received};
     pub use crate::wire::{ANSWER, Ballot, Codec, Meta, Nodes, Refusal, failure, not_valid};

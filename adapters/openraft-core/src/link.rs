@@ -6,11 +6,12 @@ use crate::groups::Group;
 use crate::host::Host;
 use crate::places::{Place, Places};
 use crate::release::Release;
+use crate::straggler::KEPT_ENTRIES_MIN;
 use crate::throttle::Throttle;
 use crate::wire::append::{Outcome, Received};
 use crate::wire::{self, Codec, Meta};
 use raftwire::raftpb::Message;
-use raftwire::transport::{Event, MessageHandler};
+use raftwire::transport::{Commits, Event, MessageHandler};
 use raftwire::{GroupId, MemberId};
 use std::borrow::Cow;
 use std::fmt;
@@ -34,6 +35,9 @@ pub struct Link<R: Release> {
     pub codec: Codec<R>,
     places: Places,
     pub(crate) is_served: AtomicBool,
+    /// Whether the log keeps enough entries for a straggler.
+    pub(crate) may_defer: AtomicBool,
+    commits: Mutex<Commits>,
     /// The latest leader that has sent an append, and how many entries it has called committed.
     committed: Mutex<(Rank<R>, u64)>,
     /// The last leader that raft has accepted.
@@ -56,6 +60,8 @@ impl<R: Release> Link<R> {
             codec,
             places: Places::new(),
             is_served: AtomicBool::new(false),
+            may_defer: AtomicBool::new(false),
+            commits: Mutex::default(),
             committed: Mutex::default(),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
@@ -71,6 +77,15 @@ impl<R: Release> Link<R> {
     pub fn serve(&self, server: impl MessageHandler<Message>) {
         self.is_served.store(true, Relaxed);
         self.host.router.insert(self.group, Arc::new(server));
+    }
+
+    /// Takes openraft's `max_in_snapshot_log_to_keep`. No appends are deferred before this call.
+    pub fn set_kept_entries(&self, count: u64) {
+        self.may_defer.store(count >= KEPT_ENTRIES_MIN, Relaxed);
+    }
+
+    pub(crate) fn commits(&self) -> MutexGuard<'_, Commits> {
+        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads an append or a heartbeat, or returns the answer that refuses it.

@@ -14,7 +14,7 @@ use openraft::type_config::alias::LogIdOf;
 use openraft::{RPCTypes, RaftTypeConfig};
 use raftwire::raftpb::MessageType;
 use raftwire::transport::Alarm;
-use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Pace, Target};
+use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Pace, Straggler, Target};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     message_type: MessageType,
     /// `None` once it has ended.
     input: Option<S>,
-    /// The rest of a request that was divided, or that found no room in the queue.
+    /// The rest of a request that was divided or deferred, or that found no room in the queue.
     rest: Option<AppendEntriesRequest<C>>,
     flight: Flight<Alpha<C>>,
     /// The highest log id of all results.
@@ -39,6 +39,9 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     notice: Option<(AppendEntriesRequest<C>, Instant)>,
     notice_alarm: Alarm,
     pace: Pace,
+    straggler: Straggler,
+    /// Whether the last request left at once, and had the newest entries. A follower with a backlog is not deferred.
+    has_caught_up: bool,
 }
 
 impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
@@ -62,6 +65,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             notice: None,
             notice_alarm: Alarm::default(),
             pace: Pace::default(),
+            straggler: Straggler::default(),
+            has_caught_up: false,
         }
     }
 
@@ -105,7 +110,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
     /// Returns the next request if one must be sent now.
     fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
         if self.rest.is_some() {
-            return self.rest.take();
+            return self.rest.take_if(|_| self.straggler.poll(self.target, cx).is_ready());
         }
         while let Some(Poll::Ready(next)) = self.input.as_mut().map(|it| it.poll_next_unpin(cx)) {
             let Some(request) = next else {
@@ -113,11 +118,20 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
                 return self.notice.take().map(|(notice, _)| notice);
             };
             self.notice = None;
+            let now = Instant::now();
             if !request.entries.is_empty() {
-                self.pace.append(Instant::now());
+                self.pace.append(now);
+                let is_newest = self.target.record_append(now, &wire::append(&request));
+                let may_defer = std::mem::replace(&mut self.has_caught_up, is_newest) && is_newest;
+                let unanswered = self.flight.newest().filter(|it| may_defer && it.prev != it.last);
+                if unanswered.is_some_and(|it| self.straggler.defer(self.target, it.last.as_ref()))
+                {
+                    (self.rest, self.has_caught_up) = (Some(request), false);
+                    return self.next_request(cx);
+                }
                 return Some(request);
             }
-            let due = self.pace.notice(Instant::now());
+            let due = self.pace.notice(now);
             // The result of the newest request now waits for this one. That must not delay a commit.
             let mut delays_commit = false;
             if let Some(newest) = self.flight.newest() {
@@ -129,6 +143,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
                 _ => return Some(request),
             }
         }
+
         let notice = self.notice.take_if(|(_, due)| self.notice_alarm.poll(*due, cx).is_ready());
         notice.map(|(notice, _)| notice)
     }

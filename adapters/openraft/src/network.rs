@@ -52,6 +52,7 @@ impl<C: RaftTypes, D: SnapshotData> Network<C, D> {
     /// From now on the host also follows the addresses in the membership of `raft`.
     pub fn serve<S: RaftStateMachine<C, SnapshotData = D>>(&self, raft: &Raft<C, S>) {
         let link = self.link();
+        link.set_kept_entries(raft.config().max_in_snapshot_log_to_keep);
         link.serve(Server::new(link.clone(), raft.clone()));
         link.host.runtime.spawn(follow_addresses(link.clone(), raft));
     }

@@ -52,7 +52,7 @@ mod calls;
 pub use calls::{Reply, answer_calls};
 
 use raft::eraftpb::{Entry, Message, MessageType};
-use raft::{RawNode, SnapshotStatus, StateRole, Storage};
+use raft::{ProgressState, RawNode, SnapshotStatus, StateRole, Storage};
 use raftwire::raftpb::{Dialect, RaftMessage};
 use raftwire::transport::{
     Burst, Cleartext, Event, MessageHandler, SnapshotBody, SnapshotReader, Transport,
@@ -183,21 +183,61 @@ impl<F> fmt::Debug for Inbox<F> {
 /// Sends the messages of `node`, also snapshots. It never blocks.
 ///
 /// If the transport refuses a message, the node learns that the peer is unreachable or that the snapshot has failed.
+/// Appends to a follower outside the quorum may be [deferred](TransportConfig::defers_appends).
+/// Of several answers in a row that accept appends, only the last one is sent.
 pub fn send<S: Storage>(
     transport: &Transport<Message>,
     node: &mut RawNode<S>,
     messages: impl IntoIterator<Item = Message>,
 ) {
-    // Most lists of a `Ready` are empty, and the end of a burst visits all queues.
-    let mut messages = messages.into_iter().peekable();
-    if messages.peek().is_some() {
-        send_in(&transport.burst(), GroupId(0), node, messages);
+    // This reuses the list of a `Ready`. Most are empty, and the end of a burst visits all queues.
+    let mut messages = Vec::from_iter(messages);
+    if messages.is_empty() {
+        return;
     }
+    // The quorum gets its appends first. They travel while this function encodes the others and frees the messages.
+    messages.sort_by_key(|message| is_for_straggler(message, node));
+    let (urgent, others) =
+        messages.split_at(messages.partition_point(|it| !is_for_straggler(it, node)));
+    let burst = transport.burst();
+    for (at, message) in urgent.iter().enumerate() {
+        if !urgent.get(at + 1).is_some_and(|next| replaces(next, message)) {
+            send_one(&burst, GroupId(0), node, message);
+        }
+    }
+    drop(burst);
+    let mut burst = None;
+    for message in others {
+        let burst = burst.get_or_insert_with(|| transport.burst());
+        if burst.send_to_straggler(MemberId(message.to), message).is_err() {
+            node.report_unreachable(message.to);
+        }
+    }
+}
+
+/// Whether both messages accept appends of the same leader, and `later` accepts more.
+fn replaces(later: &Message, earlier: &Message) -> bool {
+    [later, earlier].iter().all(|it| it.msg_type == MessageType::MsgAppendResponse && !it.reject)
+        && (later.to, later.term) == (earlier.to, earlier.term)
+        && later.index >= earlier.index
+}
+
+/// Whether `message` is an append to a follower that the last commit did not need.
+fn is_for_straggler<S: Storage>(message: &Message, RawNode { raft, .. }: &RawNode<S>) -> bool {
+    message.msg_type == MessageType::MsgAppend
+        && raft.lead_transferee.is_none()
+        && raft.prs().get(message.to).is_some_and(|follower| {
+            // With a full window, raft-rs sends no more until it gets an answer.
+            follower.matched < raft.raft_log.committed
+                && follower.state == ProgressState::Replicate
+                && !follower.is_paused()
+        })
 }
 
 /// Does what [`send`] does, for a node of `group`. The transport needs [`has_groups`](TransportConfig::has_groups).
 ///
 /// Pass the same [burst](Transport::burst) for all groups that are ready, so that their messages leave in one write.
+/// It defers no append, and leaves out no answer.
 pub fn send_in<S: Storage>(
     burst: &Burst<'_, Message>,
     group: GroupId,
@@ -205,14 +245,23 @@ pub fn send_in<S: Storage>(
     messages: impl IntoIterator<Item = Message>,
 ) {
     for message in messages {
-        let peer = MemberId(message.to);
-        if message.msg_type == MessageType::MsgSnapshot {
-            let body = SnapshotBody::empty();
-            if burst.transport().send_snapshot_in(group, peer, &message, body).is_err() {
-                node.report_snapshot(peer.0, SnapshotStatus::Failure);
-            }
-        } else if burst.send_in(group, peer, &message).is_err() {
-            node.report_unreachable(peer.0);
+        send_one(burst, group, node, &message);
+    }
+}
+
+fn send_one<S: Storage>(
+    burst: &Burst<'_, Message>,
+    group: GroupId,
+    node: &mut RawNode<S>,
+    message: &Message,
+) {
+    let peer = MemberId(message.to);
+    if message.msg_type == MessageType::MsgSnapshot {
+        let body = SnapshotBody::empty();
+        if burst.transport().send_snapshot_in(group, peer, message, body).is_err() {
+            node.report_snapshot(peer.0, SnapshotStatus::Failure);
         }
+    } else if burst.send_in(group, peer, message).is_err() {
+        node.report_unreachable(peer.0);
     }
 }

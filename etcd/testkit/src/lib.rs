@@ -11,6 +11,7 @@
 //! | [`wal`] | records and options for tests of the log | |
 //! | `fuzzing` | the fuzz targets of the storage, which tests also run over the committed corpus | `fuzzing` |
 //! | `authority` | certificates | `net` |
+//! | `lan` | a network in memory with delays below a millisecond | `net` |
 //! | `links` | a network in memory with slow links | `net` |
 //! | `port` | reserves a port for a member that starts later | `net` |
 //! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
@@ -39,6 +40,8 @@ pub mod fuzzing;
 #[cfg(feature = "raft")]
 pub mod group;
 pub mod history;
+#[cfg(feature = "net")]
+pub mod lan;
 pub mod linearize;
 #[cfg(feature = "net")]
 pub mod links;

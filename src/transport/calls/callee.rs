@@ -68,7 +68,11 @@ impl<M> Callee<'_, M> {
         }
         let peer = peers.find(self.from);
         let room = peer.as_ref().map_or(unknown_callers, |peer| &peer.calls.room);
+        let running = self.running.len();
         duplex.read(cx, |input| self.receive(input, room))?;
+        if let Some(peer) = peer.filter(|_| self.running.len() > running) {
+            peer.record_request();
+        }
         while let Poll::Ready(Some(ended)) = self.tasks.poll_join_next(cx) {
             let (id, answer) = ended.map_err(|_| ConnectionError::Panicked)?;
             match answer.filter(|_| matches!(self.running.get(&id), Some(Some(_)))) {

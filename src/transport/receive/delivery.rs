@@ -262,7 +262,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 self.threshold.received();
                 let result = self.deliver(cx);
                 self.reads = self.reads.wrapping_add(1);
-                if self.reads.is_multiple_of(READS_PER_ACK_HINT) {
+                // On a duplex connection, the next append acknowledges an answer.
+                if self.reads.is_multiple_of(READS_PER_ACK_HINT) && !self.is_answers {
                     delay_acks(socket);
                 }
                 Poll::Ready(result)
@@ -291,7 +292,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             delivered += self.deliver_held_groups(cx);
         }
         let waits_for_appends = self.kind == StreamKind::MsgApp && !context.config.has_groups;
-        let mut frames = 0;
+        let (mut frames, mut has_request) = (0, false);
         let result = loop {
             if frames == MESSAGES_PER_TURN {
                 break Ok(Delivered::Progress);
@@ -320,6 +321,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                         self.counters.rejected();
                         continue;
                     }
+                    has_request |=
+                        matches!(class, MessageClass::Proposal | MessageClass::ReadIndex);
                     match (group, class) {
                         (Some(group), _) if self.is_group_ready(group, class, cx) => {
                             delivered += 1;
@@ -359,6 +362,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             }
         };
         self.since_yield.frames += frames;
+        if has_request {
+            self.peer.record_request();
+        }
         if delivered > 0 {
             self.counters.received_messages(delivered);
             context.emit(&Event::Delivered { peer: from });

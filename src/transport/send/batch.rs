@@ -13,6 +13,7 @@ use crate::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX, chunk_head};
 use crate::transport::MessageClass;
 use crate::transport::message_class::ClassCounts;
 use bytes::Buf;
+use std::io;
 use std::pin::Pin;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
@@ -81,6 +82,8 @@ pub(crate) struct Batch {
     pub(super) groups: Vec<(GroupId, usize)>,
     /// How many batches of the urgent lane must be written first. They may have earlier messages of the same groups.
     pub(super) urgent_before: u64,
+    /// The result of a [direct](super::direct) write, until the writer has taken it.
+    pub(super) written: Option<io::Result<usize>>,
 }
 
 /// A batch that waits for earlier messages.

@@ -9,6 +9,7 @@
 //! ```
 
 mod batch;
+mod direct;
 mod encoder;
 mod joined;
 mod pipeline;

@@ -11,9 +11,12 @@
 //! frame cannot be written to another connection. When a connection ends, its queued frames are dropped and
 //! their messages are counted as lost.
 //!
-//! The queue does no I/O. `writer.rs` writes its batches to the socket.
+//! `writer.rs` writes the batches to the socket. `timing.rs` adds direct writes by the sender, and deferred appends.
+
+mod timing;
 
 use super::batch::{After, BATCH_BYTES_MAX, BULK_BYTES_MAX, Batch, BatchFormat};
+use super::direct::Direct;
 use super::encoder::Encoder;
 use super::shares::Shares;
 use crate::GroupId;
@@ -21,7 +24,9 @@ use crate::GroupId;
 use crate::error::EncodeErrorKind;
 use crate::raftpb::{Message, MessageType, RaftMessage};
 use crate::transport::message_class::ClassCounts;
-use crate::transport::{ConnectionError, MessageClass, QueueLevel, QueueLimits, SendError};
+use crate::transport::{
+    Commits, ConnectionError, Deferral, MessageClass, QueueLevel, QueueLimits, SendError,
+};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -107,6 +112,11 @@ struct Connection {
     waker: Option<Waker>,
     /// The writer waits for a batch.
     is_idle: bool,
+    commits: Commits,
+    deferral: Deferral,
+    direct: Option<Direct>,
+    /// A batch that was written directly, in whole or in part. The writer takes it before any other.
+    begun: Option<BoxBatch>,
 }
 
 /// Batches that wait to be written. All but the last are full.
@@ -136,11 +146,13 @@ pub(crate) struct Sending {
     pub(crate) group: GroupId,
     /// If this is false, the caller wakes the writer later.
     pub(crate) wakes: bool,
+    /// The result of [`SendQueue::defer`]. Any other message ends a deferral.
+    pub(crate) is_deferred: bool,
 }
 
 impl Sending {
     pub(crate) const fn of(group: GroupId) -> Self {
-        Self { group, wakes: true }
+        Self { group, wakes: true, is_deferred: false }
     }
 }
 
@@ -223,7 +235,7 @@ impl SendQueue {
         &self,
         message: &M,
         class: MessageClass,
-        Sending { group, wakes }: Sending,
+        Sending { group, wakes, is_deferred }: Sending,
         flushed: Option<oneshot::Receiver<()>>,
     ) -> Result<(), SendError> {
         let mut guard = self.state();
@@ -302,10 +314,16 @@ impl SendQueue {
             }
             return result;
         }
+        if !is_deferred {
+            connection.deferral.cancel();
+        } else if level.messages > 0 {
+            // The writer knows of the earlier messages, and has a timer for them.
+            return Ok(());
+        }
         if !wakes {
             self.owes_wake.store(true, Ordering::Relaxed);
         }
-        let waker = if wakes { connection.end_idling() } else { None };
+        let waker = if wakes { connection.hand_over(&mut state.lanes) } else { None };
         drop(guard);
         wake(waker);
         Ok(())
@@ -337,12 +355,13 @@ impl SendQueue {
         if !self.owes_wake.load(Ordering::Relaxed) {
             return;
         }
-        let mut state = self.state();
+        let mut guard = self.state();
+        let state = &mut *guard;
         self.owes_wake.store(false, Ordering::Relaxed);
         let has_batches = state.lanes.iter().any(|lane| !lane.batches.is_empty());
         let connection = state.connection.as_mut().filter(|_| has_batches);
-        let waker = connection.and_then(Connection::end_idling);
-        drop(state);
+        let waker = connection.and_then(|it| it.hand_over(&mut state.lanes));
+        drop(guard);
         wake(waker);
     }
 
@@ -358,8 +377,18 @@ impl SendQueue {
         (state.silent_for, state.has_moved) = (None, false);
         state.connections += 1;
         let number = state.connections;
-        state.connection =
-            Some(Connection { number, encoder, format, waker: None, is_idle: false });
+        let (commits, deferral) = Default::default();
+        state.connection = Some(Connection {
+            number,
+            encoder,
+            format,
+            waker: None,
+            is_idle: false,
+            commits,
+            deferral,
+            direct: None,
+            begun: None,
+        });
         self.attached.store(number, Ordering::Release);
         drop(state);
         wake(replaced);
@@ -391,6 +420,17 @@ impl SendQueue {
         };
         if !connection.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             connection.waker = Some(waker.clone());
+        }
+        if let Some(batch) = connection.begun.take() {
+            return Next::Write(TakenBatch { batch, lane: URGENT });
+        }
+        if connection
+            .deferral
+            .poll(|| connection.commits, &mut Context::from_waker(waker))
+            .is_pending()
+        {
+            connection.is_idle = true;
+            return Next::Wait;
         }
         let first = match state.urgent_in_a_row {
             URGENT_IN_A_ROW_MAX.. => BULK,
@@ -439,7 +479,9 @@ impl SendQueue {
         let connection =
             state.connection.as_mut().filter(|connection| connection.number == number)?;
         // The writer is idle although messages wait if they wait for others.
-        if !connection.is_idle && state.lanes.iter().any(|lane| !lane.batches.is_empty()) {
+        if connection.begun.is_some()
+            || (!connection.is_idle && state.lanes.iter().any(|lane| !lane.batches.is_empty()))
+        {
             return None;
         }
         let mut batch = state.spare.pop().unwrap_or_default();
@@ -537,6 +579,12 @@ impl SendQueue {
     fn detach(&self, state: &mut State) -> Option<Waker> {
         let connection = state.connection.take()?;
         self.attached.store(0, Ordering::Release);
+        if let Some((mut batch, direct)) = connection.begun.zip(connection.direct) {
+            if batch.written.take().and_then(Result::ok) != Some(batch.buffer().len()) {
+                direct.abort();
+            }
+            state.lanes[URGENT].batches.push_front(batch);
+        }
         for lane in [URGENT, BULK] {
             state.lanes[lane].level = QueueLevel::default();
             state.lanes[lane].shares = Shares::default();
@@ -591,14 +639,6 @@ impl SendQueue {
     /// Whether connection `number` is attached.
     pub(crate) fn is_attached(&self, number: u64) -> bool {
         self.attached.load(Ordering::Acquire) == number
-    }
-}
-
-impl Connection {
-    /// Returns the waker of the writer if it is idle. It no longer counts as idle then.
-    #[inline]
-    fn end_idling(&mut self) -> Option<Waker> {
-        if std::mem::take(&mut self.is_idle) { self.waker.clone() } else { None }
     }
 }
 

@@ -1,9 +1,10 @@
 //! The task that writes a stream to its connection.
 //!
 //! The writer passes a whole batch to the socket in one `write` call, or in one `writev` call if payloads are
-//! queued by reference. Messages that are sent during the call form the next batch. No timer delays messages.
+//! queued by reference. Messages that are sent during the call form the next batch.
 
 use super::batch::{BATCH_SLICES_MAX, Batch, BatchFormat};
+use super::direct::Direct;
 use super::encoder::Encoder;
 use super::joined::Joined;
 use super::queue::{Next, SendQueue, TakenBatch};
@@ -22,11 +23,11 @@ use tokio::io::{AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::time::Instant;
 
 /// The highest number of slices in one call. This is Linux's limit. The array takes 16 KiB of stack.
-const SLICES_PER_CALL: usize = 1024;
+pub(super) const SLICES_PER_CALL: usize = 1024;
 const _: () = assert!(BATCH_SLICES_MAX < SLICES_PER_CALL, "a full batch fits one call");
 
 /// Most batches have fewer slices than this. A smaller array is faster to fill.
-const FEW_SLICES: usize = 32;
+pub(super) const FEW_SLICES: usize = 32;
 
 /// How many write calls a writer makes before it yields to the other tasks on its thread.
 const CALLS_PER_TURN: u32 = 4;
@@ -85,8 +86,12 @@ impl<'a> StreamWriter<'a> {
     ) -> Option<Self> {
         let is_chunked = carriage != Carriage::UntilClose;
         let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored() };
+        let number = queue.attach(format, encoder)?;
+        if let Carriage::Appends | Carriage::Answers = carriage {
+            queue.set_direct(number, (**socket).as_tcp().and_then(Direct::new));
+        }
         Some(Self {
-            number: queue.attach(format, encoder)?,
+            number,
             joined: (**socket).as_tcp().map(|_| Joined::default()),
             queue,
             counters,
@@ -133,6 +138,8 @@ impl<'a> StreamWriter<'a> {
                 | ConnectionError::ReadTimeout(_)
         );
         if is_detached && !self.is_within_batch {
+            // After a read timeout the queue is still attached, and a sender may have written a part of a batch.
+            self.queue.end(self.number, None);
             let may_wait = self.queue.may_wait_for_end();
             let mut ending = pin!(self.end_body(socket));
             // If the socket has no room and the writer may not wait, the peer sees a broken connection.
@@ -188,15 +195,20 @@ impl<'a> StreamWriter<'a> {
         let mut calls = 0;
         loop {
             if let Some(TakenBatch { batch, .. }) = &mut self.current {
-                if calls == CALLS_PER_TURN {
+                let direct = batch.written.take();
+                if calls >= CALLS_PER_TURN && direct.is_none() {
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
                 calls += 1;
-                let joined = self.joined.as_mut().and_then(|joined| joined.front(batch.buffer()));
-                let accepted = match joined {
-                    Some(bytes) => Pin::new(&mut *socket).poll_write(cx, bytes),
-                    None => poll_write(socket, batch, cx),
+                let accepted = if let Some(accepted) = direct {
+                    Poll::Ready(accepted)
+                } else if let Some(bytes) =
+                    self.joined.as_mut().and_then(|it| it.front(batch.buffer()))
+                {
+                    Pin::new(&mut *socket).poll_write(cx, bytes)
+                } else {
+                    poll_write(socket, batch, cx)
                 };
                 if accepted.is_pending() && !self.is_blocked {
                     self.is_blocked = true;
@@ -267,6 +279,8 @@ pub(super) fn poll_write(
     }
 }
 
+// Inlined, its array would enlarge the stack frame of each write.
+#[inline(never)]
 fn poll_write_slices<const MAX: usize>(
     socket: &mut BoxSocket,
     buffer: &WriteQueue,

@@ -362,3 +362,29 @@ async fn works_on_a_multi_threaded_runtime() {
     let kinds = members[0].transport.stats()[0].streams.map(|stream| stream.kind);
     assert_eq!(kinds, [StreamKind::MsgApp, StreamKind::Message]);
 }
+
+/// `send` writes lone appends itself, on another thread than the writer with its link heartbeats.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lone_appends_and_batches_of_any_size_keep_their_order_on_a_duplex_connection() {
+    let (members, _) =
+        pair_over_tcp(|it| (it.is_duplex, it.timeouts.heartbeat) = (true, ms(1))).await;
+    let (mut random, mut count) = (fastrand::Rng::with_seed(1), 0);
+    let written = || members[0].peer(2).stream(StreamKind::MsgApp).written_messages;
+    for round in 0..400 {
+        let lens = match random.u8(..40) {
+            0 => vec![8 << 20],
+            1 => vec![5000; 700],
+            _ => vec![random.usize(1..9000)],
+        };
+        let sent = vec![append(round, &lens); if random.u8(..12) == 0 { 3 } else { 1 }];
+        members[0].send_all(&sent);
+        count += sent.len() as u64;
+        let mut received = Vec::new();
+        while received.len() < sent.len() || written() < count {
+            sleep(ms(1)).await;
+            received.extend(members[1].recorder.messages());
+            assert_eq!(members[0].recorder.events("ended"), [""; 0]);
+        }
+        assert!(received == sent && written() == count, "round {round}");
+    }
+}

@@ -1,41 +1,16 @@
 //! The notices of commits, on a network without delay. The paused clock stands still while writes follow each other.
 
 use crate::shared::cluster::Node;
-use crate::shared::simulated::{MS, join};
+use crate::shared::simulated::{MS, on_lan};
 use openraft::Config;
-use raftwire::raftpb::Message;
-use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, StreamKind, Transport};
-use raftwire_openraft_09::{ClusterId, Host, HostConfig, member_of};
-use raftwire_testkit::links::Links;
-use std::io;
-use std::sync::{Arc, Mutex};
+use raftwire::transport::StreamKind;
+use raftwire_openraft_09::member_of;
 use tokio::time::{Instant, sleep};
-
-/// The transports of the nodes 1 and 2.
-#[derive(Default)]
-struct Direct(Mutex<Vec<Transport<Message>>>);
-
-impl Dial for Direct {
-    fn dial(&self, url: &PeerUrl) -> DialFuture {
-        let (near, far) = tokio::io::duplex(1 << 20);
-        let accepted =
-            self.0.lock().unwrap()[usize::from(url.port()) - 1].accept(Box::new(far), None);
-        let dialed = accepted.map(|()| Box::new(near) as BoxSocket).map_err(io::Error::other);
-        Box::pin(async { dialed })
-    }
-}
 
 /// Starts two nodes, and writes 100 times. Also returns the last index.
 async fn after_quick_writes() -> (Node, Node, u64) {
-    let direct = Arc::new(Direct::default());
-    let hosts = [1, 2].map(|id| {
-        let config = HostConfig::new(&id, ClusterId(7)).address(Links::address(id));
-        Host::unbound(config.transport(|it| it.dial = Some(direct.clone()))).unwrap()
-    });
-    direct.0.lock().unwrap().extend(hosts.iter().map(|host| host.transport().clone()));
-    let leader = join(&hosts[0], 0, 1, Config::default()).await;
-    let follower = join(&hosts[1], 0, 2, Config::default()).await;
-    leader.found_up_to(2).await;
+    let (_, mut nodes) = on_lan(2, &Config::default(), |_| {}).await;
+    let (leader, follower) = (nodes.remove(0), nodes.remove(0));
     let (before, mut index) = (heartbeats(&leader), 0);
     for _ in 0..100 {
         index = leader.write("key", "value").await;
@@ -77,4 +52,19 @@ async fn a_notice_that_waits_confirms_no_read_and_no_later_heartbeat() {
     sleep(1000 * MS).await;
     let since = leader.raft.metrics().borrow().millis_since_quorum_ack.unwrap();
     assert!(u128::from(since) + 200 > began.elapsed().as_millis(), "{since}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_large_append_after_a_quick_one_gets_a_heartbeat_and_is_sent_once() {
+    let (lan, nodes) = on_lan(2, &Config::default(), |_| {}).await;
+    let (leader, value) = (&nodes[0], "v".repeat(70_000));
+    leader.write("key", &value).await;
+    sleep(5 * MS).await;
+    lan.delay(2, 30_000);
+    let peer = || leader.host.transport().peer(member_of(&2)).unwrap();
+    let bytes = || peer().stream(StreamKind::MsgApp).written_bytes;
+    let before = (heartbeats(leader), bytes());
+    let meanwhile = async { (sleep(20 * MS).await, heartbeats(leader) - before.0).1 };
+    assert_eq!(tokio::join!(leader.write("key", &value), meanwhile).1, 1);
+    assert_eq!((bytes() - before.1) / 70_000, 1);
 }

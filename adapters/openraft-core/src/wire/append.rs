@@ -58,7 +58,7 @@ pub enum Outcome<R: Release> {
     HigherVote(R::Vote),
 }
 
-fn next_index<R: Release>(log_id: Option<&R::LogId>) -> u64 {
+pub(crate) fn next_index<R: Release>(log_id: Option<&R::LogId>) -> u64 {
     log_id.map_or(0, |log_id| R::split_log_id(log_id).1.saturating_add(1))
 }
 

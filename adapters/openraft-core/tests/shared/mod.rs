@@ -6,6 +6,7 @@ mod forwarding;
 mod moves;
 mod reads;
 pub(crate) mod simulated;
+mod stragglers;
 mod tls;
 mod transfers;
 mod upgrades;

@@ -1,14 +1,17 @@
 //! Starts nodes on a simulated network, for a paused clock.
 
 use super::cluster::{MINUTE, Node, WAIT, put};
-use crate::adapter::{ClusterId, Format, GroupId, Host, Serde, member_of};
+use crate::adapter::{ClusterId, Format, GroupId, Host, HostConfig, Serde, member_of};
 use crate::log;
 use crate::store::{Command, Store};
 use openraft::{BasicNode, Config};
+use raftwire::raftpb::Message;
 use raftwire::transport::{QueueLimits, TransportConfig};
+use raftwire_testkit::lan::Lan;
 use raftwire_testkit::links::Links;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -46,6 +49,24 @@ pub(crate) async fn cluster(
     }
     nodes[0].found_up_to(count).await;
     nodes
+}
+
+/// Starts the nodes 1 to `count` on a network that has no delay yet. The first one leads.
+pub(crate) async fn on_lan(
+    count: u64,
+    config: &Config,
+    change: impl Fn(&mut TransportConfig),
+) -> (Arc<Lan<Message>>, Vec<Node>) {
+    let (lan, mut nodes) = (Lan::new(), Vec::new());
+    for id in 1..=count {
+        let settings =
+            HostConfig::new(&id, ClusterId(7)).address(Links::address(id)).transport(&change);
+        let host = Host::unbound(settings.transport(|it| it.dial = Some(lan.dialer(id)))).unwrap();
+        lan.plug(id, host.transport());
+        nodes.push(join(&host, 0, id, config.clone()).await);
+    }
+    nodes[0].found_up_to(count).await;
+    (lan, nodes)
 }
 
 impl Node {

@@ -1,4 +1,4 @@
-//! A stream of messages in each direction over plain TCP: the limit of what a network can reach.
+//! A stream of messages in each direction over plain TCP: the limit for a network that sends each append at once.
 //!
 //! A message is two lengths, a head of varints, and its payloads. The receiver reads the payloads into one buffer,
 //! and drops them. Raft gets constant bytes of the same length instead. So this is no network for real use.
@@ -19,7 +19,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use super::node::{Outcome, VALUE_BYTE, VALUE_BYTES_MAX};
 use super::socket::{self, Counted};
 
-pub(super) const ABOUT: &str = "The limit: the same raft in the same three processes, with one TCP \
+pub(super) const ABOUT: &str = "The limit without deferred appends: the same raft in the same \
+    three processes, with one TCP \
     connection to each follower for both directions. Messages that wait are written together. The \
     receiver reads payloads into one buffer and keeps nothing. There are no timers, limits or checks. \
     An append of openraft that only has a new commit index is left out, because the next one has it too.";

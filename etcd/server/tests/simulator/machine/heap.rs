@@ -34,7 +34,7 @@ pub(super) const STACK_BYTES: usize = 8 << 20;
 /// Returns a new stack, with unmapped pages below it.
 ///
 /// The C library would reuse the stack of a thread as soon as that has really ended. A stack's address is also its
-/// thread's id, and the order of the ids decides when a tree of threads allocates.
+/// thread's id, and the standard library has a map that is sorted by such addresses. Its allocations would vary.
 pub(super) fn stack() -> *mut libc::c_void {
     static NEXT: AtomicUsize = AtomicUsize::new(ADDRESSES.end + STACK_BYTES);
     let start = NEXT.fetch_add(2 * STACK_BYTES, Relaxed);
@@ -54,7 +54,7 @@ fn map(addresses: Range<usize>) -> *mut libc::c_void {
         unsafe { libc::mmap(addresses.start as *mut _, addresses.len(), rights, kind, -1, 0) };
     assert_eq!(
         start as usize, addresses.start,
-        "the simulator needs more addresses. Check `ulimit -v`"
+        "the simulator needs more addresses. Check `ulimit -v` and vm.max_map_count"
     );
     start
 }

@@ -1,0 +1,45 @@
+//! Defers the appends to a follower while the others commit without it. See `TransportConfig::defers_appends`.
+//!
+//! openraft makes no new request for that follower meanwhile. So its next request has all the new entries.
+
+use crate::release::Release;
+use crate::target::Target;
+use crate::wire::append::{Append, next_index};
+use raftwire::transport::Deferral;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+use tokio::time::Instant;
+
+/// A log that keeps fewer entries after a snapshot might drop those that a straggler lacks. This is openraft's default.
+pub(crate) const KEPT_ENTRIES_MIN: u64 = 1000;
+
+#[derive(Debug, Default)]
+pub struct Straggler(Deferral);
+
+impl<R: Release> Target<R> {
+    /// Records a request of openraft. Returns false if another follower already has a request with later entries.
+    pub fn record_append(&self, now: Instant, append: &Append<'_, R>) -> bool {
+        let last = next_index::<R>(append.prev).saturating_add(append.entries.len() as u64);
+        let mut commits = self.link.commits();
+        commits.record(now, last, next_index::<R>(append.commit));
+        last >= commits.newest
+    }
+}
+
+impl Straggler {
+    /// Returns whether the next entries wait.
+    ///
+    /// `sent` is the last entry that was sent to the follower. Call this only before openraft has got the answer to it.
+    pub fn defer<R: Release>(&mut self, target: &Target<R>, sent: Option<&R::LogId>) -> bool {
+        let (link, sent) = (&target.link, next_index::<R>(sent));
+        let commits = *link.commits();
+        (commits.committed >= sent && commits.newest > sent && link.may_defer.load(Relaxed))
+            && link.host.transport.may_defer(target.member)
+            && self.0.begin(Instant::now(), &commits)
+    }
+
+    /// Waits until the next entries may leave.
+    pub fn poll<R: Release>(&mut self, target: &Target<R>, cx: &mut Context<'_>) -> Poll<()> {
+        self.0.poll(|| *target.link.commits(), cx)
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides when the appends to a straggler wait, so that they leave together.
+//!
+//! A *straggler* is a follower whose answer came too late to matter: the others had already committed its entries. They
+//! are a quorum, so they can commit the next entries too. Meanwhile the straggler needs one write, one wake-up and one
+//! answer for many commits. It competes again after each deferral, so the fastest followers end up in the quorum.
+//!
+//! Each adapter finds the stragglers of its raft. See [`defers_appends`](super::TransportConfig::defers_appends).
+
+use super::Alarm;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long appends wait. tokio's timers add up to as much again.
+const DELAY: Duration = Duration::from_millis(1);
+
+/// If commits have stopped during a deferral, the clients may have waited for the straggler. The next deferral then
+/// begins only after a pause, which doubles up to this length.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Nothing is deferred for this long after a proposal, a read or a call from the follower. Its clients probably wait until
+/// it has applied an entry.
+pub(super) const PAUSE_AFTER_REQUEST: Duration = Duration::from_secs(10);
+
+/// What a leader's appends show about the speed of its commits.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Commits {
+    /// The highest index that was sent.
+    pub newest: u64,
+    /// The highest commit index that was sent.
+    pub committed: u64,
+    /// An entry that is not committed yet, and when it was first sent.
+    sample: Option<(u64, Instant)>,
+    /// When the last sample that is now committed was first sent.
+    sent: Option<Instant>,
+}
+
+impl Commits {
+    /// Records an append that ends with the index `last`.
+    #[inline]
+    pub fn record(&mut self, now: Instant, last: u64, commit: u64) {
+        if let Some((_, sent)) = self.sample.take_if(|(index, _)| *index <= commit) {
+            self.sent = Some(sent);
+        }
+        if last > self.newest.max(commit) {
+            self.sample.get_or_insert((last, now));
+        }
+        (self.newest, self.committed) = (self.newest.max(last), self.committed.max(commit));
+    }
+
+    /// Whether an entry was both sent and committed within the last [`DELAY`].
+    fn are_quick(&self, now: Instant) -> bool {
+        self.sent.is_some_and(|sent| now < sent + DELAY)
+    }
+}
+
+/// The deferrals of the appends to one follower.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Deferral {
+    due: Option<Instant>,
+    alarm: Alarm,
+    pause: Duration,
+    paused_until: Option<Instant>,
+}
+
+impl Deferral {
+    /// Begins a deferral for a straggler if that is useful, or continues one. Returns whether its appends wait now.
+    ///
+    /// Ask [`may_defer`](super::Transport::may_defer) first.
+    pub fn begin(&mut self, now: Instant, commits: &Commits) -> bool {
+        if self.due.is_none() && self.paused_until <= Some(now) && commits.are_quick(now) {
+            self.due = Some(now + DELAY);
+        }
+        self.is_on()
+    }
+
+    pub(crate) const fn is_on(&self) -> bool {
+        self.due.is_some()
+    }
+
+    /// Ends the deferral early, because the appends leave for another reason.
+    #[inline]
+    pub(crate) const fn cancel(&mut self) {
+        self.due = None;
+    }
+
+    /// Waits for the end of the deferral, if there is one.
+    #[inline]
+    pub fn poll(&mut self, commits: impl FnOnce() -> Commits, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(due) = self.due {
+            ready!(self.alarm.poll(due, cx));
+            self.end(due, &commits());
+        }
+        Poll::Ready(())
+    }
+
+    fn end(&mut self, due: Instant, commits: &Commits) {
+        self.due = None;
+        // The commits have gone on without the straggler if one has begun in the second half of the delay.
+        if commits.are_quick(due + DELAY / 2) {
+            self.pause /= 2;
+        } else {
+            self.pause = (2 * self.pause).clamp(DELAY, PAUSE_MAX);
+            self.paused_until = Some(Instant::now() + self.pause);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Lets the sender write a lone message itself, so that the peer already works while the sender's task goes on.
+//!
+//! The writer is still woken. It counts the batch, writes what the socket has not taken, and meets any error. Messages
+//! that are sent before it runs form a batch as usual.
+
+use super::writer::{FEW_SLICES, SLICES_PER_CALL};
+use crate::buf::WriteQueue;
+use bytes::Buf;
+use socket2::SockRef;
+use std::io::{self, IoSlice, Write};
+use std::net::{Shutdown, TcpStream};
+
+/// Direct writes start after this many consecutive sends to an idle writer. If sends come in groups, a direct write of the
+/// first one would cost an extra system call.
+const LONE_SENDS_MIN: u8 = 4;
+
+/// A second handle of a stream's socket.
+#[derive(Debug)]
+pub(crate) struct Direct {
+    socket: TcpStream,
+    lone_sends: u8,
+}
+
+impl Direct {
+    /// Returns `None` if the system has no such handle. Only on Unix is it sure not to block.
+    pub(super) fn new(socket: &tokio::net::TcpStream) -> Option<Self> {
+        let socket = cfg!(unix).then(|| SockRef::from(socket).try_clone().ok())??;
+        Some(Self { socket: socket.into(), lone_sends: 0 })
+    }
+
+    /// Records a send, or a whole burst. Returns whether it should be written directly.
+    #[inline]
+    pub(super) fn record_send(&mut self, is_writer_idle: bool) -> bool {
+        self.lone_sends = if is_writer_idle { self.lone_sends.saturating_add(1) } else { 0 };
+        self.lone_sends > LONE_SENDS_MIN
+    }
+
+    /// Writes once, and leaves `buffer` unchanged.
+    pub(super) fn write(&mut self, buffer: &WriteQueue) -> io::Result<usize> {
+        match buffer.slices() {
+            1 => self.socket.write(buffer.chunk()),
+            2..=FEW_SLICES => self.write_slices::<FEW_SLICES>(buffer),
+            _ => self.write_slices::<SLICES_PER_CALL>(buffer),
+        }
+    }
+
+    #[inline(never)]
+    fn write_slices<const MAX: usize>(&mut self, buffer: &WriteQueue) -> io::Result<usize> {
+        let mut slices = [IoSlice::new(&[]); MAX];
+        let filled = buffer.chunks_vectored(&mut slices);
+        self.socket.write_vectored(&slices[..filled])
+    }
+
+    /// Forbids all further writes. Otherwise the peer would take the end of the HTTP body for the rest of a batch.
+    pub(super) fn abort(&self) {
+        let _ = self.socket.shutdown(Shutdown::Write);
+    }
+}

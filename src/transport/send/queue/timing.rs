@@ -1,0 +1,76 @@
+//! Lets a batch leave before the writer runs, or keeps it from the writer for a moment.
+//!
+//! `direct.rs` and `deferral.rs` explain what each of them gains.
+
+use super::{BULK, Connection, Direct, Lane, SendQueue, URGENT};
+use crate::raftpb::RaftMessage;
+use crate::transport::QueueLevel;
+use std::io::ErrorKind::{Interrupted, WouldBlock};
+use std::task::Waker;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// Appends are deferred only while less is queued. A larger write would save little.
+const DEFERRED_BYTES_MAX: usize = 128 << 10;
+
+/// A thread outside of a runtime writes no more itself. The writer's thread can copy a larger batch while that one goes on.
+const FOREIGN_BYTES_MAX: usize = 64 << 10;
+
+impl SendQueue {
+    /// Returns whether an append to a straggler may wait in the queue. Send it afterwards.
+    pub(crate) fn defer<M: RaftMessage>(&self, append: &M) -> bool {
+        let (head, count, now) = (append.head(), append.entries().len() as u64, Instant::now());
+        let mut state = self.state();
+        let QueueLevel { messages, bytes } = state.lanes[URGENT].level + state.lanes[BULK].level;
+        let Some(Connection { commits, deferral, .. }) = &mut state.connection else {
+            return false;
+        };
+        commits.record(now, head.index.saturating_add(count), head.commit);
+        // A deferral begins with new entries. It must neither delay other groups nor fill the queue.
+        (deferral.is_on() || (count > 0 && (messages == 0 || !self.has_groups)))
+            && messages < self.limits.messages_max / 4
+            && bytes < DEFERRED_BYTES_MAX.min(self.limits.bytes_max / 4)
+            && deferral.begin(now, commits)
+    }
+
+    /// Lets senders write to connection `number` themselves.
+    pub(crate) fn set_direct(&self, number: u64, direct: Option<Direct>) {
+        if let Some(connection) = self.state().connection.as_mut().filter(|it| it.number == number)
+        {
+            connection.direct = direct;
+        }
+    }
+}
+
+impl Connection {
+    /// Ends a send or a burst. Returns the waker of the writer if it is idle. It no longer counts as idle then.
+    #[inline]
+    pub(super) fn hand_over(&mut self, lanes: &mut [Lane; 2]) -> Option<Waker> {
+        let was_idle = std::mem::take(&mut self.is_idle);
+        if self.direct.as_mut().is_some_and(|direct| direct.record_send(was_idle)) {
+            self.write_directly(lanes);
+        }
+        if was_idle { self.waker.clone() } else { None }
+    }
+
+    /// Writes the queued batch if it is the only one. A batch that is deferred, or must follow other messages, stays queued.
+    #[inline(never)]
+    fn write_directly(&mut self, lanes: &mut [Lane; 2]) {
+        // The levels also include a link heartbeat that the idle writer is writing.
+        let bytes = lanes[URGENT].level.bytes + lanes[BULK].level.bytes;
+        let batches = &mut lanes[URGENT].batches;
+        if batches.front().is_some_and(|batch| batch.bytes() == bytes && batch.after.is_none())
+            && !self.deferral.is_on()
+            && (bytes <= FOREIGN_BYTES_MAX || Handle::try_current().is_ok())
+            && let Some(direct) = &mut self.direct
+            && let Some(mut batch) = batches.pop_front()
+        {
+            batch.seal();
+            batch.written = match direct.write(batch.buffer()) {
+                Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => None,
+                result => Some(result),
+            };
+            self.begun = Some(batch);
+        }
+    }
+}
