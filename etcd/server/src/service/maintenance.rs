@@ -11,11 +11,11 @@ use crate::messages::{
     StatusResponse,
 };
 use crate::state::{ETCD_VERSION, Proposal, alarm_name, tags};
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire::MemberId;
 use raftwire_consensus::Role;
-use sha2::{Digest, Sha256};
 use std::io::{self, Read};
 use std::iter;
 use std::sync::Arc;
@@ -166,7 +166,8 @@ impl Maintenance {
         let store = self.member.store().clone();
         let name = format!("a backup for {}", caller.share.remote);
         let (mut file, length) = run_blocking(move || store.freeze().reader(&name)).await??;
-        let (mut left, mut hash, mut is_done) = (length, Sha256::new(), false);
+        // On a processor without instructions for SHA, aws-lc is much faster than the crate sha2.
+        let (mut left, mut hash, mut is_done) = (length, Context::new(&SHA256), false);
         let version = self.storage_version();
         let next = move || -> Result<Option<SnapshotResponse>, Error> {
             // The snapshot is one of the long responses of its connection.
@@ -180,8 +181,11 @@ impl Maintenance {
             left -= blob.len() as u64;
             hash.update(&blob);
             is_done = blob.is_empty();
-            let blob =
-                if is_done { Bytes::copy_from_slice(&hash.finalize_reset()) } else { blob.into() };
+            let blob = if is_done {
+                Bytes::copy_from_slice(hash.clone().finish().as_ref())
+            } else {
+                blob.into()
+            };
             let version = version.clone();
             // As in etcd, no part has a header.
             Ok(Some(SnapshotResponse { header: None, remaining_bytes: left, blob, version }))
