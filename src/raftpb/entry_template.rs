@@ -140,12 +140,29 @@ impl EntryTemplate {
     /// Changes the template to that of the next entry. Returns `false` if its fields are too long.
     #[inline]
     pub(crate) fn advance(&mut self) -> bool {
+        self.step() || self.carry()
+    }
+
+    /// Does what [`advance`](Self::advance) does, but passes no pointer to `self` on. So a local template can stay in registers.
+    #[inline]
+    pub(crate) fn advance_local(&mut self) -> bool {
+        self.step() || {
+            let mut copy = *self;
+            let fits = copy.carry();
+            *self = copy;
+            fits
+        }
+    }
+
+    /// Increments the index. Returns `false` if that needs a [`carry`](Self::carry).
+    #[inline]
+    fn step(&mut self) -> bool {
         self.index = self.index.wrapping_add(1);
         // Only one of the words has a step. The increased byte overflows every 128 entries, when
         // `carry` builds a new template.
         self.bytes[0] = self.bytes[0].wrapping_add(self.step[0]);
         self.bytes[1] = self.bytes[1].wrapping_add(self.step[1]);
-        self.index & 0x7f != 0 || self.carry()
+        self.index & 0x7f != 0
     }
 
     #[cold]

@@ -214,7 +214,7 @@ impl Encoder {
                     && extras.is_empty()
                     && self.put_matching(current, &entry, queue)
                 {
-                    if !current.advance() {
+                    if !current.advance_local() {
                         template = None;
                     }
                     continue;
