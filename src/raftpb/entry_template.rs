@@ -143,7 +143,7 @@ impl EntryTemplate {
         self.step() || self.carry()
     }
 
-    /// Does what [`advance`](Self::advance) does, but passes no pointer to `self` on. So a local template can stay in registers.
+    /// Like [`advance`](Self::advance), but the slow path works on a copy. So the compiler can keep `self` in registers.
     #[inline]
     pub(crate) fn advance_local(&mut self) -> bool {
         self.step() || {

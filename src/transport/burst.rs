@@ -22,7 +22,7 @@ impl<M: RaftMessage> Burst<'_, M> {
         self.transport.peers.send(peer, message, Sending { wakes: false, ..Sending::of(group) })
     }
 
-    /// Sends an append of group 0 to a follower whose log is not known to reach the commit index. It may be deferred.
+    /// Sends an append in group 0 to a follower that has not acknowledged all committed entries. The append may be delayed.
     #[doc(hidden)]
     pub fn send_to_straggler(&self, peer: MemberId, message: &M) -> Result<(), SendError> {
         let Transport { peers, config, .. } = self.transport;

@@ -54,8 +54,8 @@ pub struct TransportConfig {
     /// Whether the adapters for openraft and raft-rs may defer appends. True by default. Nothing else uses this setting.
     ///
     /// While commits follow each other within a millisecond, a follower that is not needed for the quorum gets its appends
-    /// together, every 1 to 2 ms. That saves most of its writes, wake-ups and answers. The price: that follower is up to
-    /// 2 ms further behind, and a commit waits as long if a follower of the quorum stalls.
+    /// in one batch every 1 to 2 ms. That saves system calls and wake-ups. However, that follower lags by up to 2 ms more.
+    /// If a faster follower stalls, a commit can also take up to 2 ms longer.
     ///
     /// A follower's appends are not deferred for 10 s after it has sent a proposal, a read or a call.
     pub defers_appends: bool,

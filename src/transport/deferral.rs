@@ -1,4 +1,4 @@
-//! Decides when the appends to a straggler wait, so that they leave together.
+//! Decides when to delay the appends to a slow follower, so that they can be sent in one batch.
 //!
 //! A *straggler* is a follower whose answer came too late to matter: the others had already committed its entries. They
 //! are a quorum, so they can commit the next entries too. Meanwhile the straggler needs one write, one wake-up and one
@@ -11,18 +11,18 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long appends wait. tokio's timers add up to as much again.
+/// How long appends are delayed. tokio rounds timers up, so the real delay is 1 to 2 ms.
 const DELAY: Duration = Duration::from_millis(1);
 
-/// If commits have stopped during a deferral, the clients may have waited for the straggler. The next deferral then
-/// begins only after a pause, which doubles up to this length.
+/// The longest backoff between two deferrals. The backoff doubles each time commits stop during a deferral,
+/// because clients may then be waiting for the straggler.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Nothing is deferred for this long after a proposal, a read or a call from the follower. Its clients probably wait until
 /// it has applied an entry.
 pub(super) const PAUSE_AFTER_REQUEST: Duration = Duration::from_secs(10);
 
-/// What a leader's appends show about the speed of its commits.
+/// Estimates a leader's commit latency from the appends that it sends.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Commits {
@@ -30,9 +30,9 @@ pub struct Commits {
     pub newest: u64,
     /// The highest commit index that was sent.
     pub committed: u64,
-    /// An entry that is not committed yet, and when it was first sent.
+    /// The index and send time of one uncommitted entry, which is sampled to measure the latency.
     sample: Option<(u64, Instant)>,
-    /// When the last sample that is now committed was first sent.
+    /// The send time of the most recent sampled entry that has been committed.
     sent: Option<Instant>,
 }
 
@@ -55,7 +55,7 @@ impl Commits {
     }
 }
 
-/// The deferrals of the appends to one follower.
+/// The deferral timer and the backoff for one follower.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Deferral {
@@ -80,7 +80,7 @@ impl Deferral {
         self.due.is_some()
     }
 
-    /// Ends the deferral early, because the appends leave for another reason.
+    /// Ends the deferral early, because a message must be written now.
     #[inline]
     pub(crate) const fn cancel(&mut self) {
         self.due = None;
@@ -98,7 +98,7 @@ impl Deferral {
 
     fn end(&mut self, due: Instant, commits: &Commits) {
         self.due = None;
-        // The commits have gone on without the straggler if one has begun in the second half of the delay.
+        // If an entry from the second half of the delay is committed, the clients were not waiting for the straggler.
         if commits.are_quick(due + DELAY / 2) {
             self.pause /= 2;
         } else {

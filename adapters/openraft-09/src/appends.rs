@@ -25,10 +25,10 @@ const LARGE_BYTES: usize = 64 << 10;
 /// A call with entries returns this long before openraft would drop it.
 const MARGIN: Duration = Duration::from_millis(3);
 
-/// A call that has taken longer is not deferred. Many entries gather during such a call anyway.
+/// Only calls faster than this are deferred. After a slower call, the next batch is already large.
 const DEFERRED_CALL_MAX: Duration = Duration::from_millis(2);
 
-/// With a shorter `heartbeat_interval`, openraft might drop a deferred call.
+/// The shortest `heartbeat_interval` that allows deferral. Below it, a deferred call might time out.
 const DEFERRED_TIMEOUT_MIN: Duration = Duration::from_millis(10);
 
 type Response<C> = Result<
@@ -95,7 +95,7 @@ impl<C: RaftTypes> Appends<C> {
                 && self.straggler.defer(target, request.entries.last().map(|entry| &entry.log_id));
             self.notices.accepted(request, began);
             if is_deferred {
-                // openraft makes its next request once this call returns.
+                // Returning later delays openraft's next request, which then has more entries.
                 poll_fn(|cx| self.straggler.poll(target, cx)).await;
             }
         }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use tokio::time::Instant;
 
-/// A log that keeps fewer entries after a snapshot might drop those that a straggler lacks. This is openraft's default.
+/// Deferral needs a log that keeps at least this many entries after a snapshot. This is openraft's default.
 pub(crate) const KEPT_ENTRIES_MIN: u64 = 1000;
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl<R: Release> Target<R> {
 }
 
 impl Straggler {
-    /// Returns whether the next entries wait.
+    /// Starts a deferral if the follower is a straggler. Returns whether its next append must wait.
     ///
     /// `sent` is the last entry that was sent to the follower. Call this only before openraft has got the answer to it.
     pub fn defer<R: Release>(&mut self, target: &Target<R>, sent: Option<&R::LogId>) -> bool {
@@ -38,7 +38,7 @@ impl Straggler {
             && self.0.begin(Instant::now(), &commits)
     }
 
-    /// Waits until the next entries may leave.
+    /// Waits until the deferral has ended.
     pub fn poll<R: Release>(&mut self, target: &Target<R>, cx: &mut Context<'_>) -> Poll<()> {
         self.0.poll(|| *target.link.commits(), cx)
     }

@@ -40,7 +40,7 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     notice_alarm: Alarm,
     pace: Pace,
     straggler: Straggler,
-    /// Whether the last request left at once, and had the newest entries. A follower with a backlog is not deferred.
+    /// Whether the last request had the newest entries and was sent without delay. A follower with a backlog is not deferred.
     has_caught_up: bool,
 }
 

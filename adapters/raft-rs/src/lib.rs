@@ -184,18 +184,18 @@ impl<F> fmt::Debug for Inbox<F> {
 ///
 /// If the transport refuses a message, the node learns that the peer is unreachable or that the snapshot has failed.
 /// Appends to a follower outside the quorum may be [deferred](TransportConfig::defers_appends).
-/// Of several answers in a row that accept appends, only the last one is sent.
+/// If several successful append responses follow each other, only the last one is sent.
 pub fn send<S: Storage>(
     transport: &Transport<Message>,
     node: &mut RawNode<S>,
     messages: impl IntoIterator<Item = Message>,
 ) {
-    // This reuses the list of a `Ready`. Most are empty, and the end of a burst visits all queues.
+    // Collecting a `Vec` does not allocate. Return early if it is empty, because even an empty burst checks every queue.
     let mut messages = Vec::from_iter(messages);
     if messages.is_empty() {
         return;
     }
-    // The quorum gets its appends first. They travel while this function encodes the others and frees the messages.
+    // Send to the quorum first. Those appends are then in flight while the stragglers' appends are encoded.
     messages.sort_by_key(|message| is_for_straggler(message, node));
     let (urgent, others) =
         messages.split_at(messages.partition_point(|it| !is_for_straggler(it, node)));
@@ -215,19 +215,19 @@ pub fn send<S: Storage>(
     }
 }
 
-/// Whether both messages accept appends of the same leader, and `later` accepts more.
+/// Whether both messages are successful append responses to the same leader, and `later` makes `earlier` redundant.
 fn replaces(later: &Message, earlier: &Message) -> bool {
     [later, earlier].iter().all(|it| it.msg_type == MessageType::MsgAppendResponse && !it.reject)
         && (later.to, later.term) == (earlier.to, earlier.term)
         && later.index >= earlier.index
 }
 
-/// Whether `message` is an append to a follower that the last commit did not need.
+/// Whether `message` is an append to a straggler: a follower that has not acknowledged all committed entries.
 fn is_for_straggler<S: Storage>(message: &Message, RawNode { raft, .. }: &RawNode<S>) -> bool {
     message.msg_type == MessageType::MsgAppend
         && raft.lead_transferee.is_none()
         && raft.prs().get(message.to).is_some_and(|follower| {
-            // With a full window, raft-rs sends no more until it gets an answer.
+            // raft-rs pauses a follower with too many unanswered appends. Deferring them would make that pause longer.
             follower.matched < raft.raft_log.committed
                 && follower.state == ProgressState::Replicate
                 && !follower.is_paused()
@@ -237,7 +237,7 @@ fn is_for_straggler<S: Storage>(message: &Message, RawNode { raft, .. }: &RawNod
 /// Does what [`send`] does, for a node of `group`. The transport needs [`has_groups`](TransportConfig::has_groups).
 ///
 /// Pass the same [burst](Transport::burst) for all groups that are ready, so that their messages leave in one write.
-/// It defers no append, and leaves out no answer.
+/// Unlike [`send`], this function never delays appends and never skips redundant responses.
 pub fn send_in<S: Storage>(
     burst: &Burst<'_, Message>,
     group: GroupId,

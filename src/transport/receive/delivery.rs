@@ -262,7 +262,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 self.threshold.received();
                 let result = self.deliver(cx);
                 self.reads = self.reads.wrapping_add(1);
-                // On a duplex connection, the next append acknowledges an answer.
+                // Answers on a duplex connection need no delayed ACK setting, because the next append carries the TCP ACK.
                 if self.reads.is_multiple_of(READS_PER_ACK_HINT) && !self.is_answers {
                     delay_acks(socket);
                 }

@@ -1,6 +1,6 @@
 //! Lets the sender write a lone message itself, so that the peer already works while the sender's task goes on.
 //!
-//! The writer is still woken. It counts the batch, writes what the socket has not taken, and meets any error. Messages
+//! The writer task is still woken. It updates the counters, writes any remaining bytes, and handles errors. Messages
 //! that are sent before it runs form a batch as usual.
 
 use super::writer::{FEW_SLICES, SLICES_PER_CALL};
@@ -22,7 +22,7 @@ pub(crate) struct Direct {
 }
 
 impl Direct {
-    /// Returns `None` if the system has no such handle. Only on Unix is it sure not to block.
+    /// Duplicates the socket. Returns `None` if that fails, and outside Unix, where the duplicate might block.
     pub(super) fn new(socket: &tokio::net::TcpStream) -> Option<Self> {
         let socket = cfg!(unix).then(|| SockRef::from(socket).try_clone().ok())??;
         Some(Self { socket: socket.into(), lone_sends: 0 })
@@ -51,7 +51,7 @@ impl Direct {
         self.socket.write_vectored(&slices[..filled])
     }
 
-    /// Forbids all further writes. Otherwise the peer would take the end of the HTTP body for the rest of a batch.
+    /// Shuts down writing after an incomplete batch. The peer would read any later bytes as part of that batch.
     pub(super) fn abort(&self) {
         let _ = self.socket.shutdown(Shutdown::Write);
     }

@@ -146,7 +146,7 @@ pub(crate) struct Sending {
     pub(crate) group: GroupId,
     /// If this is false, the caller wakes the writer later.
     pub(crate) wakes: bool,
-    /// The result of [`SendQueue::defer`]. Any other message ends a deferral.
+    /// Whether [`SendQueue::defer`] allows a delay for this message. A message without this flag ends the deferral.
     pub(crate) is_deferred: bool,
 }
 
@@ -317,7 +317,7 @@ impl SendQueue {
         if !is_deferred {
             connection.deferral.cancel();
         } else if level.messages > 0 {
-            // The writer knows of the earlier messages, and has a timer for them.
+            // The earlier messages already wake the writer, which sets the deferral timer.
             return Ok(());
         }
         if !wakes {

@@ -138,7 +138,7 @@ impl<'a> StreamWriter<'a> {
                 | ConnectionError::ReadTimeout(_)
         );
         if is_detached && !self.is_within_batch {
-            // After a read timeout the queue is still attached, and a sender may have written a part of a batch.
+            // Detach the queue first. If a direct write is incomplete, that shuts the socket down, so no byte can corrupt the batch.
             self.queue.end(self.number, None);
             let may_wait = self.queue.may_wait_for_end();
             let mut ending = pin!(self.end_body(socket));
@@ -279,7 +279,7 @@ pub(super) fn poll_write(
     }
 }
 
-// Inlined, its array would enlarge the stack frame of each write.
+// Inlining would put the large array of slices on the stack for every write.
 #[inline(never)]
 fn poll_write_slices<const MAX: usize>(
     socket: &mut BoxSocket,

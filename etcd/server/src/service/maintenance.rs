@@ -166,7 +166,7 @@ impl Maintenance {
         let store = self.member.store().clone();
         let name = format!("a backup for {}", caller.share.remote);
         let (mut file, length) = run_blocking(move || store.freeze().reader(&name)).await??;
-        // On a processor without instructions for SHA, aws-lc is much faster than the crate sha2.
+        // aws-lc has SIMD code for processors without SHA instructions.
         let (mut left, mut hash, mut is_done) = (length, Context::new(&SHA256), false);
         let version = self.storage_version();
         let next = move || -> Result<Option<SnapshotResponse>, Error> {

@@ -1,6 +1,6 @@
-//! Lets a batch leave before the writer runs, or keeps it from the writer for a moment.
+//! Decides when a batch is written: directly by the sender, or after a short delay.
 //!
-//! `direct.rs` and `deferral.rs` explain what each of them gains.
+//! `direct.rs` explains direct writes, and `deferral.rs` explains the delay.
 
 use super::{BULK, Connection, Direct, Lane, SendQueue, URGENT};
 use crate::raftpb::RaftMessage;
@@ -10,14 +10,14 @@ use std::task::Waker;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// Appends are deferred only while less is queued. A larger write would save little.
+/// Deferral ends when the queue holds this many bytes. A larger batch would save little CPU time.
 const DEFERRED_BYTES_MAX: usize = 128 << 10;
 
-/// A thread outside of a runtime writes no more itself. The writer's thread can copy a larger batch while that one goes on.
+/// The largest batch that a sender outside a tokio runtime writes directly. The writer task writes larger ones in parallel.
 const FOREIGN_BYTES_MAX: usize = 64 << 10;
 
 impl SendQueue {
-    /// Returns whether an append to a straggler may wait in the queue. Send it afterwards.
+    /// Returns whether an append to a straggler may be delayed. The caller must still send the append.
     pub(crate) fn defer<M: RaftMessage>(&self, append: &M) -> bool {
         let (head, count, now) = (append.head(), append.entries().len() as u64, Instant::now());
         let mut state = self.state();
@@ -26,7 +26,7 @@ impl SendQueue {
             return false;
         };
         commits.record(now, head.index.saturating_add(count), head.commit);
-        // A deferral begins with new entries. It must neither delay other groups nor fill the queue.
+        // Only an append with entries starts a deferral. Do not defer if other groups would wait, or the queue could fill up.
         (deferral.is_on() || (count > 0 && (messages == 0 || !self.has_groups)))
             && messages < self.limits.messages_max / 4
             && bytes < DEFERRED_BYTES_MAX.min(self.limits.bytes_max / 4)
@@ -43,7 +43,7 @@ impl SendQueue {
 }
 
 impl Connection {
-    /// Ends a send or a burst. Returns the waker of the writer if it is idle. It no longer counts as idle then.
+    /// Runs after a send or a burst, and may write directly. If the writer is idle, marks it busy and returns its waker.
     #[inline]
     pub(super) fn hand_over(&mut self, lanes: &mut [Lane; 2]) -> Option<Waker> {
         let was_idle = std::mem::take(&mut self.is_idle);
@@ -56,7 +56,7 @@ impl Connection {
     /// Writes the queued batch if it is the only one. A batch that is deferred, or must follow other messages, stays queued.
     #[inline(never)]
     fn write_directly(&mut self, lanes: &mut [Lane; 2]) {
-        // The levels also include a link heartbeat that the idle writer is writing.
+        // This byte count includes a link heartbeat that is being written. A direct write must not interrupt that heartbeat.
         let bytes = lanes[URGENT].level.bytes + lanes[BULK].level.bytes;
         let batches = &mut lanes[URGENT].batches;
         if batches.front().is_some_and(|batch| batch.bytes() == bytes && batch.after.is_none())

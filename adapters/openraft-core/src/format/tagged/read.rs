@@ -73,7 +73,7 @@ struct Reader<'a> {
     may_have_dropped: bool,
     /// Collects the keys of all maps, if it is set.
     keys: Option<Vec<Key<'a>>>,
-    /// What the next name probably is.
+    /// The field or variant names that are expected next.
     guesses: Names,
 }
 
@@ -136,11 +136,11 @@ impl<'a> Reader<'a> {
     #[inline]
     fn string(&mut self) -> Result<&'a str> {
         let bytes = self.slice()?;
-        // Only the slower check tells what is wrong.
+        // simdutf8 gives no error details. So invalid text is checked again with the standard library.
         simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes).map_err(Error::custom))
     }
 
-    /// Takes the next value if it is the string `name`. That is faster than to check its UTF-8.
+    /// Consumes the next value if it equals `name`. Comparing bytes is faster than validating UTF-8.
     #[inline(always)]
     fn skip_name(&mut self, name: &str) -> bool {
         let [STRING, len @ ..0x80, rest @ ..] = self.bytes else { return false };
@@ -308,7 +308,7 @@ const GUESSES_MAX: usize = 4;
 struct Items<'r, 'a> {
     reader: &'r mut Reader<'a>,
     len: usize,
-    /// The keys that may still come, in their usual order.
+    /// The remaining field or variant names, in declaration order.
     names: Names,
 }
 

@@ -72,7 +72,7 @@ replace! {
         })
     }
 
-    // The C library does not know the unmapped pages below each stack, and the standard library insists on one.
+    // Rust panics if a thread has no guard page. The simulator's stacks have one, but the C library does not know that.
     fn pthread_attr_getguardsize(options: *const pthread_attr_t, bytes: *mut usize) -> c_int = |original| {
         // SAFETY: The caller gives room for the size.
         unsafe { bytes.write(4096) };
@@ -102,7 +102,7 @@ replace! {
     }
 
     fn epoll_ctl(epoll: c_int, operation: c_int, file: c_int, event: *mut epoll_event) -> c_int = |original| {
-        // The numbers of files may differ between runs, so they must not shape the simulated heap.
+        // File descriptors can differ between runs. So this map uses the real heap, to keep simulated addresses deterministic.
         WATCHED.with(|watched| scheduler::unsimulated(|| watched.insert(file, epoll)));
         original(epoll, operation, file, event)
     }
