@@ -92,12 +92,17 @@ fn survives_encoding(config: &CodecConfig, group: GroupId, frame: &Frame<Message
     let (message, mut queue) = (&frame.message, WriteQueue::new());
     let kind = match groups::Encoder::new(config.clone()).encode(group, message, &mut queue) {
         Ok(kind) => kind,
-        // As on the message stream, only the encoder checks the entries of a whole `MsgApp`.
         Err(error) => {
-            let is_whole_app =
-                (frame.kind, message.message_type) == (FrameKind::Message, MessageType::APP);
-            let is_about_size = matches!(error.kind, EncodeErrorKind::Limit { .. });
-            return assert!(is_whole_app && !is_about_size && queue.is_empty(), "{error}");
+            let is_expected = match error.kind {
+                EncodeErrorKind::Limit { .. } => false,
+                // The decoder reads the fields of every dialect. The encoder refuses those that its own dialect lacks.
+                EncodeErrorKind::NoField { dialect, .. } => {
+                    !dialect.has_vote() && (message.vote.0 != 0 || !message.responses.is_empty())
+                }
+                // As on the message stream, only the encoder checks the entries of a whole `MsgApp`.
+                _ => (frame.kind, message.message_type) == (FrameKind::Message, MessageType::APP),
+            };
+            return assert!(is_expected && queue.is_empty(), "{error}");
         }
     };
     let (frames, end) = decode(config, &queue.copy_to_bytes(queue.len()), empty(), env);
