@@ -131,7 +131,7 @@ impl<M: RaftMessage> Transport<M> {
     #[doc(hidden)]
     #[must_use]
     pub fn may_defer(&self, peer: MemberId) -> bool {
-        self.config.defers_appends && self.peers.find(peer).is_some_and(|peer| !peer.has_clients())
+        self.peers.find(peer).is_some_and(|peer| peer.may_defer())
     }
 }
 

@@ -25,11 +25,10 @@ impl<M: RaftMessage> Burst<'_, M> {
     /// Sends an append in group 0 to a follower that has not acknowledged all committed entries. The append may be delayed.
     #[doc(hidden)]
     pub fn send_to_straggler(&self, peer: MemberId, message: &M) -> Result<(), SendError> {
-        let Transport { peers, config, .. } = self.transport;
-        let is_deferred = config.defers_appends
-            && peers.find(peer).is_some_and(|peer| {
-                !peer.has_clients() && peer.queue(StreamKind::MsgApp).defer(message)
-            });
+        let peers = &self.transport.peers;
+        let is_deferred = peers
+            .find(peer)
+            .is_some_and(|peer| peer.may_defer() && peer.queue(StreamKind::MsgApp).defer(message));
         peers.send(peer, message, Sending { group: GroupId(0), wakes: false, is_deferred })
     }
 

@@ -56,6 +56,7 @@ pub(crate) struct Peer {
     large_bytes: usize,
     has_groups: bool,
     is_duplex: bool,
+    defers_appends: bool,
     pub(crate) snapshot_places: SnapshotPlaces,
     /// In the order of [`StreamKind::ALL`].
     streams: [(SendQueue, StreamCounters); 2],
@@ -156,6 +157,7 @@ impl Peer {
             #[cfg(feature = "etcd-2")]
             term_raised: Notify::new(),
             calls: PeerCalls::new(config.call_bytes_max),
+            defers_appends: config.defers_appends,
             last_request: Mutex::default(),
             drops: Drops::default(),
             status: PeerStatus::default(),
@@ -300,10 +302,10 @@ impl Peer {
         *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Whether the peer has recently made a request, so that its appends must not be deferred.
-    pub(crate) fn has_clients(&self) -> bool {
+    /// Whether the peer's appends may be deferred. A recent request from the peer forbids it.
+    pub(crate) fn may_defer(&self) -> bool {
         let last = *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
-        last.is_some_and(|last| last.elapsed() < PAUSE_AFTER_REQUEST)
+        self.defers_appends && last.is_none_or(|last| last.elapsed() >= PAUSE_AFTER_REQUEST)
     }
 
     pub(crate) fn is_cut(&self) -> bool {

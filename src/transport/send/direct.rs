@@ -3,11 +3,11 @@
 //! The writer task is still woken. It updates the counters, writes any remaining bytes, and handles errors. Messages
 //! that are sent before it runs form a batch as usual.
 
-use super::writer::{FEW_SLICES, SLICES_PER_CALL};
+use super::slices::with_slices;
 use crate::buf::WriteQueue;
 use bytes::Buf;
 use socket2::SockRef;
-use std::io::{self, IoSlice, Write};
+use std::io::{self, Write};
 use std::net::{Shutdown, TcpStream};
 
 /// Direct writes start after this many consecutive sends to an idle writer. If sends come in groups, a direct write of the
@@ -39,16 +39,8 @@ impl Direct {
     pub(super) fn write(&mut self, buffer: &WriteQueue) -> io::Result<usize> {
         match buffer.slices() {
             1 => self.socket.write(buffer.chunk()),
-            2..=FEW_SLICES => self.write_slices::<FEW_SLICES>(buffer),
-            _ => self.write_slices::<SLICES_PER_CALL>(buffer),
+            _ => with_slices(buffer, |slices| self.socket.write_vectored(slices)),
         }
-    }
-
-    #[inline(never)]
-    fn write_slices<const MAX: usize>(&mut self, buffer: &WriteQueue) -> io::Result<usize> {
-        let mut slices = [IoSlice::new(&[]); MAX];
-        let filled = buffer.chunks_vectored(&mut slices);
-        self.socket.write_vectored(&slices[..filled])
     }
 
     /// Shuts down writing after an incomplete batch. The peer would read any later bytes as part of that batch.

@@ -15,6 +15,7 @@ mod joined;
 mod pipeline;
 mod queue;
 mod shares;
+mod slices;
 mod snapshot;
 mod writer;
 

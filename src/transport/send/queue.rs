@@ -11,8 +11,10 @@
 //! frame cannot be written to another connection. When a connection ends, its queued frames are dropped and
 //! their messages are counted as lost.
 //!
-//! `writer.rs` writes the batches to the socket. `timing.rs` adds direct writes by the sender, and deferred appends.
+//! `writer.rs` writes the batches to the socket. `connection.rs` attaches and detaches connections.
+//! `timing.rs` adds direct writes by the sender, and deferred appends.
 
+mod connection;
 mod timing;
 
 use super::batch::{After, BATCH_BYTES_MAX, BULK_BYTES_MAX, Batch, BatchFormat};
@@ -24,9 +26,7 @@ use crate::GroupId;
 use crate::error::EncodeErrorKind;
 use crate::raftpb::{Message, MessageType, RaftMessage};
 use crate::transport::message_class::ClassCounts;
-use crate::transport::{
-    Commits, ConnectionError, Deferral, MessageClass, QueueLevel, QueueLimits, SendError,
-};
+use crate::transport::{Commits, Deferral, MessageClass, QueueLevel, QueueLimits, SendError};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -365,36 +365,6 @@ impl SendQueue {
         wake(waker);
     }
 
-    /// Attaches a new connection. The current connection ends.
-    ///
-    /// Returns the number of the connection, or `None` if the stream is closed.
-    pub(crate) fn attach(&self, format: BatchFormat, encoder: Encoder) -> Option<u64> {
-        let mut state = self.state();
-        if state.closed.is_some() {
-            return None;
-        }
-        let replaced = self.detach(&mut state);
-        (state.silent_for, state.has_moved) = (None, false);
-        state.connections += 1;
-        let number = state.connections;
-        let (commits, deferral) = Default::default();
-        state.connection = Some(Connection {
-            number,
-            encoder,
-            format,
-            waker: None,
-            is_idle: false,
-            commits,
-            deferral,
-            direct: None,
-            begun: None,
-        });
-        self.attached.store(number, Ordering::Release);
-        drop(state);
-        wake(replaced);
-        Some(number)
-    }
-
     /// Returns the next batch for the writer of connection `number`.
     ///
     /// `written` is the batch that the writer has finished. The queue reuses its memory.
@@ -501,20 +471,6 @@ impl SendQueue {
         Some(TakenBatch { batch, lane: URGENT })
     }
 
-    /// Closes the stream for good.
-    pub(crate) fn close(&self, close: Close) {
-        let mut state = self.state();
-        state.closed = Some(close);
-        let waker = match close {
-            Close::AtOnce => self.detach(&mut state),
-            Close::WhenWritten => {
-                state.connection.as_ref().and_then(|connection| connection.waker.clone())
-            }
-        };
-        drop(state);
-        wake(waker);
-    }
-
     /// Returns a receiver that resolves once all messages queued now are written or lost.
     pub(crate) fn flush(&self) -> Option<oneshot::Receiver<()>> {
         let mut state = self.state();
@@ -532,91 +488,9 @@ impl SendQueue {
         std::mem::take(&mut self.state().lost)
     }
 
-    /// Changes the encoder of connection `number`. Messages that are queued already stay as they are.
-    pub(crate) fn set_encoder(&self, number: u64, encoder: Encoder) {
-        let mut state = self.state();
-        if let Some(connection) = state.connection.as_mut().filter(|held| held.number == number) {
-            connection.encoder = encoder;
-        }
-    }
-
     /// Counts the messages of a batch as lost. Pass the batch to [`next`](Self::next) afterwards.
     pub(crate) fn count_lost(&self, batch: &TakenBatch) {
         self.state().lost.add_all(batch.batch.counts());
-    }
-
-    /// Ends connection `number`. `unwritten` is the batch that its writer had not finished.
-    pub(crate) fn end(&self, number: u64, unwritten: Option<TakenBatch>) {
-        let mut state = self.state();
-        if state.connection.as_ref().is_some_and(|connection| connection.number == number) {
-            self.detach(&mut state);
-        }
-        if let Some(TakenBatch { batch, lane }) = unwritten {
-            state.lost.add_all(batch.counts());
-            state.finish_batch(lane, &batch);
-        }
-    }
-
-    /// Ends the connection, because nothing arrives from the peer on any stream.
-    pub(crate) fn end_silent(&self, timeout: Duration) {
-        let mut state = self.state();
-        state.silent_for = Some(timeout);
-        let writer = self.detach(&mut state);
-        drop(state);
-        wake(writer);
-    }
-
-    /// Ends the connection, because the peer has left the address from which it dialed.
-    pub(crate) fn end_moved(&self) {
-        let mut state = self.state();
-        state.has_moved = true;
-        let writer = self.detach(&mut state);
-        drop(state);
-        wake(writer);
-    }
-
-    /// Detaches the connection and drops its queued messages. Returns the waker of its writer.
-    fn detach(&self, state: &mut State) -> Option<Waker> {
-        let connection = state.connection.take()?;
-        self.attached.store(0, Ordering::Release);
-        if let Some((mut batch, direct)) = connection.begun.zip(connection.direct) {
-            if batch.written.take().and_then(Result::ok) != Some(batch.buffer().len()) {
-                direct.abort();
-            }
-            state.lanes[URGENT].batches.push_front(batch);
-        }
-        for lane in [URGENT, BULK] {
-            state.lanes[lane].level = QueueLevel::default();
-            state.lanes[lane].shares = Shares::default();
-            while let Some(batch) = state.lanes[lane].batches.pop_front() {
-                state.lost.add_all(batch.counts());
-                state.finish_batch(lane, &batch);
-            }
-        }
-        // Free most of the memory, because the peer may not come back.
-        state.spare.truncate(SPARE_IDLE);
-        connection.waker
-    }
-
-    /// Returns why connection `number` was detached.
-    pub(crate) fn detach_reason(&self, number: u64) -> ConnectionError {
-        let state = self.state();
-        match state.closed {
-            Some(_) => ConnectionError::Stopped,
-            None if state.connections > number => ConnectionError::Replaced,
-            None if state.has_moved => ConnectionError::Moved,
-            None => state.silent_for.map_or(ConnectionError::Aborted, ConnectionError::ReadTimeout),
-        }
-    }
-
-    /// Whether the stream is closed for good.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.state().closed.is_some()
-    }
-
-    /// Whether the writer may wait until the socket accepts the end of the HTTP body.
-    pub(crate) fn may_wait_for_end(&self) -> bool {
-        self.state().closed == Some(Close::WhenWritten)
     }
 
     /// Returns the number and size of the messages that wait or are being written.
@@ -629,16 +503,6 @@ impl SendQueue {
     pub(crate) fn lane_levels(&self) -> [QueueLevel; 2] {
         let state = self.state();
         [URGENT, BULK].map(|lane| state.lanes[lane].level)
-    }
-
-    /// Whether any connection is attached.
-    pub(crate) fn is_open(&self) -> bool {
-        self.attached.load(Ordering::Acquire) != 0
-    }
-
-    /// Whether connection `number` is attached.
-    pub(crate) fn is_attached(&self, number: u64) -> bool {
-        self.attached.load(Ordering::Acquire) == number
     }
 }
 

@@ -3,12 +3,12 @@
 //! The writer passes a whole batch to the socket in one `write` call, or in one `writev` call if payloads are
 //! queued by reference. Messages that are sent during the call form the next batch.
 
-use super::batch::{BATCH_SLICES_MAX, Batch, BatchFormat};
+use super::batch::{Batch, BatchFormat};
 use super::direct::Direct;
 use super::encoder::Encoder;
 use super::joined::Joined;
 use super::queue::{Next, SendQueue, TakenBatch};
-use crate::buf::WriteQueue;
+use super::slices::with_slices;
 use crate::http::LAST_CHUNK;
 use crate::transport::alarm::Ticks;
 use crate::transport::progress::ProgressTimeout;
@@ -16,18 +16,11 @@ use crate::transport::stats::StreamCounters;
 use crate::transport::{BoxSocket, ConnectionError, Timeouts};
 use bytes::Buf;
 use std::future::{Future, poll_fn};
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::time::Instant;
-
-/// The highest number of slices in one call. This is Linux's limit. The array takes 16 KiB of stack.
-pub(super) const SLICES_PER_CALL: usize = 1024;
-const _: () = assert!(BATCH_SLICES_MAX < SLICES_PER_CALL, "a full batch fits one call");
-
-/// Most batches have fewer slices than this. A smaller array is faster to fill.
-pub(super) const FEW_SLICES: usize = 32;
 
 /// How many write calls a writer makes before it yields to the other tasks on its thread.
 const CALLS_PER_TURN: u32 = 4;
@@ -274,19 +267,6 @@ pub(super) fn poll_write(
     let buffer = batch.buffer();
     match buffer.slices() {
         1 => Pin::new(socket).poll_write(cx, buffer.chunk()),
-        2..=FEW_SLICES => poll_write_slices::<FEW_SLICES>(socket, buffer, cx),
-        _ => poll_write_slices::<SLICES_PER_CALL>(socket, buffer, cx),
+        _ => with_slices(buffer, |slices| Pin::new(socket).poll_write_vectored(cx, slices)),
     }
-}
-
-// Inlining would put the large array of slices on the stack for every write.
-#[inline(never)]
-fn poll_write_slices<const MAX: usize>(
-    socket: &mut BoxSocket,
-    buffer: &WriteQueue,
-    cx: &mut Context<'_>,
-) -> Poll<io::Result<usize>> {
-    let mut slices = [IoSlice::new(&[]); MAX];
-    let filled = buffer.chunks_vectored(&mut slices);
-    Pin::new(socket).poll_write_vectored(cx, &slices[..filled])
 }

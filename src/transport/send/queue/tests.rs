@@ -5,6 +5,7 @@
 use super::*;
 use crate::codec::CodecConfig;
 use crate::raftpb::Entry;
+use crate::transport::ConnectionError;
 use crate::transport::stream_codec::StreamCodec;
 use bytes::Bytes;
 

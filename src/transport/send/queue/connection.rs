@@ -1,0 +1,148 @@
+//! Attaches connections to a send queue, and detaches them.
+
+use super::{
+    BULK, BatchFormat, Close, Connection, Encoder, SPARE_IDLE, SendQueue, Shares, State,
+    TakenBatch, URGENT, wake,
+};
+use crate::transport::{ConnectionError, QueueLevel};
+use std::sync::atomic::Ordering;
+use std::task::Waker;
+use std::time::Duration;
+
+impl SendQueue {
+    /// Attaches a new connection. The current connection ends.
+    ///
+    /// Returns the number of the connection, or `None` if the stream is closed.
+    pub(crate) fn attach(&self, format: BatchFormat, encoder: Encoder) -> Option<u64> {
+        let mut state = self.state();
+        if state.closed.is_some() {
+            return None;
+        }
+        let replaced = self.detach(&mut state);
+        (state.silent_for, state.has_moved) = (None, false);
+        state.connections += 1;
+        let number = state.connections;
+        let (commits, deferral) = Default::default();
+        state.connection = Some(Connection {
+            number,
+            encoder,
+            format,
+            waker: None,
+            is_idle: false,
+            commits,
+            deferral,
+            direct: None,
+            begun: None,
+        });
+        self.attached.store(number, Ordering::Release);
+        drop(state);
+        wake(replaced);
+        Some(number)
+    }
+
+    /// Closes the stream for good.
+    pub(crate) fn close(&self, close: Close) {
+        let mut state = self.state();
+        state.closed = Some(close);
+        let waker = match close {
+            Close::AtOnce => self.detach(&mut state),
+            Close::WhenWritten => {
+                state.connection.as_ref().and_then(|connection| connection.waker.clone())
+            }
+        };
+        drop(state);
+        wake(waker);
+    }
+
+    /// Changes the encoder of connection `number`. Messages that are queued already stay as they are.
+    pub(crate) fn set_encoder(&self, number: u64, encoder: Encoder) {
+        let mut state = self.state();
+        if let Some(connection) = state.connection.as_mut().filter(|held| held.number == number) {
+            connection.encoder = encoder;
+        }
+    }
+
+    /// Ends connection `number`. `unwritten` is the batch that its writer had not finished.
+    pub(crate) fn end(&self, number: u64, unwritten: Option<TakenBatch>) {
+        let mut state = self.state();
+        if state.connection.as_ref().is_some_and(|connection| connection.number == number) {
+            self.detach(&mut state);
+        }
+        if let Some(TakenBatch { batch, lane }) = unwritten {
+            state.lost.add_all(batch.counts());
+            state.finish_batch(lane, &batch);
+        }
+    }
+
+    /// Ends the connection, because nothing arrives from the peer on any stream.
+    pub(crate) fn end_silent(&self, timeout: Duration) {
+        let mut state = self.state();
+        state.silent_for = Some(timeout);
+        let writer = self.detach(&mut state);
+        drop(state);
+        wake(writer);
+    }
+
+    /// Ends the connection, because the peer has left the address from which it dialed.
+    pub(crate) fn end_moved(&self) {
+        let mut state = self.state();
+        state.has_moved = true;
+        let writer = self.detach(&mut state);
+        drop(state);
+        wake(writer);
+    }
+
+    /// Detaches the connection and drops its queued messages. Returns the waker of its writer.
+    pub(super) fn detach(&self, state: &mut State) -> Option<Waker> {
+        let connection = state.connection.take()?;
+        self.attached.store(0, Ordering::Release);
+        if let Some((mut batch, direct)) = connection.begun.zip(connection.direct) {
+            if batch.written.take().and_then(Result::ok) != Some(batch.buffer().len()) {
+                direct.abort();
+            }
+            state.lanes[URGENT].batches.push_front(batch);
+        }
+        for lane in [URGENT, BULK] {
+            state.lanes[lane].level = QueueLevel::default();
+            state.lanes[lane].shares = Shares::default();
+            while let Some(batch) = state.lanes[lane].batches.pop_front() {
+                state.lost.add_all(batch.counts());
+                state.finish_batch(lane, &batch);
+            }
+        }
+        // Free most of the memory, because the peer may not come back.
+        state.spare.truncate(SPARE_IDLE);
+        connection.waker
+    }
+
+    /// Returns why connection `number` was detached.
+    pub(crate) fn detach_reason(&self, number: u64) -> ConnectionError {
+        let state = self.state();
+        match state.closed {
+            Some(_) => ConnectionError::Stopped,
+            None if state.connections > number => ConnectionError::Replaced,
+            None if state.has_moved => ConnectionError::Moved,
+            None => state.silent_for.map_or(ConnectionError::Aborted, ConnectionError::ReadTimeout),
+        }
+    }
+
+    /// Whether the stream is closed for good.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state().closed.is_some()
+    }
+
+    /// Whether the writer may wait until the socket accepts the end of the HTTP body.
+    pub(crate) fn may_wait_for_end(&self) -> bool {
+        self.state().closed == Some(Close::WhenWritten)
+    }
+
+    /// Whether any connection is attached.
+    pub(crate) fn is_open(&self) -> bool {
+        self.attached.load(Ordering::Acquire) != 0
+    }
+
+    /// Whether connection `number` is attached.
+    pub(crate) fn is_attached(&self, number: u64) -> bool {
+        self.attached.load(Ordering::Acquire) == number
+    }
+}
