@@ -6,7 +6,7 @@ mod strict;
 mod tagged;
 
 use bytes::{Bytes, BytesMut};
-use std::cell::Cell;
+pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
 pub use strict::Strict;
 
@@ -44,15 +44,7 @@ pub trait Format<T> {
     const WRITE: Option<Write<T>> = None;
 }
 
-type Write<T> = fn(&T, &mut Vec<u8>) -> Result<(), BoxError>;
-
-/// The size of a block for the commands of appends. A command of more than a quarter gets a buffer of its own.
-const BLOCK_BYTES: usize = 16 << 10;
-
-thread_local! {
-    /// The buffer into which a command is encoded, and the shared block to which it is then copied.
-    static BUFFERS: Cell<(Vec<u8>, BytesMut)> = Cell::default();
-}
+type Write<T> = fn(&T, &mut BytesMut) -> Result<(), BoxError>;
 
 /// The functions of a format for one type.
 #[doc(hidden)]
@@ -66,33 +58,6 @@ impl<T> Coder<T> {
     #[must_use]
     pub const fn of<F: Format<T>>() -> Self {
         Self { encode: F::encode, decode: F::decode, write: F::WRITE }
-    }
-
-    /// Encodes a value whose bytes are dropped soon. Small values share a block, so they allocate nothing.
-    pub(crate) fn encode_briefly(&self, value: &T) -> Result<Bytes, BoxError> {
-        let Some(write) = self.write else { return (self.encode)(value) };
-        let (mut written, mut block) = BUFFERS.take();
-        // The last command was large, and has taken the buffer. The next one is probably large too.
-        if written.capacity() == 0 {
-            written = spares::SPARES.take();
-        }
-        written.clear();
-        write(value, &mut written)?;
-        let bytes = if written.len() > BLOCK_BYTES / 4 {
-            spares::SPARES.lend(std::mem::take(&mut written))
-        } else {
-            if block.capacity() < written.len() {
-                block.reserve(BLOCK_BYTES);
-            }
-            block.extend_from_slice(&written);
-            if written.capacity() > BLOCK_BYTES {
-                spares::SPARES
-                    .keep(std::mem::replace(&mut written, Vec::with_capacity(BLOCK_BYTES / 4)));
-            }
-            block.split().freeze()
-        };
-        BUFFERS.set((written, block));
-        Ok(bytes)
     }
 }
 
@@ -186,14 +151,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_share_a_block_keep_their_bytes() {
+    fn values_that_share_a_buffer_keep_their_bytes() {
         let values = (0..300).map(|count| "raftwire".repeat(count * count % 700));
         let values: Vec<String> = values.collect();
         for coder in
             [Coder::of::<Strict<Serde>>(), Coder::of::<Strict<Prost>>(), Coder::of::<Raw>()]
         {
-            let brief: Vec<_> = values.iter().map(|it| coder.encode_briefly(it).unwrap()).collect();
-            assert!(values.iter().map(|it| (coder.encode)(it).unwrap()).eq(brief));
+            let mut encoder = SPARES.encoder(coder); let shared: Vec<_> = values.iter().map(|it| encoder.encode(it).unwrap()).collect();
+            assert!(values.iter().map(|it| (coder.encode)(it).unwrap()).eq(shared));
         }
     }
 }

@@ -1,100 +1,163 @@
-//! Keeps the buffers of large commands for the next ones.
+//! Reuses the buffers into which the commands of an append are encoded.
 //!
-//! A new buffer is copied while it grows, and the system has to zero its pages.
+//! Each command is a slice of such a buffer. The buffer is free again when all its slices are dropped, on any thread.
 
-use bytes::Bytes;
+use super::{BoxError, Coder};
+use bytes::{Bytes, BytesMut};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The capacity of all buffers that the process keeps.
+/// The total capacity of the reused buffers, including those in use.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// Any thread may drop the bytes of a command, so all threads share these.
-pub(super) static SPARES: Spares = Spares::new();
+/// The number of buffers that are checked to find a free one.
+const KEPT_BUFFERS_MAX: usize = 32;
 
-/// The buffers, and their capacity.
-pub(super) struct Spares(Mutex<(Vec<Vec<u8>>, usize)>);
+/// The initial size of a temporary buffer. It is small, because send queues count only the length of a command.
+const TEMPORARY_BYTES: usize = 2 << 10;
+
+/// All threads share these buffers, so that their number does not multiply the memory.
+pub(crate) static SPARES: Spares = Spares::new();
+
+pub(crate) struct Spares(Mutex<Kept>);
+
+struct Kept {
+    /// The unused rest of each buffer, and the capacity of the whole buffer.
+    buffers: Vec<(BytesMut, usize)>,
+    bytes: usize,
+}
 
 impl Spares {
     const fn new() -> Self {
-        Self(Mutex::new((Vec::new(), 0)))
+        Self(Mutex::new(Kept { buffers: Vec::new(), bytes: 0 }))
     }
 
-    /// Returns a spare buffer, or a new one.
-    pub(super) fn take(&self) -> Vec<u8> {
-        let (buffers, capacity) = &mut *self.lock();
-        buffers.pop().inspect(|spare| *capacity -= spare.capacity()).unwrap_or_default()
+    pub(crate) fn encoder<T>(&self, coder: Coder<T>) -> CommandEncoder<'_, T> {
+        CommandEncoder { spares: self, coder, buffer: None, capacity: 0, written: 0 }
     }
 
-    /// Turns a buffer into bytes. It returns here when they are dropped.
-    pub(super) fn lend(&'static self, mut buffer: Vec<u8>) -> Bytes {
-        // Queues count the length of a command, so it must not hold much more memory.
-        if buffer.capacity() / 2 > buffer.len() {
-            buffer.shrink_to_fit();
+    /// Removes the free buffer that was used last. Its capacity still counts against the limit.
+    fn take(&self) -> Option<(BytesMut, usize)> {
+        let buffers = &mut self.lock().buffers;
+        let free = buffers.iter_mut().rposition(|(rest, capacity)| rest.try_reclaim(*capacity))?;
+        Some(buffers.remove(free))
+    }
+
+    /// Keeps a buffer for the next append. If `written` bytes did not fit it, a larger buffer replaces it.
+    fn give_back(&self, rest: BytesMut, capacity: usize, written: usize) {
+        let kept = &mut *self.lock();
+        kept.bytes -= capacity;
+        let fits = written <= capacity;
+        let capacity = if fits { capacity } else { written.saturating_add(written / 4) };
+        if (1..=KEPT_BYTES_MAX - kept.bytes).contains(&capacity)
+            && kept.buffers.len() < KEPT_BUFFERS_MAX
+        {
+            kept.bytes += capacity;
+            let buffer = if fits { rest } else { BytesMut::with_capacity(capacity) };
+            kept.buffers.push((buffer, capacity));
         }
-        Bytes::from_owner(Lent { buffer, home: self })
     }
 
-    /// Keeps a buffer, if there is room for it.
-    pub(super) fn keep(&self, buffer: Vec<u8>) {
-        let (buffers, capacity) = &mut *self.lock();
-        if *capacity + buffer.capacity() <= KEPT_BYTES_MAX {
-            *capacity += buffer.capacity();
-            buffers.push(buffer);
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (Vec<Vec<u8>>, usize)> {
+    fn lock(&self) -> MutexGuard<'_, Kept> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-struct Lent {
-    buffer: Vec<u8>,
-    home: &'static Spares,
+/// Encodes the commands of one append into one buffer. Drop it after an error.
+pub(crate) struct CommandEncoder<'a, T> {
+    spares: &'a Spares,
+    coder: Coder<T>,
+    /// `None` before the first command, and after a format has failed or panicked.
+    buffer: Option<BytesMut>,
+    /// The capacity of the reused buffer, or 0 for a temporary one.
+    capacity: usize,
+    written: usize,
 }
 
-impl AsRef<[u8]> for Lent {
-    fn as_ref(&self) -> &[u8] {
-        &self.buffer
+impl<T> CommandEncoder<'_, T> {
+    #[inline]
+    pub(crate) fn encode(&mut self, command: &T) -> Result<Bytes, BoxError> {
+        let Some(write) = self.coder.write else { return (self.coder.encode)(command) };
+        let mut buffer = self.buffer.take().unwrap_or_else(|| self.first_buffer());
+        write(command, &mut buffer)?;
+        self.written += buffer.len();
+        Ok(self.buffer.insert(buffer).split().freeze())
+    }
+
+    fn first_buffer(&mut self) -> BytesMut {
+        let temporary = || (BytesMut::with_capacity(TEMPORARY_BYTES), 0);
+        let (buffer, capacity) = self.spares.take().unwrap_or_else(temporary);
+        self.capacity = capacity;
+        buffer
     }
 }
 
-impl Drop for Lent {
+impl<T> Drop for CommandEncoder<'_, T> {
     fn drop(&mut self) {
-        self.home.keep(std::mem::take(&mut self.buffer));
+        match self.buffer.take() {
+            Some(rest) => self.spares.give_back(rest, self.capacity, self.written),
+            None if self.capacity > 0 => self.spares.lock().bytes -= self.capacity,
+            None => {}
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{BLOCK_BYTES, BUFFERS, Coder};
     use super::*;
 
-    #[test]
-    fn buffers_return_up_to_the_limit_and_a_short_command_holds_no_large_one() {
-        static OWN: Spares = Spares::new();
-        drop([(); 6].map(|()| OWN.lend(vec![1; 1 << 20])));
-        assert_eq!(OWN.lock().1, KEPT_BYTES_MAX);
+    /// Copies a value in two steps, and fails between them if its length is 13.
+    const COPY: Coder<Bytes> = Coder {
+        encode: |value| Ok(value.clone()),
+        decode: Ok,
+        write: Some(|value, buffer| {
+            let (first, second) = value.split_at(value.len() / 2);
+            buffer.extend_from_slice(first);
+            (value.len() != 13).then(|| buffer.extend_from_slice(second)).ok_or_else(|| "13".into())
+        }),
+    };
 
-        let mut spare = OWN.take();
-        spare.truncate(5000);
-        assert_eq!(OWN.lend(spare), [1; 5000][..]);
-        assert_eq!(OWN.lock().1, (3 << 20) + 5000);
+    fn encode(spares: &Spares, values: &[Bytes]) -> Result<Vec<Bytes>, BoxError> {
+        let mut encoder = spares.encoder(COPY);
+        values.iter().map(|value| encoder.encode(value)).collect()
     }
 
     #[test]
-    fn a_thread_keeps_no_large_buffer() {
-        let coder = Coder::<Bytes> {
-            encode: |value| Ok(value.clone()),
-            decode: Ok,
-            write: Some(|value, buffer| Ok(std::io::Write::write_all(buffer, value)?)),
-        };
-        for (length, byte) in [1 << 20, 1 << 20, 10, 10, 5000, 0, 1 << 20].into_iter().zip(0..) {
-            let value = vec![byte; length].into();
-            assert_eq!(coder.encode_briefly(&value).unwrap(), value);
-            let buffers = BUFFERS.take();
-            assert!(buffers.0.capacity() <= BLOCK_BYTES);
-            BUFFERS.set(buffers);
+    fn a_steady_load_reuses_one_buffer() {
+        for length in [1, 300, 4096, 65_536] {
+            let (spares, values) = (Spares::new(), vec![Bytes::from(vec![7; length]); 16]);
+            encode(&spares, &values).unwrap();
+            let start = spares.lock().buffers[0].0.as_ptr() as usize;
+            for _ in 0..3 {
+                let encoded = encode(&spares, &values).unwrap();
+                let offsets = encoded.iter().map(|bytes| bytes.as_ptr() as usize - start);
+                assert!(offsets.eq((0..16).map(|at| at * length)));
+                assert_eq!(spares.lock().buffers.len(), 1);
+            }
+        }
+    }
+
+    #[test]
+    fn held_commands_keep_their_bytes_and_the_limits_hold() {
+        for seed in 0..20 {
+            let (spares, mut random) = (Spares::new(), fastrand::Rng::with_seed(seed));
+            let (bits_max, mut held) = (random.u32(4..23), Vec::new());
+            for _ in 0..100 {
+                let values = Vec::from_iter((0..random.usize(..4)).map(|_| {
+                    let bits = random.u32(..=bits_max);
+                    Bytes::from(vec![random.u8(..); random.usize(..1 << bits)])
+                }));
+                held.extend(encode(&spares, &values).map(|encoded| (encoded, values)));
+                held.retain(|_| random.u64(..=5 * seed) > 0);
+                assert!(held.iter().all(|(encoded, values)| encoded == values), "seed {seed}");
+                let Kept { buffers, bytes } = &*spares.lock();
+                assert_eq!(*bytes, buffers.iter().map(|it| it.1).sum::<usize>(), "seed {seed}");
+                assert!(*bytes <= KEPT_BYTES_MAX && buffers.len() <= KEPT_BUFFERS_MAX);
+            }
+            drop(held);
+            while let Some((buffer, capacity)) = spares.take() {
+                assert_eq!(buffer.capacity(), capacity, "seed {seed}");
+            }
+            assert!(spares.lock().buffers.is_empty(), "seed {seed}: a buffer never became free");
         }
     }
 }

@@ -8,7 +8,7 @@
 use super::details::{Details, decode, encode};
 use super::parts::{OTHER_TYPES, check_leader, check_sender, term};
 use super::{ANSWER, Codec, failure, read_details};
-use crate::format::BoxError;
+use crate::format::{BoxError, CommandEncoder, SPARES};
 use crate::id::{from_number, to_number};
 use crate::release::{Content, Release};
 use raftwire::MemberId;
@@ -82,9 +82,9 @@ impl<R: Release> Codec<R> {
         // A dropped message returns its list to this pool.
         let room = entries.len().min(ENTRIES_MAX);
         let mut list = if room == 0 { Vec::new() } else { Message::vec_pool().take(room) };
-        let mut bytes = 0;
+        let (mut bytes, mut commands) = (0, SPARES.encoder(self.commands));
         for entry in entries {
-            let entry = self.entry(entry)?;
+            let entry = self.entry(entry, &mut commands)?;
             bytes += ENTRY_BYTES + entry.data.as_ref().map_or(0, |data| data.len());
             list.push(entry);
             if bytes >= REQUEST_BYTES {
@@ -132,13 +132,13 @@ impl<R: Release> Codec<R> {
         Ok(Encoded { message, count, bytes })
     }
 
-    fn entry(&self, entry: &R::Entry) -> Result<Entry, BoxError> {
+    fn entry(&self, entry: &R::Entry, commands: &mut CommandEncoder<'_, R::Command>) -> Result<Entry, BoxError> {
         let (log_id, content) = R::split_entry(entry);
         let (leader, index) = R::split_log_id(log_id);
         let (entry_type, data) = match content {
             Content::Blank => (EntryType::NORMAL, None),
             Content::Command(command) => {
-                let data = self.commands.encode_briefly(command);
+                let data = commands.encode(command);
                 let data = data.map_err(|error| format!("cannot encode entry {index}: {error}"))?;
                 (EntryType::NORMAL, Some(data))
             }

@@ -1,6 +1,7 @@
 //! Writes a value.
 
 use super::*;
+use bytes::BytesMut;
 use serde::ser::{self, Serialize, Serializer};
 
 type Result<T = ()> = std::result::Result<T, Error>;
@@ -10,13 +11,13 @@ pub(in crate::format) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
 }
 
 pub(in crate::format) fn write_within(value: &impl Serialize, depth_max: usize) -> Result<Vec<u8>> {
-    let mut writer = Writer { bytes: Vec::with_capacity(128), run: None, depth: 0, depth_max };
+    let mut writer = Writer { bytes: BytesMut::with_capacity(128), run: None, depth: 0, depth_max };
     value.serialize(&mut writer)?;
-    Ok(writer.bytes)
+    Ok(writer.bytes.into())
 }
 
 /// Appends a value to `out`, which is empty after an error.
-pub(in crate::format) fn write_to(value: &impl Serialize, out: &mut Vec<u8>) -> Result {
+pub(in crate::format) fn write_to(value: &impl Serialize, out: &mut BytesMut) -> Result {
     let mut writer =
         Writer { bytes: std::mem::take(out), run: None, depth: 0, depth_max: DEPTH_MAX };
     value.serialize(&mut writer)?;
@@ -25,7 +26,7 @@ pub(in crate::format) fn write_to(value: &impl Serialize, out: &mut Vec<u8>) -> 
 }
 
 struct Writer {
-    bytes: Vec<u8>,
+    bytes: BytesMut,
     /// The position of the count, while the bytes end with a run.
     run: Option<usize>,
     depth: usize,
@@ -34,9 +35,14 @@ struct Writer {
 
 impl Writer {
     #[inline]
+    fn push(&mut self, byte: u8) {
+        self.bytes.extend_from_slice(&[byte]);
+    }
+
+#[inline]
     fn put(&mut self, tag: u8, rest: &[u8]) -> Result {
         self.run = None;
-        self.bytes.push(tag);
+        self.push(tag);
         self.bytes.extend_from_slice(rest);
         Ok(())
     }
@@ -45,10 +51,10 @@ impl Writer {
     fn number(&mut self, tag: u8, mut number: u128) -> Result {
         self.put(tag, &[])?;
         while number >= 0x80 {
-            self.bytes.push(number.to_le_bytes()[0] | 0x80);
+            self.push(number.to_le_bytes()[0] | 0x80);
             number >>= 7;
         }
-        self.bytes.push(number.to_le_bytes()[0]);
+        self.push(number.to_le_bytes()[0]);
         Ok(())
     }
 
@@ -124,7 +130,7 @@ impl Serializer for &mut Writer {
                 self.run = Some(self.bytes.len() - 1);
             }
         }
-        self.bytes.push(value);
+        self.push(value);
         Ok(())
     }
 
@@ -176,7 +182,8 @@ impl Serializer for &mut Writer {
         let start = self.bytes.len();
         self.wrapped(value)?;
         if self.bytes.get(start).is_some_and(|tag| *tag <= SOME) {
-            self.bytes.insert(start, SOME);
+            self.push(SOME);
+self.bytes[start..].rotate_right(1);
         }
         Ok(())
     }
