@@ -4,6 +4,7 @@ use crate::config::HostConfig;
 use crate::directory::Directory;
 use crate::fallback::Fallback;
 use crate::groups::Groups;
+use crate::wire::append::REQUEST_BYTES;
 use crate::wire::forwarded::{Answer, READ, WRITE};
 use raftwire::raftpb::Message;
 use raftwire::transport::{
@@ -83,7 +84,8 @@ impl Host {
             config.cleartext = Cleartext::Refuse;
         }
         let snapshot_limits = config.snapshot_limits;
-        let allows_both = config.cleartext == Cleartext::Allow;
+        raise_trim_threshold();
+let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
         let groups = Arc::<Groups>::default();
@@ -138,6 +140,14 @@ impl Host {
         let groups = std::mem::take(&mut *self.groups.all());
         groups.into_keys().for_each(|group| self.remove(group));
     }
+}
+
+/// Stops glibc from returning the memory of each large request to the system, only to fault it in again.
+///
+/// glibc keeps twice as much free memory as the largest block that the process has freed, and 128 KiB before that
+/// (`man mallopt`). The transport reuses its buffers, so it may never free a large block.
+fn raise_trim_threshold() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * REQUEST_BYTES)));
 }
 
 fn invalid(error: impl ToString) -> io::Error {
