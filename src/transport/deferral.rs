@@ -14,6 +14,10 @@ use tokio::time::Instant;
 /// How long appends are delayed. tokio rounds timers up, so the real delay is 1 to 2 ms.
 const DELAY: Duration = Duration::from_millis(1);
 
+/// No deferral begins while more bytes than this are uncommitted. Copying them costs more than the write that a deferral
+/// saves, and the straggler's larger batch would delay the next commit.
+const UNCOMMITTED_BYTES_MAX: u64 = 32 << 10;
+
 /// The longest backoff between two deferrals. The backoff doubles each time commits stop during a deferral,
 /// because clients may then be waiting for the straggler.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -68,9 +72,14 @@ pub struct Deferral {
 impl Deferral {
     /// Begins a deferral for a straggler if that is useful, or continues one. Returns whether its appends wait now.
     ///
-    /// Ask [`may_defer`](super::Transport::may_defer) first.
-    pub fn begin(&mut self, now: Instant, commits: &Commits) -> bool {
-        if self.due.is_none() && self.paused_until <= Some(now) && commits.are_quick(now) {
+    /// Ask [`may_defer`](super::Transport::may_defer) first. `entry_bytes` is the average size of a recent entry.
+    pub fn begin(&mut self, now: Instant, commits: &Commits, entry_bytes: usize) -> bool {
+        let uncommitted = commits.newest.saturating_sub(commits.committed);
+        if self.due.is_none()
+            && uncommitted.saturating_mul(entry_bytes as u64) <= UNCOMMITTED_BYTES_MAX
+            && self.paused_until <= Some(now)
+            && commits.are_quick(now)
+        {
             self.due = Some(now + DELAY);
         }
         self.is_on()

@@ -1,7 +1,8 @@
 //! Groups the message types into classes. Losses are reported by class, and the class decides which lane of
 //! a stream a message takes.
 
-use crate::raftpb::MessageType;
+use crate::raftpb::{MessageType, RaftMessage};
+use bytes::Bytes;
 use std::fmt;
 
 /// The purpose of a message.
@@ -126,6 +127,11 @@ impl ClassCounts {
 /// The other types are local: a raft sends them to itself, and must not accept them from the network.
 pub(crate) const fn is_peer_message(message_type: MessageType) -> bool {
     !matches!(MessageClass::of(message_type), MessageClass::Other)
+}
+
+/// Returns the total size of the data in a message's entries.
+pub(crate) fn payload_bytes<M: RaftMessage>(message: &M) -> usize {
+    message.entries().iter().map(|entry| M::entry(entry).data.map_or(0, Bytes::len)).sum()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use super::calls::PeerCalls;
 use super::deferral::PAUSE_AFTER_REQUEST;
 use super::drops::Drops;
+use super::message_class::payload_bytes;
 use super::peer_status::PeerStatus;
 use super::probe::Measurements;
 use super::send::{Close, PipelineLane, SendQueue, Sending, SnapshotPlaces};
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::raftpb::RaftMessage;
 use crate::{GroupId, MemberId};
-use bytes::Bytes;
 use std::future::{Future, poll_fn};
 use std::net::IpAddr;
 use std::ops::Add;
@@ -285,8 +285,7 @@ impl Peer {
 
     /// Whether a proposal is too large for the `message` stream.
     fn is_large<M: RaftMessage>(&self, message: &M) -> bool {
-        let data = |entry| M::entry(entry).data.map_or(0, Bytes::len);
-        message.entries().iter().map(data).sum::<usize>() >= self.large_bytes
+        payload_bytes(message) >= self.large_bytes
     }
 
     #[inline]

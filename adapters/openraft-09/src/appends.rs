@@ -89,10 +89,14 @@ impl<C: RaftTypes> Appends<C> {
         };
         let response = response(target, &request, outcome);
         if let Ok(AppendEntriesResponse::Success) = response {
+            let last = request.entries.last().map(|entry| &entry.log_id);
             let is_deferred = has_caught_up
                 && within >= DEFERRED_TIMEOUT_MIN
                 && began.elapsed() < DEFERRED_CALL_MAX
-                && self.straggler.defer(target, request.entries.last().map(|entry| &entry.log_id));
+                && self
+                    .transfer
+                    .as_ref()
+                    .is_some_and(|it| self.straggler.defer(target, &it.flight, last));
             self.notices.accepted(request, began);
             if is_deferred {
                 // Returning later delays openraft's next request, which then has more entries.

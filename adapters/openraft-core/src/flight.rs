@@ -25,6 +25,8 @@ pub struct Flight<R: Release> {
     call: Call,
     unanswered: VecDeque<Sent<R>>,
     bytes: usize,
+    /// The average size of an entry in the last request that had any.
+    pub(crate) entry_bytes: usize,
     window_bytes: usize,
     is_confirmed: bool,
     deadline: Deadline,
@@ -50,6 +52,7 @@ impl<R: Release> Flight<R> {
             call: target.link.calls.open(target.member, Kind::Appends),
             unanswered: VecDeque::new(),
             bytes: 0,
+            entry_bytes: 0,
             window_bytes: WINDOW_BYTES_MIN,
             is_confirmed: false,
             deadline: Deadline::new(target, timeout),
@@ -107,6 +110,7 @@ impl<R: Release> Flight<R> {
         let last = last.or(prev.as_ref()).cloned();
         self.unanswered.push_back(Sent { prev, last, is_repeated: false, bytes });
         self.bytes += bytes;
+        self.entry_bytes = bytes.checked_div(count).unwrap_or(self.entry_bytes);
         Ok(Some(count))
     }
 

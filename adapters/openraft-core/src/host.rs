@@ -85,7 +85,7 @@ impl Host {
         }
         let snapshot_limits = config.snapshot_limits;
         raise_trim_threshold();
-let allows_both = config.cleartext == Cleartext::Allow;
+        let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
         let groups = Arc::<Groups>::default();

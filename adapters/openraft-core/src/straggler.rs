@@ -2,6 +2,7 @@
 //!
 //! openraft makes no new request for that follower meanwhile. So its next request has all the new entries.
 
+use crate::flight::Flight;
 use crate::release::Release;
 use crate::target::Target;
 use crate::wire::append::{Append, next_index};
@@ -30,12 +31,17 @@ impl Straggler {
     /// Starts a deferral if the follower is a straggler. Returns whether its next append must wait.
     ///
     /// `sent` is the last entry that was sent to the follower. Call this only before openraft has got the answer to it.
-    pub fn defer<R: Release>(&mut self, target: &Target<R>, sent: Option<&R::LogId>) -> bool {
+    pub fn defer<R: Release>(
+        &mut self,
+        target: &Target<R>,
+        flight: &Flight<R>,
+        sent: Option<&R::LogId>,
+    ) -> bool {
         let (link, sent) = (&target.link, next_index::<R>(sent));
         let commits = *link.commits();
         (commits.committed >= sent && commits.newest > sent && link.may_defer.load(Relaxed))
             && link.host.transport.may_defer(target.member)
-            && self.0.begin(Instant::now(), &commits)
+            && self.0.begin(Instant::now(), &commits, flight.entry_bytes)
     }
 
     /// Waits until the deferral has ended.

@@ -124,7 +124,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
                 let is_newest = self.target.record_append(now, &wire::append(&request));
                 let may_defer = std::mem::replace(&mut self.has_caught_up, is_newest) && is_newest;
                 let unanswered = self.flight.newest().filter(|it| may_defer && it.prev != it.last);
-                if unanswered.is_some_and(|it| self.straggler.defer(self.target, it.last.as_ref()))
+                if let Some(last) = unanswered.map(|it| it.last.clone())
+                    && self.straggler.defer(self.target, &self.flight, last.as_ref())
                 {
                     (self.rest, self.has_caught_up) = (Some(request), false);
                     return self.next_request(cx);

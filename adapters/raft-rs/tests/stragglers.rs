@@ -21,6 +21,7 @@ struct Cluster {
     lan: Arc<Lan<Message>>,
     nodes: Vec<(RawNode<MemStorage>, Transport<Message>)>,
     inputs: mpsc::UnboundedReceiver<(usize, Input)>,
+    value_bytes: usize,
 }
 
 impl Cluster {
@@ -49,7 +50,7 @@ impl Cluster {
         lan.delay(2, 100);
         lan.delay(3, 150);
         nodes[0].0.campaign().unwrap();
-        let mut cluster = Self { lan, nodes, inputs };
+        let mut cluster = Self { lan, nodes, inputs, value_bytes: 100 };
         cluster.committed(2, 1).await;
         cluster
     }
@@ -78,7 +79,7 @@ impl Cluster {
 
     async fn write_at(&mut self, at: usize) -> Duration {
         let index = self.nodes[0].0.raft.raft_log.last_index() + 1;
-        self.nodes[at].0.propose(Vec::new(), vec![7; 100]).unwrap();
+        self.nodes[at].0.propose(Vec::new(), vec![7; self.value_bytes]).unwrap();
         self.committed(at, index).await
     }
 
@@ -137,6 +138,13 @@ async fn nothing_is_deferred_without_the_setting_or_while_commits_are_slow() {
         cluster.lan.delay(3, delay + 50);
         assert!(cluster.write_in_a_row().await.0[1] >= 300, "{defers}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_appends_are_not_deferred() {
+    let mut cluster = Cluster::start(|_| {}).await;
+    cluster.value_bytes = 33 << 10;
+    assert!(cluster.write_in_a_row().await.0[1] >= 300);
 }
 
 #[tokio::test(start_paused = true)]

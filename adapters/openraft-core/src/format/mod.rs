@@ -157,7 +157,8 @@ mod tests {
         for coder in
             [Coder::of::<Strict<Serde>>(), Coder::of::<Strict<Prost>>(), Coder::of::<Raw>()]
         {
-            let mut encoder = SPARES.encoder(coder); let shared: Vec<_> = values.iter().map(|it| encoder.encode(it).unwrap()).collect();
+            let mut encoder = SPARES.encoder(coder);
+            let shared: Vec<_> = values.iter().map(|it| encoder.encode(it).unwrap()).collect();
             assert!(values.iter().map(|it| (coder.encode)(it).unwrap()).eq(shared));
         }
     }

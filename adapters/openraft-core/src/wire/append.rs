@@ -132,7 +132,11 @@ impl<R: Release> Codec<R> {
         Ok(Encoded { message, count, bytes })
     }
 
-    fn entry(&self, entry: &R::Entry, commands: &mut CommandEncoder<'_, R::Command>) -> Result<Entry, BoxError> {
+    fn entry(
+        &self,
+        entry: &R::Entry,
+        commands: &mut CommandEncoder<'_, R::Command>,
+    ) -> Result<Entry, BoxError> {
         let (log_id, content) = R::split_entry(entry);
         let (leader, index) = R::split_log_id(log_id);
         let (entry_type, data) = match content {

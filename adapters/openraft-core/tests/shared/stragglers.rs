@@ -20,16 +20,28 @@ async fn start(config: Config, defers: bool) -> (Arc<Lan<Message>>, Vec<Node>) {
 }
 
 /// Writes 300 times. Returns the writes to the sockets of node 2 and 3, and the time of the slowest commit.
-async fn write_in_a_row(nodes: &[Node]) -> ([u64; 2], Duration) {
+async fn write_values(nodes: &[Node], value: &str) -> ([u64; 2], Duration) {
     let peer = |id| nodes[0].host.transport().peer(member_of(&id)).unwrap();
     let writes = || [2, 3].map(|id| peer(id).stream(StreamKind::MsgApp).write_calls);
     let (before, mut slowest) = (writes(), Duration::ZERO);
     for _ in 0..300 {
         let began = Instant::now();
-        nodes[0].write("key", "value").await;
+        nodes[0].write("key", value).await;
         slowest = slowest.max(began.elapsed());
     }
     ([0, 1].map(|at| writes()[at] - before[at]), slowest)
+}
+
+async fn write_in_a_row(nodes: &[Node]) -> ([u64; 2], Duration) {
+    write_values(nodes, "value").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_appends_are_not_deferred() {
+    let (_lan, nodes) = start(Config::default(), true).await;
+    let ([_, large], _) = write_values(&nodes, &"v".repeat(33 << 10)).await;
+    let ([_, small], _) = write_values(&nodes, &"v".repeat(1 << 10)).await;
+    assert!(large > 180 && small < 75, "{large} {small}");
 }
 
 #[tokio::test(start_paused = true)]

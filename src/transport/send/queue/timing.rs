@@ -5,6 +5,7 @@
 use super::{BULK, Connection, Direct, Lane, SendQueue, URGENT};
 use crate::raftpb::RaftMessage;
 use crate::transport::QueueLevel;
+use crate::transport::message_class::payload_bytes;
 use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::task::Waker;
 use tokio::runtime::Handle;
@@ -19,18 +20,19 @@ const FOREIGN_BYTES_MAX: usize = 64 << 10;
 impl SendQueue {
     /// Returns whether an append to a straggler may be delayed. The caller must still send the append.
     pub(crate) fn defer<M: RaftMessage>(&self, append: &M) -> bool {
-        let (head, count, now) = (append.head(), append.entries().len() as u64, Instant::now());
+        let (head, count, now) = (append.head(), append.entries().len(), Instant::now());
+        let entry_bytes = payload_bytes(append) / count.max(1);
         let mut state = self.state();
         let QueueLevel { messages, bytes } = state.lanes[URGENT].level + state.lanes[BULK].level;
         let Some(Connection { commits, deferral, .. }) = &mut state.connection else {
             return false;
         };
-        commits.record(now, head.index.saturating_add(count), head.commit);
+        commits.record(now, head.index.saturating_add(count as u64), head.commit);
         // Only an append with entries starts a deferral. Do not defer if other groups would wait, or the queue could fill up.
         (deferral.is_on() || (count > 0 && (messages == 0 || !self.has_groups)))
             && messages < self.limits.messages_max / 4
             && bytes < DEFERRED_BYTES_MAX.min(self.limits.bytes_max / 4)
-            && deferral.begin(now, commits)
+            && deferral.begin(now, commits, entry_bytes)
     }
 
     /// Lets senders write to connection `number` themselves.

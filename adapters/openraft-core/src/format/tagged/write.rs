@@ -39,7 +39,7 @@ impl Writer {
         self.bytes.extend_from_slice(&[byte]);
     }
 
-#[inline]
+    #[inline]
     fn put(&mut self, tag: u8, rest: &[u8]) -> Result {
         self.run = None;
         self.push(tag);
@@ -183,7 +183,7 @@ impl Serializer for &mut Writer {
         self.wrapped(value)?;
         if self.bytes.get(start).is_some_and(|tag| *tag <= SOME) {
             self.push(SOME);
-self.bytes[start..].rotate_right(1);
+            self.bytes[start..].rotate_right(1);
         }
         Ok(())
     }
