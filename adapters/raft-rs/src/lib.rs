@@ -190,27 +190,20 @@ pub fn send<S: Storage>(
     node: &mut RawNode<S>,
     messages: impl IntoIterator<Item = Message>,
 ) {
-    // Collecting a `Vec` does not allocate. Return early if it is empty, because even an empty burst checks every queue.
+    // Collecting a `Vec` does not allocate.
     let mut messages = Vec::from_iter(messages);
-    if messages.is_empty() {
-        return;
-    }
-    // Send to the quorum first. Those appends are then in flight while the stragglers' appends are encoded.
-    messages.sort_by_key(|message| is_for_straggler(message, node));
-    let (urgent, others) =
-        messages.split_at(messages.partition_point(|it| !is_for_straggler(it, node)));
-    let burst = transport.burst();
-    for (at, message) in urgent.iter().enumerate() {
-        if !urgent.get(at + 1).is_some_and(|next| replaces(next, message)) {
-            send_one(&burst, GroupId(0), node, message);
-        }
-    }
-    drop(burst);
-    let mut burst = None;
-    for message in others {
-        let burst = burst.get_or_insert_with(|| transport.burst());
-        if burst.send_to_straggler(MemberId(message.to), message).is_err() {
-            node.report_unreachable(message.to);
+    // Each peer gets its own burst, so its messages are in flight while the next peer's are encoded. Stragglers come last.
+    messages.sort_by_key(|message| (is_for_straggler(message, node), message.to));
+    for same_peer in messages.chunk_by(|first, second| first.to == second.to) {
+        let burst = transport.burst();
+        for (at, message) in same_peer.iter().enumerate() {
+            if is_for_straggler(message, node) {
+                if burst.send_to_straggler(MemberId(message.to), message).is_err() {
+                    node.report_unreachable(message.to);
+                }
+            } else if !same_peer.get(at + 1).is_some_and(|next| replaces(next, message)) {
+                send_one(&burst, GroupId(0), node, message);
+            }
         }
     }
 }
