@@ -285,6 +285,15 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         }
     }
 
+    #[inline]
+    fn deserialize_string<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        if self.skip(STRING) {
+            visitor.visit_borrowed_str(self.string()?)
+        } else {
+            self.value(visitor)
+        }
+    }
+
     fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
         self.deserialize_any(visitor)
     }
@@ -293,7 +302,7 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
-        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf()
+        deserialize_str() deserialize_bytes() deserialize_byte_buf()
         deserialize_unit() deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
         deserialize_tuple(usize) deserialize_tuple_struct(&str, usize)
     }

@@ -47,23 +47,29 @@ impl Writer {
         Ok(())
     }
 
-    #[inline]
-    fn number(&mut self, tag: u8, mut number: u128) -> Result {
-        self.put(tag, &[])?;
+    #[inline(always)]
+    fn number(&mut self, tag: u8, number: u128) -> Result {
+        self.run = None;
+        match u8::try_from(number) {
+            Ok(small @ ..0x80) => self.bytes.extend_from_slice(&[tag, small]),
+            _ => self.long_number(tag, number),
+        }
+        Ok(())
+    }
+
+    fn long_number(&mut self, tag: u8, mut number: u128) {
+        self.push(tag);
         while number >= 0x80 {
             self.push(number.to_le_bytes()[0] | 0x80);
             number >>= 7;
         }
         self.push(number.to_le_bytes()[0]);
-        Ok(())
     }
 
-    #[inline]
+    // Once this is inlined, the name of a field is a constant, and needs no call of `memcpy`.
+    #[inline(always)]
     fn slice(&mut self, tag: u8, bytes: &[u8]) -> Result {
-        match u8::try_from(bytes.len()) {
-            Ok(len @ ..0x80) => self.put(tag, &[len])?,
-            _ => self.number(tag, bytes.len() as u128)?,
-        }
+        self.number(tag, bytes.len() as u128)?;
         self.bytes.extend_from_slice(bytes);
         Ok(())
     }
@@ -162,7 +168,7 @@ impl Serializer for &mut Writer {
         self.serialize_str(value.encode_utf8(&mut [0; 4]))
     }
 
-    #[inline]
+    #[inline(always)]
     fn serialize_str(self, value: &str) -> Result {
         self.slice(STRING, value.as_bytes())
     }
@@ -260,7 +266,7 @@ macro_rules! items {
             type Error = Error;
 
             $(
-                #[inline]
+                #[inline(always)]
                 fn $method<T: Serialize + ?Sized>(&mut self, $($key: &str,)? value: &T) -> Result {
                     $(self.serialize_str($key)?;)?
                     value.serialize(&mut **self)
