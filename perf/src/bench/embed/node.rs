@@ -51,7 +51,7 @@ impl Network {
     }
 }
 
-/// The timeouts for both releases of openraft. On a busy machine, the defaults would cause elections.
+/// The timeouts of all libraries. On a busy machine, the defaults would cause elections.
 pub(super) const HEARTBEAT_MS: u64 = 2000;
 pub(super) const ELECTION_MS: Range<u64> = 20_000..21_000;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes};
 use futures_util::future::BoxFuture;
@@ -23,7 +23,7 @@ use tonic::codec::EncodeBuf;
 
 use super::bare::{self, Flat};
 use super::grpc::{self, Coded};
-use super::node::{LEADER, Load, Network, Node, Outcome, streams_open};
+use super::node::{HEARTBEAT_MS, LEADER, Load, Network, Node, Outcome, streams_open};
 use super::socket::Connector;
 use crate::bench::stream::tonic::tuned_endpoint;
 
@@ -39,6 +39,7 @@ enum Work {
     /// The ways to the other nodes, unless the network is raftwire.
     Connect(Vec<Way>),
     Run(Load, oneshot::Sender<u64>),
+    Heartbeat,
 }
 
 type Way = Box<dyn Fn(Message) + Send>;
@@ -156,7 +157,15 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
             eprintln!("raft-rs: {error}");
         }
     });
+    tokio::spawn(send_heartbeats(work.clone()));
     Ok(RaftRs { id, network, transport, work, answers })
+}
+
+/// If a follower's queue has overflowed, raft-rs sends it nothing more until it answers a heartbeat.
+async fn send_heartbeats(work: UnboundedSender<Work>) {
+    while work.send(Work::Heartbeat).is_ok() {
+        tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS)).await;
+    }
 }
 
 impl RaftRs {
@@ -213,7 +222,7 @@ impl Node for RaftRs {
     }
 }
 
-/// A node without ticks: the leader is elected once, and no message is lost.
+/// A node without ticks. The leader is elected once.
 struct Loop {
     raft: RawNode<MemStorage>,
     transport: Option<Transport<Message>>,
@@ -237,6 +246,7 @@ impl Loop {
             for work in batch.drain(..) {
                 match work {
                     Work::Input(input) => input.apply(&mut self.raft)?,
+                    Work::Heartbeat => self.raft.ping(),
                     Work::Connect(ways) => {
                         self.ways = ways;
                         if self.raft.raft.id == LEADER {
