@@ -2,7 +2,7 @@
 
 use crate::MemberId;
 use crate::codec::FrameKind;
-use crate::raftpb::{Dialect, Message, MessageType, Snapshot};
+use crate::raftpb::{Dialect, Message, MessageType, NESTING_MAX, Snapshot};
 
 /// Returns `message` as it is decoded from a frame of this kind.
 #[must_use]
@@ -33,6 +33,17 @@ pub fn carried(
         },
         FrameKind::MsgApp | FrameKind::Message => written(message, dialect),
     }
+}
+
+/// Whether encoding may take a decoded message beyond the decoders' limit of nesting.
+///
+/// The encoder adds a snapshot's `metadata` and `conf_state`, which are two more levels.
+pub(super) fn may_become_too_deep(message: &Message) -> bool {
+    fn levels(message: &Message) -> u32 {
+        let own = if message.snapshot.is_some() { 3 } else { 0 };
+        message.responses.iter().map(|response| 1 + levels(response)).fold(own, u32::max)
+    }
+    levels(message) > NESTING_MAX
 }
 
 /// Returns `message` as it is decoded outside a stream.

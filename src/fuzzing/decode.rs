@@ -12,7 +12,7 @@
 //!   which encode to the same bytes.
 //! - Memory stays below [`peak_max`].
 
-use super::carried::carried;
+use super::carried::{carried, may_become_too_deep};
 use super::codecs::{self, BLOCK_BYTES, Outcome, Stream};
 use super::env::Env;
 use super::input::Input;
@@ -185,6 +185,9 @@ fn compare_with_naive(stream: Stream, config: &CodecConfig, etcd: &Outcome, byte
 
 fn survives_encoding(stream: Stream, config: &CodecConfig, etcd: &Outcome, env: &Env) {
     let messages = etcd.frames.iter().map(|frame| &frame.message);
+    if messages.clone().any(may_become_too_deep) {
+        return;
+    }
     let (kinds, bytes) = codecs::encode(stream, config, messages);
     let again = codecs::decode_pieces(stream, config, &bytes, std::iter::empty(), env.now);
     assert_eq!(again.end, Ok(Deviations::default()));

@@ -7,7 +7,7 @@
 //! - The decoded messages can be encoded, and decode to the same messages of the same groups.
 //! - Memory stays below [`peak_max`].
 
-use super::carried::written;
+use super::carried::{may_become_too_deep, written};
 use super::codecs;
 use super::decode::{config, peak_max};
 use super::env::Env;
@@ -49,7 +49,7 @@ pub(super) fn stream(input: &[u8], env: &Env) {
         assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", bytes.len());
     }
     let unlimited = CodecConfig { limits: Limits::default(), ..config };
-    for (group, frame) in &frames {
+    for (group, frame) in frames.iter().filter(|it| !may_become_too_deep(&it.1.message)) {
         survives_encoding(&unlimited, *group, frame, env);
     }
 }

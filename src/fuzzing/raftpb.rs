@@ -7,7 +7,7 @@
 //! - In each dialect, the encoding is what prost writes for the fields of that dialect.
 //! - That encoding decodes to the fields that the dialect carries.
 
-use super::carried::written;
+use super::carried::{may_become_too_deep, written};
 use super::env::Env;
 use super::input::Input;
 use super::naive;
@@ -80,7 +80,9 @@ fn same<T: Clone>(message: &T, _dialect: Dialect) -> T {
 }
 
 pub(super) fn message(input: &[u8], _env: &Env) {
-    compare::<Message, plain::Message>(input, naive::plain_message, written);
+    if !Message::decode(&Bytes::copy_from_slice(input)).is_ok_and(|it| may_become_too_deep(&it)) {
+        compare::<Message, plain::Message>(input, naive::plain_message, written);
+    }
 }
 
 pub(super) fn entry(input: &[u8], _env: &Env) {
