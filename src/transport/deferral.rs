@@ -72,7 +72,7 @@ pub struct Deferral {
 impl Deferral {
     /// Begins a deferral for a straggler if that is useful, or continues one. Returns whether its appends wait now.
     ///
-    /// Ask [`may_defer`](super::Transport::may_defer) first. `entry_bytes` is the average size of a recent entry.
+    /// Ask [`may_defer`](super::Transport::may_defer) first. `entry_bytes` is the average size of recent entries.
     pub fn begin(&mut self, now: Instant, commits: &Commits, entry_bytes: usize) -> bool {
         let uncommitted = commits.newest.saturating_sub(commits.committed);
         if self.due.is_none()

@@ -303,8 +303,8 @@ impl Peer {
 
     /// Whether the peer's appends may be deferred. A recent request from the peer forbids it.
     pub(crate) fn may_defer(&self) -> bool {
-        let last = *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
-        self.defers_appends && last.is_none_or(|last| last.elapsed() >= PAUSE_AFTER_REQUEST)
+        let last = || *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
+        self.defers_appends && last().is_none_or(|last| last.elapsed() >= PAUSE_AFTER_REQUEST)
     }
 
     pub(crate) fn is_cut(&self) -> bool {

@@ -144,8 +144,8 @@ impl Host {
 
 /// Stops glibc from returning the memory of each large request to the system, only to fault it in again.
 ///
-/// glibc keeps twice as much free memory as the largest block that the process has freed, and 128 KiB before that
-/// (`man mallopt`). The transport reuses its buffers, so it may never free a large block.
+/// By default glibc keeps 128 KiB of free memory. Freeing a larger block raises that limit to twice the block's size
+/// (`man mallopt`). The transport reuses its buffers, so it might never free such a block.
 fn raise_trim_threshold() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * REQUEST_BYTES)));
 }

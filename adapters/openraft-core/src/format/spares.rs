@@ -6,16 +6,17 @@ use super::{BoxError, Coder};
 use bytes::{Bytes, BytesMut};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The total capacity of the reused buffers, including those in use.
+/// The total capacity of the kept buffers, including those in use. An append that finds no room in them allocates
+/// temporary buffers, of up to about twice its size.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// The number of buffers that are checked to find a free one.
+/// The most buffers that are kept. It limits the search for a free one.
 const KEPT_BUFFERS_MAX: usize = 32;
 
-/// The initial size of a temporary buffer. It is small, because send queues count only the length of a command.
-const TEMPORARY_BYTES: usize = 2 << 10;
+/// The size of the smallest buffer. It is small, because send queues count only the length of a command.
+const BUFFER_BYTES_MIN: usize = 2 << 10;
 
-/// All threads share these buffers, so that their number does not multiply the memory.
+/// All threads share these buffers, so the memory does not grow with the number of threads.
 pub(crate) static SPARES: Spares = Spares::new();
 
 pub(crate) struct Spares(Mutex<Kept>);
@@ -32,7 +33,14 @@ impl Spares {
     }
 
     pub(crate) fn encoder<T>(&self, coder: Coder<T>) -> CommandEncoder<'_, T> {
-        CommandEncoder { spares: self, coder, buffer: None, capacity: 0, written: 0 }
+        CommandEncoder {
+            spares: self,
+            coder,
+            buffer: None,
+            capacity: 0,
+            written: 0,
+            last_length: 0,
+        }
     }
 
     /// Removes the free buffer that was used last. Its capacity still counts against the limit.
@@ -42,19 +50,22 @@ impl Spares {
         Some(buffers.remove(free))
     }
 
-    /// Keeps a buffer for the next append. If `written` bytes did not fit it, a larger buffer replaces it.
+    /// Keeps a buffer for the next append, if the limits allow it. If `written` bytes did not fit, a larger buffer replaces it.
     fn give_back(&self, rest: BytesMut, capacity: usize, written: usize) {
         let kept = &mut *self.lock();
         kept.bytes -= capacity;
-        let fits = written <= capacity;
-        let capacity = if fits { capacity } else { written.saturating_add(written / 4) };
-        if (1..=KEPT_BYTES_MAX - kept.bytes).contains(&capacity)
-            && kept.buffers.len() < KEPT_BUFFERS_MAX
-        {
-            kept.bytes += capacity;
-            let buffer = if fits { rest } else { BytesMut::with_capacity(capacity) };
-            kept.buffers.push((buffer, capacity));
+        let (needed, room) = (written.max(BUFFER_BYTES_MIN), KEPT_BYTES_MAX - kept.bytes);
+        if needed > room || kept.buffers.len() == KEPT_BUFFERS_MAX {
+            return;
         }
+        let (buffer, capacity) = if needed <= capacity {
+            (rest, capacity)
+        } else {
+            let larger = room.min(needed + needed / 4);
+            (BytesMut::with_capacity(larger), larger)
+        };
+        kept.bytes += capacity;
+        kept.buffers.push((buffer, capacity));
     }
 
     fn lock(&self) -> MutexGuard<'_, Kept> {
@@ -71,6 +82,7 @@ pub(crate) struct CommandEncoder<'a, T> {
     /// The capacity of the reused buffer, or 0 for a temporary one.
     capacity: usize,
     written: usize,
+    last_length: usize,
 }
 
 impl<T> CommandEncoder<'_, T> {
@@ -78,13 +90,18 @@ impl<T> CommandEncoder<'_, T> {
     pub(crate) fn encode(&mut self, command: &T) -> Result<Bytes, BoxError> {
         let Some(write) = self.coder.write else { return (self.coder.encode)(command) };
         let mut buffer = self.buffer.take().unwrap_or_else(|| self.first_buffer());
+        if self.written > self.capacity && buffer.capacity() < self.last_length {
+            // Temporary buffers double in size. Otherwise each large command would allocate its own.
+            buffer = BytesMut::with_capacity(self.written);
+        }
         write(command, &mut buffer)?;
+        self.last_length = buffer.len();
         self.written += buffer.len();
         Ok(self.buffer.insert(buffer).split().freeze())
     }
 
     fn first_buffer(&mut self) -> BytesMut {
-        let temporary = || (BytesMut::with_capacity(TEMPORARY_BYTES), 0);
+        let temporary = || (BytesMut::with_capacity(BUFFER_BYTES_MIN), 0);
         let (buffer, capacity) = self.spares.take().unwrap_or_else(temporary);
         self.capacity = capacity;
         buffer
@@ -123,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_steady_load_reuses_one_buffer() {
-        for length in [1, 300, 4096, 65_536] {
+        for length in [1, 300, 4096, 65_536, KEPT_BYTES_MAX / 16] {
             let (spares, values) = (Spares::new(), vec![Bytes::from(vec![7; length]); 16]);
             encode(&spares, &values).unwrap();
             let start = spares.lock().buffers[0].0.as_ptr() as usize;
@@ -134,6 +151,16 @@ mod tests {
                 assert_eq!(spares.lock().buffers.len(), 1);
             }
         }
+    }
+
+    #[test]
+    fn an_append_needs_few_buffers_while_a_stalled_peer_holds_all_spares() {
+        let (spares, values) = (Spares::new(), vec![Bytes::from(vec![7; 5000]); 128]);
+        let _held = [(); 2 * KEPT_BUFFERS_MAX].map(|()| encode(&spares, &values[..1]));
+        assert!(spares.take().is_none());
+        let encoded = encode(&spares, &values).unwrap();
+        let buffers = encoded.chunk_by(|first, next| first.as_ptr_range().end == next.as_ptr());
+        assert!(buffers.count() <= 8);
     }
 
     #[test]
