@@ -35,7 +35,7 @@ pub fn carried(
     }
 }
 
-/// Whether encoding may take a decoded message beyond the decoders' limit of nesting.
+/// Whether the message might exceed the nesting limit when it is encoded again.
 ///
 /// The encoder adds a snapshot's `metadata` and `conf_state`, which are two more levels.
 pub(super) fn may_become_too_deep(message: &Message) -> bool {

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 /// How long appends are delayed. tokio rounds timers up, so the real delay is 1 to 2 ms.
 const DELAY: Duration = Duration::from_millis(1);
 
-/// No deferral begins while more bytes than this are uncommitted. Copying them costs more than the write that a deferral
-/// saves, and the straggler's larger batch would delay the next commit.
+/// The maximum size of the uncommitted entries for which a deferral may start.
+/// Batching large appends saves little CPU time, and sending the batch delays the next commit.
 const UNCOMMITTED_BYTES_MAX: u64 = 32 << 10;
 
 /// The longest backoff between two deferrals. The backoff doubles each time commits stop during a deferral,

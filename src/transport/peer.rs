@@ -301,7 +301,7 @@ impl Peer {
         *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Whether the peer's appends may be deferred. A recent request from the peer forbids it.
+    /// Whether the peer's appends may be deferred. Returns false if the peer has recently sent a request.
     pub(crate) fn may_defer(&self) -> bool {
         let last = || *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
         self.defers_appends && last().is_none_or(|last| last.elapsed() >= PAUSE_AFTER_REQUEST)

@@ -25,7 +25,7 @@ pub struct Flight<R: Release> {
     call: Call,
     unanswered: VecDeque<Sent<R>>,
     bytes: usize,
-    /// The average size of an entry in the last request that had any.
+    /// The average entry size in the last non-empty request.
     pub(crate) entry_bytes: usize,
     window_bytes: usize,
     is_confirmed: bool,

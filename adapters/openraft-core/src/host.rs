@@ -142,7 +142,7 @@ impl Host {
     }
 }
 
-/// Stops glibc from returning the memory of each large request to the system, only to fault it in again.
+/// Makes glibc keep more free memory, so that large requests cause fewer page faults.
 ///
 /// By default glibc keeps 128 KiB of free memory. Freeing a larger block raises that limit to twice the block's size
 /// (`man mallopt`). The transport reuses its buffers, so it might never free such a block.

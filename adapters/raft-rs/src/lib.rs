@@ -192,7 +192,7 @@ pub fn send<S: Storage>(
 ) {
     // Collecting a `Vec` does not allocate.
     let mut messages = Vec::from_iter(messages);
-    // Each peer gets its own burst, so its messages are in flight while the next peer's are encoded. Stragglers come last.
+    // Send to one peer before encoding for the next, so that the first peer can start sooner. Slow followers come last.
     messages.sort_by_key(|message| (is_for_straggler(message, node), message.to));
     for same_peer in messages.chunk_by(|first, second| first.to == second.to) {
         let burst = transport.burst();

@@ -146,7 +146,7 @@ pub(crate) struct Sending {
     pub(crate) group: GroupId,
     /// If this is false, the caller wakes the writer later.
     pub(crate) wakes: bool,
-    /// Whether [`SendQueue::defer`] allows a delay for this message. A message without this flag ends the deferral.
+    /// Whether the message may be [delayed](SendQueue::defer). If false, earlier delayed messages are also sent now.
     pub(crate) is_deferred: bool,
 }
 

@@ -40,7 +40,7 @@ pub trait Format<T> {
     fn decode(bytes: Bytes) -> Result<T, BoxError>;
 
     /// Appends the bytes of [`encode`](Self::encode) to a buffer, if the format has to write them.
-    /// The function must not reserve more room than it writes, because that could replace a reused buffer.
+    /// The function must not reserve extra capacity. A reallocation would make the pool's byte count wrong.
     #[doc(hidden)]
     const WRITE: Option<Write<T>> = None;
 }

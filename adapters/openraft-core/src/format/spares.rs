@@ -6,14 +6,14 @@ use super::{BoxError, Coder};
 use bytes::{Bytes, BytesMut};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The total capacity of the kept buffers, including those in use. An append that finds no room in them allocates
-/// temporary buffers, of up to about twice its size.
+/// The maximum total capacity of the pool, including buffers in use.
+/// If an append does not fit a pooled buffer, it allocates up to about twice its own size.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// The most buffers that are kept. It limits the search for a free one.
+/// The maximum number of pooled buffers. This keeps the search for a free buffer short.
 const KEPT_BUFFERS_MAX: usize = 32;
 
-/// The size of the smallest buffer. It is small, because send queues count only the length of a command.
+/// The minimum buffer size. Keep it small, because one queued command keeps its whole buffer allocated.
 const BUFFER_BYTES_MIN: usize = 2 << 10;
 
 /// All threads share these buffers, so the memory does not grow with the number of threads.
@@ -43,7 +43,7 @@ impl Spares {
         }
     }
 
-    /// Removes the free buffer that was used last. Its capacity still counts against the limit.
+    /// Takes the most recently used free buffer. Its capacity still counts against the pool's limit.
     fn take(&self) -> Option<(BytesMut, usize)> {
         let buffers = &mut self.lock().buffers;
         let free = buffers.iter_mut().rposition(|(rest, capacity)| rest.try_reclaim(*capacity))?;
@@ -73,11 +73,11 @@ impl Spares {
     }
 }
 
-/// Encodes the commands of one append into one buffer. Drop it after an error.
+/// Encodes the commands of one append into one buffer. Do not use the encoder again after an error.
 pub(crate) struct CommandEncoder<'a, T> {
     spares: &'a Spares,
     coder: Coder<T>,
-    /// `None` before the first command, and after a format has failed or panicked.
+    /// The output buffer. It is `None` before the first command, and after an encoding error or a panic.
     buffer: Option<BytesMut>,
     /// The capacity of the reused buffer, or 0 for a temporary one.
     capacity: usize,

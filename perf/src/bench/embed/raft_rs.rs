@@ -161,7 +161,7 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
     Ok(RaftRs { id, network, transport, work, answers })
 }
 
-/// If a follower's queue has overflowed, raft-rs sends it nothing more until it answers a heartbeat.
+/// Triggers heartbeats. After a send queue overflows, raft-rs may need a heartbeat response to resume replication.
 async fn send_heartbeats(work: UnboundedSender<Work>) {
     while work.send(Work::Heartbeat).is_ok() {
         tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS)).await;

@@ -66,7 +66,7 @@ impl Writer {
         self.push(number.to_le_bytes()[0]);
     }
 
-    // Once this is inlined, the name of a field is a constant, and needs no call of `memcpy`.
+    // Inlining lets the compiler copy constant field names without calling `memcpy`.
     #[inline(always)]
     fn slice(&mut self, tag: u8, bytes: &[u8]) -> Result {
         self.number(tag, bytes.len() as u128)?;
