@@ -133,6 +133,9 @@ pub struct StartOptions {
     /// [`Dropped`](crate::ProposeError::Dropped). A request without an answer could otherwise be applied twice.
     #[doc(hidden)]
     pub answers_each_request: bool,
+    /// Whether election timeouts are always random, as in etcd. The simulator compares them with the fixed ones.
+    #[doc(hidden)]
+    pub has_random_timeouts: bool,
 }
 
 impl Default for StartOptions {
@@ -146,6 +149,7 @@ impl Default for StartOptions {
             state_may_be_ahead: false,
             is_only_founder: false,
             answers_each_request: false,
+            has_random_timeouts: false,
         }
     }
 }

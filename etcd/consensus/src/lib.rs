@@ -31,7 +31,7 @@ pub use change_rules::ChangeRules;
 pub use conf_change::ChangeError;
 pub use config::{Founder, NodeConfig, StartOptions};
 #[doc(hidden)]
-pub use member::{ClosedTerms, OtherVoter, Ticket};
+pub use member::OtherVoter;
 pub use member::{
     FinishedJob, Job, Member, NodeError, PeerChange, ProposeError, ReadError, SendTo, Status,
     Updates,

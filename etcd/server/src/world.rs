@@ -5,7 +5,7 @@
 
 use futures_util::future::{BoxFuture, select};
 use raftwire::transport::{BoxSocket, Dial, Listener, SocketOptions};
-use raftwire_consensus::NodeConfig;
+use raftwire_consensus::{NodeConfig, StartOptions};
 use raftwire_storage::disk::{Disk, OsDisk};
 use std::fmt::Debug;
 use std::io;
@@ -44,8 +44,8 @@ pub trait World: Send + Sync + Debug {
         }))
     }
 
-    /// Changes limits that have no flag.
-    fn adjust(&self, _node: &mut NodeConfig) {}
+    /// Changes settings that have no flag.
+    fn adjust(&self, _node: &mut NodeConfig, _options: &mut StartOptions) {}
 }
 
 /// A port of a simulated network.

@@ -21,8 +21,7 @@ impl<S: StateMachine> Member<S> {
     /// Hands the leadership over to the first of `candidates` that answers and has all committed entries.
     ///
     /// If there is none, it takes the one that is closest to that. Only a leader does anything.
-    #[doc(hidden)]
-    pub fn hand_over(&mut self, candidates: &[MemberId]) {
+    pub(crate) fn hand_over(&mut self, candidates: &[MemberId]) {
         let (members, committed) = (self.raft.members(), self.raft.log().committed());
         let known = candidates.iter().filter_map(|id| members.iter().find(|it| it.id == *id));
         let best = known.min_by_key(|it| (!it.is_active, committed.saturating_sub(it.matched)));

@@ -29,17 +29,15 @@ impl Losses {
 }
 
 /// The term and the last installed snapshot at the time of a proposal. See [`Member::ticket`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ticket {
+pub(crate) struct Ticket {
     term: u64,
     installed_index: u64,
 }
 
 /// The terms whose proposals get no more outcomes. See [`Member::closed_terms`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ClosedTerms {
+pub(crate) struct ClosedTerms {
     /// The term of the last applied entry. All earlier ones are closed.
     first_open: u64,
     installed: Position,
@@ -49,8 +47,7 @@ impl ClosedTerms {
     /// Returns the answer for a proposal that has got no outcome, unless one may still come.
     ///
     /// [`ProposeError::Dropped`] means that it never takes effect. After [`ProposeError::Timeout`] it may have.
-    #[must_use]
-    pub fn verdict(&self, ticket: Ticket) -> Option<ProposeError> {
+    pub(crate) fn verdict(&self, ticket: Ticket) -> Option<ProposeError> {
         let may_be_in_snapshot =
             self.installed.index != ticket.installed_index && self.installed.term >= ticket.term;
         let error = if may_be_in_snapshot { ProposeError::Timeout } else { ProposeError::Dropped };
@@ -60,17 +57,13 @@ impl ClosedTerms {
 
 impl<S: StateMachine> Member<S> {
     /// Returns the ticket for the requests and membership changes that are proposed now.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn ticket(&self) -> Ticket {
+    pub(crate) fn ticket(&self) -> Ticket {
         Ticket { term: self.raft.term(), installed_index: self.losses.installed.index }
     }
 
     /// Returns the terms in which no proposal can get an outcome any more. Returns `None` while outcomes wait for the caller,
     /// or if the state machine does not answer each request.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn closed_terms(&self) -> Option<ClosedTerms> {
+    pub(crate) fn closed_terms(&self) -> Option<ClosedTerms> {
         let Losses { are_provable, installed } = self.losses;
         let has_outcomes = !self.updates.applied.is_empty() || !self.updates.changed.is_empty();
         (are_provable && !has_outcomes)

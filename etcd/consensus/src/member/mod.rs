@@ -30,7 +30,7 @@ mod turn;
 pub use divergence::OtherVoter;
 pub use error::{NodeError, ProposeError, ReadError};
 pub use job::{FinishedJob, Job};
-pub use losses::{ClosedTerms, Ticket};
+pub(crate) use losses::{ClosedTerms, Ticket};
 pub(crate) use snapshot_dir::SnapshotDir;
 pub use status::Status;
 

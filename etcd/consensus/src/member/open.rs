@@ -166,7 +166,7 @@ impl<S: StateMachine> Member<S> {
             notices: CommitNotices::default(),
             acks: Acks::default(),
             reads: Reads::default(),
-            succession: Succession::new(config.election_ticks),
+            succession: Succession::new(config.election_ticks, options.has_random_timeouts),
             losses: Losses::new(options.answers_each_request),
             handover: Handover::default(),
             snapshot_dir,

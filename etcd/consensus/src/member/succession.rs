@@ -38,12 +38,8 @@ pub(super) struct Succession {
 }
 
 impl Succession {
-    pub(super) const fn new(election_ticks: u32) -> Self {
-        Self {
-            suspicion: None,
-            patience: Patience::new(election_ticks),
-            has_random_timeouts: false,
-        }
+    pub(super) const fn new(election_ticks: u32, has_random_timeouts: bool) -> Self {
+        Self { suspicion: None, patience: Patience::new(election_ticks), has_random_timeouts }
     }
 }
 
@@ -60,8 +56,7 @@ struct Suspicion {
 
 impl<S: StateMachine> Member<S> {
     /// Tells the member that the process of `peer` seems to have ended. The evidence may be false.
-    #[doc(hidden)]
-    pub fn report_gone(&mut self, peer: MemberId) {
+    pub(crate) fn report_gone(&mut self, peer: MemberId) {
         // Without pre-vote and check-quorum, one member with false evidence could force the leader to step down.
         let is_harmless = self.config.pre_vote && self.config.check_quorum;
         if !is_harmless || (self.raft.role(), self.raft.leader()) != (Role::Follower, Some(peer)) {
@@ -97,17 +92,14 @@ impl<S: StateMachine> Member<S> {
     }
 
     /// Returns the length of the current slot, if there is one. Call [`end_slot`](Self::end_slot) after this time.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn slot(&self) -> Option<Duration> {
+    pub(crate) fn slot(&self) -> Option<Duration> {
         let Suspicion { leader, slots, .. } = self.suspicion()?;
         let has_slots = slots < ROUNDS * self.successors(leader).count();
         has_slots.then(|| self.config.tick / SLOTS_PER_TICK)
     }
 
     /// Tells the member that a slot has passed.
-    #[doc(hidden)]
-    pub fn end_slot(&mut self) {
+    pub(crate) fn end_slot(&mut self) {
         if let Some(suspicion) = &mut self.succession.suspicion {
             suspicion.slots += 1;
         }
@@ -132,12 +124,6 @@ impl<S: StateMachine> Member<S> {
     /// Returns how many successors of `leader` come before this member.
     fn rank(&self, leader: MemberId) -> usize {
         self.successors(leader).filter(|id| *id < self.config.id).count()
-    }
-
-    /// Makes this member use random election timeouts, as etcd does. Simulations compare them with the fixed ones.
-    #[doc(hidden)]
-    pub fn use_random_timeouts(&mut self, are_random: bool) {
-        self.succession.has_random_timeouts = are_random;
     }
 
     /// Updates the election timeout and the suspicion. Call it before each tick of raft.

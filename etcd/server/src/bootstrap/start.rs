@@ -170,6 +170,7 @@ pub(super) fn configure(config: &Config, node: &mut NodeConfig, options: &mut St
     options.kept_snapshots = kept(founding.max_snapshots);
     options.wal_dir.clone_from(&founding.wal_dir);
     options.force_new_cluster = founding.force_new_cluster;
+    config.world.adjust(node, options);
 }
 
 /// Raises the limit of open files, as Go does for etcd. It is often 1024, and each client takes a file.

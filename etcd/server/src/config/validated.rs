@@ -166,7 +166,6 @@ impl Config {
         make_room_for_requests(&mut node);
         // As in etcd: 5 s for the disk, and two elections.
         node.request_timeout = Duration::from_millis(5000 + 2 * self.election_timeout);
-        self.world.adjust(&mut node);
         node
     }
 }

@@ -103,15 +103,6 @@ impl Applier {
         })
     }
 
-    /// Does what `--backend-batch-interval` does. Also turns off the limit on the time spent applying, so that a
-    /// simulation is reproducible.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_commit_interval(mut self, interval: Duration) -> Self {
-        self.pace = CommitPace { work: Duration::MAX, ..CommitPace::every(interval) };
-        self
-    }
-
     fn commit_store(&self) -> io::Result<()> {
         *lock(&self.backlog) = Backlog::default();
         let _timer = self.commit_seconds.start_timer();

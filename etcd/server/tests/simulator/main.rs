@@ -11,6 +11,7 @@
 //! cluster    hosts with their members, and calls to them
 //! clients    each part of the API, with the checks of its answers
 //! scenario   a run: the founding, the faults, and the end
+//! scripts    tests with fixed steps
 //! search     runs many seeds, and shrinks a failure
 //! ```
 
@@ -29,6 +30,7 @@ mod machine;
 mod plan;
 mod runner;
 mod scenario;
+mod scripts;
 mod search;
 mod timeline;
 
@@ -59,7 +61,7 @@ fn seeds() {
 
 #[test]
 fn a_seed_passes_and_gives_the_same_run_again() {
-    let runner = Runner::new(scenario::run);
+    let runner = Runner::new(scenario::run_briefly);
     let [first, second] = [0, 1].map(|worker| runner.run(Case::of(1), worker));
     assert_eq!(first.failure, None, "{}", first.output);
     assert_eq!(first.first_difference(&second), None);

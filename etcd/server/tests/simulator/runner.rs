@@ -61,7 +61,10 @@ impl Runner {
             "--test-threads=1",
         ]);
         // Environment variables would change the settings of the members.
-        command.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LLVM_PROFILE_FILE"));
+        command.env_clear().envs(
+            env::vars_os()
+                .filter(|(name, _)| name == "LLVM_PROFILE_FILE" || name == "RAFTWIRE_MINUTES"),
+        );
         command.env(CASE, format!("[{seed},{skipped},{worker}]"));
         command.env("RAFTWIRE_CLIENT_THREADS", if seed % 4 == 3 { "3" } else { "1" });
         let ended = command.output().unwrap();

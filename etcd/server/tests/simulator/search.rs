@@ -2,7 +2,7 @@
 
 use crate::plan::Plan;
 use crate::runner::{Case, Outcome, Runner};
-use crate::timeline::Counts;
+use crate::timeline::{Counts, PEAK};
 use std::num::NonZero;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::channel;
@@ -62,7 +62,8 @@ pub(crate) fn run(runner: &Runner, first: u64, span: Duration) -> bool {
                 continue;
             }
             for (name, count) in outcome.counts.into_iter().chain([("seeds".into(), 1)]) {
-                *totals.entry(name).or_default() += count;
+                let (is_peak, total) = (name.starts_with(PEAK), totals.entry(name).or_default());
+                *total = if is_peak { count.max(*total) } else { *total + count };
             }
             if shown.elapsed() >= PROGRESS_PERIOD {
                 shown = Instant::now();

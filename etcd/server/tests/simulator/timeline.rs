@@ -13,6 +13,9 @@ pub(crate) const FAILED: &str = "failed: ";
 /// The start of the last line of a run that has passed. Its counts follow, in JSON.
 pub(crate) const PASSED: &str = "passed: ";
 
+/// The start of the name of a count that is a maximum, not a sum.
+pub(crate) const PEAK: &str = "most ";
+
 pub(crate) type Counts = BTreeMap<String, u64>;
 
 static COUNTS: Shared<BTreeMap<&str, u64>> = Shared::new(BTreeMap::new());
@@ -36,6 +39,14 @@ pub(crate) fn note(host: u8, kind: &str, text: impl Display) {
 /// Increments a counter for the final report, which shows how often each case was tested.
 pub(crate) fn count(name: &'static str) {
     COUNTS.with(|counts| *counts.entry(name).or_default() += 1);
+}
+
+/// Keeps the highest value for the final report. The name must begin with [`PEAK`].
+pub(crate) fn peak(name: &'static str, value: usize) {
+    COUNTS.with(|counts| {
+        let most = counts.entry(name).or_default();
+        *most = (value as u64).max(*most);
+    });
 }
 
 pub(crate) fn pass() {

@@ -100,7 +100,14 @@ impl FaultDisk {
     /// Crashes the disk, unless it has crashed already. Returns the disk after the restart.
     #[must_use]
     pub fn crash(&self) -> Self {
-        Self::of(self.lock().crash())
+        self.lock().crashed = true;
+        self.crashed_copy()
+    }
+
+    /// Returns a new disk with what a crash at this moment could leave. This disk keeps working.
+    #[must_use]
+    pub fn crashed_copy(&self) -> Self {
+        Self::of(self.lock().after_crash())
     }
 
     /// Returns a new disk with the same files, all of them durable.

@@ -81,8 +81,7 @@ impl DiskState {
     }
 
     /// Returns the disk after a crash.
-    pub(super) fn crash(&mut self) -> Self {
-        self.crashed = true;
+    pub(super) fn after_crash(&mut self) -> Self {
         let mut random = self.random.fork();
         let mut after = Self::new(random.u64(..));
         self.copy_dir(ROOT, &mut after, ROOT, &mut random);

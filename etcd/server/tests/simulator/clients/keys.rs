@@ -46,7 +46,7 @@ fn key(number: u32) -> Bytes {
     format!("k{number:03}").into()
 }
 
-pub(super) fn any_key(cluster: &Cluster) -> Bytes {
+pub(crate) fn any_key(cluster: &Cluster) -> Bytes {
     key(fastrand::u32(..cluster.plan.keys))
 }
 
@@ -65,7 +65,7 @@ pub(super) fn old_revision(cluster: &Cluster) -> i64 {
 }
 
 /// Returns a put with a value that no other one has.
-pub(super) fn put(cluster: &Cluster, key: Bytes) -> PutRequest {
+pub(crate) fn put(cluster: &Cluster, key: Bytes) -> PutRequest {
     let text = format!("{}.", cluster.unique());
     let bytes = fastrand::usize(..cluster.plan.value_bytes_max) >> fastrand::u32(..10);
     PutRequest {

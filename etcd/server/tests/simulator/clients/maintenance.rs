@@ -8,7 +8,7 @@ use crate::machine::{ms, one_in, one_of, up_to};
 use crate::timeline::count;
 use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest,
-    HashKvResponse, SnapshotResponse,
+    HashKvResponse, SnapshotResponse, StatusResponse,
 };
 use raftwire_mvcc::messages::{RangeRequest, Request};
 use sha2::{Digest, Sha256};
@@ -44,13 +44,14 @@ pub(crate) async fn compact_at(
 
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     client.connection = None;
-    match fastrand::u8(..7) {
+    match fastrand::u8(..8) {
         0 | 1 => client
             .command("Maintenance/Defragment", &())
             .await
             .inspect(|()| count("defragmentations")),
         2 | 3 => back_up(client).await,
         4 | 5 => compare_hashes(client).await,
+        6 => follow_status(client).await,
         _ => raise_alarm(client).await,
     }
 }
@@ -88,6 +89,29 @@ async fn compare_hashes(client: &mut Client) -> Result<(), Status> {
     if has_keys && one.compact_revision == two.compact_revision {
         assert!(one.hash == two.hash, "two hashes differ: {one:?} and {two:?}");
         count("pairs of hashes");
+    }
+    Ok(())
+}
+
+/// Checks that the term and the indexes of a running member never fall, and that it applies only committed entries.
+async fn follow_status(client: &mut Client) -> Result<(), Status> {
+    let (connection, mut old) = (client.connect().await?, [0; 3]);
+    for _ in 0..10 {
+        let status: StatusResponse =
+            timeout(client.patience, connection.call("Maintenance/Status", &()))
+                .await
+                .map_err(unavailable)??;
+        let new = [status.raft_term, status.raft_index, status.raft_applied_index];
+        assert!(
+            old.iter().zip(new).all(|(old, new)| *old <= new),
+            "a status falls from {old:?} to {new:?}"
+        );
+        assert!(
+            status.raft_applied_index <= status.raft_index,
+            "a member has applied too much: {status:?}"
+        );
+        old = new;
+        client.cluster.pause(1).await;
     }
     Ok(())
 }

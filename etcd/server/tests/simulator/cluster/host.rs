@@ -1,21 +1,25 @@
 //! A machine that runs one member, and restarts it after each exit, like systemd.
 
 use super::logs::is_harmed;
+use crate::judge::raft::{Log, check_leader};
 use crate::machine::drive::Drive;
 use crate::machine::scheduler::{Process, undisturbed};
 use crate::machine::socket::{Dialer, Port, address};
-use crate::machine::{ms, network, up_to};
+use crate::machine::tap::Observer;
+use crate::machine::{ms, network, one_in, up_to};
 use crate::plan::{DRIFT_MAX, Plan};
 use crate::timeline::{count, note};
 use futures_util::future::BoxFuture;
+use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Dial, SocketOptions};
-use raftwire_consensus::NodeConfig;
+use raftwire_consensus::{NodeConfig, StartOptions};
 use raftwire_etcd::program::Settings;
 use raftwire_etcd::world::{Accept, World};
 use raftwire_storage::disk::Disk;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{RwLock, RwLockReadGuard, oneshot};
@@ -34,7 +38,7 @@ pub(crate) struct Host {
     pub(crate) number: u8,
     pub(crate) drive: Drive,
     plan: &'static Plan,
-    settings: Arc<Settings>,
+    pub(crate) command_line: RefCell<String>,
     clock_rate: f64,
     pub(crate) clock_error: Cell<i64>,
     life: RefCell<Option<Life>>,
@@ -54,7 +58,7 @@ struct Life {
     ended: CancellationToken,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Surroundings {
     plan: &'static Plan,
     drive: Drive,
@@ -71,16 +75,36 @@ impl World for Surroundings {
     }
 
     fn listen(&self, address: SocketAddr) -> Option<Arc<dyn Accept>> {
-        Some(Arc::new(Port::open(address.port())))
+        Some(Arc::new(Port::open(address.port(), Arc::new(self.clone()))))
     }
 
     fn stop_request(&self) -> io::Result<BoxFuture<'static, ()>> {
         Ok(Box::pin(self.stop.clone().cancelled_owned()))
     }
 
-    fn adjust(&self, node: &mut NodeConfig) {
+    fn adjust(&self, node: &mut NodeConfig, options: &mut StartOptions) {
+        options.has_random_timeouts = self.plan.has_random_timeouts;
         node.wal.segment_bytes = self.plan.segment_bytes;
         node.catch_up_bytes = self.plan.catch_up_bytes;
+    }
+}
+
+impl Observer for Surroundings {
+    fn sent(&self, message: &Message) {
+        if is_harmed(Process::current().host()) {
+            return;
+        }
+        check_leader(message);
+        // Each check copies the disk, so only a sample of the answers to appends gets one.
+        let is_checked = match message.message_type {
+            MessageType::VOTE | MessageType::VOTE_RESP => true,
+            MessageType::APP_RESP => self.plan.value_bytes_max <= 1000 && one_in(100),
+            _ => false,
+        };
+        if is_checked && !message.reject {
+            Log::read(&self.drive.disk().crashed_copy(), &Path::new(DATA_DIR).join("member/wal"))
+                .check_promise(message);
+        }
     }
 }
 
@@ -99,7 +123,7 @@ impl Host {
             number,
             drive: Drive::new(plan.sync_time, plan.is_cold),
             plan,
-            settings: Arc::new(Settings::parse(line.split_whitespace().map(Into::into)).unwrap()),
+            command_line: line.into(),
             clock_rate: 1.0 + DRIFT_MAX * (2.0 * fastrand::f64() - 1.0),
             clock_error: Cell::new(0),
             life: RefCell::default(),
@@ -130,8 +154,9 @@ impl Host {
         count("starts");
         network::with(|it| it.power_on(self.number));
         self.drive.0.with(|it| it.has_failed = false);
-        let (stop, (sender, result), settings) =
-            (CancellationToken::new(), oneshot::channel(), self.settings.clone());
+        let (stop, (sender, result)) = (CancellationToken::new(), oneshot::channel());
+        let settings =
+            Settings::parse(self.command_line.borrow().split_whitespace().map(Into::into)).unwrap();
         let world = Surroundings { plan: self.plan, drive: self.drive.clone(), stop: stop.clone() };
         let process = Process::start(self.number, self.clock_rate, move || {
             let result = settings.run_in(Arc::new(world));

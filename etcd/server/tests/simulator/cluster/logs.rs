@@ -27,6 +27,8 @@ pub(crate) fn read_line(host: u8, line: &str) {
         count("elections");
         LEADER.with(|leader| *leader = host);
         ELECTED.notify_waiters();
+    } else if line.starts_with("the leader seems to be gone") {
+        count("suspected leaders");
     } else if line.starts_with("starting a member") {
         PURGED.with(|hosts| hosts.remove(&host));
     } else if line.starts_with("saved snapshot") {

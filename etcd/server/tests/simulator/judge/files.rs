@@ -1,13 +1,11 @@
-//! Compares a database with the history, and checks the votes in a log.
+//! Compares a database with the history.
 
 use super::history::{brief, deletion};
 use super::ledger::Ledger;
 use bytes::Bytes;
 use prost::Message;
-use raftwire::raftpb::{HardState, Wire};
 use raftwire_bolt::{Database, Options};
 use raftwire_mvcc::KeyValue;
-use raftwire_storage::wal::{RecordKind, WalReader};
 use raftwire_testkit::{Disk, FaultDisk};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -67,19 +65,4 @@ pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
         );
     });
     last
-}
-
-/// Checks that the term in a log never falls, and that no vote changes within a term.
-pub(crate) fn check_votes(disk: &FaultDisk, dir: &Path) {
-    // Skip a missing or torn log. The member itself checks for these when it starts.
-    let Ok(mut reader) = WalReader::open(disk, dir) else { return };
-    let mut old = HardState::default();
-    while let Ok(Some(record)) = reader.next_record() {
-        if record.kind == RecordKind::HARD_STATE {
-            let new = HardState::decode(&record.data).unwrap();
-            let keeps_vote = new.term == old.term && [0, new.vote.0].contains(&old.vote.0);
-            assert!(new.term > old.term || keeps_vote, "a log has {new:?} after {old:?}");
-            old = new;
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! The checks for keys, leases and files. They share only the message types with the store.
+//! The checks for keys, leases, files and raft. They share only the message types with the store.
 //!
 //! ```text
 //! history   all changes of keys, by revision
@@ -6,6 +6,7 @@
 //! leases    what the cluster has promised about each lease
 //! ledger    checks that all requests are linearizable
 //! files     compares a database file with the recorded changes of keys
+//! raft      votes, leaders and committed entries
 //! ```
 
 pub(crate) mod files;
@@ -13,3 +14,4 @@ pub(crate) mod history;
 pub(crate) mod leases;
 pub(crate) mod ledger;
 mod model;
+pub(crate) mod raft;

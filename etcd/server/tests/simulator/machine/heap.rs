@@ -5,12 +5,27 @@
 use super::scheduler::{self, is_simulated};
 use nix::libc;
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
 use std::ops::Range;
 use std::ptr;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering::Relaxed};
 
 /// The address range of the heap. Linux normally leaves it unused. A run that needs more memory fails.
 const ADDRESSES: Range<usize> = 128 << 30..136 << 30;
+
+/// The size of the smallest block.
+const GRAIN_BYTES: usize = 16;
+/// The address of a table with a `u16` for each grain. It has the owner of the block that begins there.
+const OWNERS: usize = 127 << 30;
+
+thread_local! {
+    /// The number of the process that the allocations of this thread count for. 0 is the simulator.
+    pub(super) static OWNER: Cell<u16> = const { Cell::new(0) };
+}
+
+/// The bytes that each process has now, and the most that it has had.
+static USED: [AtomicUsize; 1 << 16] = [const { AtomicUsize::new(0) }; 1 << 16];
+pub(super) static PEAKS: [AtomicUsize; 1 << 16] = [const { AtomicUsize::new(0) }; 1 << 16];
 
 /// Only one simulated thread runs at a time, so this needs no lock.
 struct Heap {
@@ -25,7 +40,7 @@ static HEAP: Heap =
 
 /// Call it before the first thread is simulated.
 pub(super) fn reserve() {
-    map(ADDRESSES);
+    map(OWNERS..ADDRESSES.end);
 }
 
 /// The size of each thread's stack.
@@ -60,7 +75,22 @@ fn map(addresses: Range<usize>) -> *mut libc::c_void {
 }
 
 fn power(layout: Layout) -> usize {
-    layout.size().max(layout.align()).max(16).next_power_of_two().ilog2() as usize
+    layout.size().max(layout.align()).max(GRAIN_BYTES).next_power_of_two().ilog2() as usize
+}
+
+fn owner_of(block: usize) -> &'static AtomicU16 {
+    assert!(ADDRESSES.contains(&block));
+    let owner = (OWNERS as *const AtomicU16).wrapping_add((block - ADDRESSES.start) / GRAIN_BYTES);
+    // SAFETY: `reserve` has mapped the table for all of these addresses, and it stays mapped.
+    unsafe { &*owner }
+}
+
+/// Counts a new block for the current process, and returns it.
+fn hand_out(block: usize, bytes: usize) -> *mut u8 {
+    owner_of(block).store(OWNER.get(), Relaxed);
+    let owner = usize::from(OWNER.get());
+    PEAKS[owner].fetch_max(USED[owner].fetch_add(bytes, Relaxed) + bytes, Relaxed);
+    block as *mut u8
 }
 
 // SAFETY: A block is aligned to its size, and is either free or has one owner. A panic in the scheduler ends the program.
@@ -76,14 +106,14 @@ unsafe impl GlobalAlloc for Heap {
         if block != 0 {
             // SAFETY: `dealloc` has written this address.
             free.store(unsafe { *(block as *const usize) }, Relaxed);
-            return block as *mut u8;
+            return hand_out(block, layout.size());
         }
         block = self.unused.load(Relaxed).next_multiple_of(bytes);
         if block.saturating_add(bytes) > ADDRESSES.end {
             return ptr::null_mut();
         }
         self.unused.store(block + bytes, Relaxed);
-        block as *mut u8
+        hand_out(block, layout.size())
     }
 
     /// A thread that has just left the simulation runs beside the others, so its blocks are never used again.
@@ -92,6 +122,8 @@ unsafe impl GlobalAlloc for Heap {
             // SAFETY: The block is from there.
             unsafe { System.dealloc(block, layout) };
         } else if is_simulated() {
+            USED[usize::from(owner_of(block as usize).load(Relaxed))]
+                .fetch_sub(layout.size(), Relaxed);
             let next = self.free[power(layout)].swap(block as usize, Relaxed);
             // SAFETY: The caller has given up the block, which has room for an address.
             unsafe { (block as usize as *mut usize).write(next) };

@@ -7,6 +7,7 @@
 //! system_calls   sends the C library's threads, waits, clocks and random numbers to the scheduler
 //! drive          a disk that takes time, hangs, fails and fills up
 //! network        connections that are slow, cut and reset
+//! tap            decodes the raft messages on a connection
 //! socket         that network as a member sees it
 //! ```
 
@@ -17,6 +18,7 @@ pub(crate) mod network;
 pub(crate) mod scheduler;
 pub(crate) mod socket;
 pub(crate) mod system_calls;
+pub(crate) mod tap;
 mod tests;
 
 use std::sync::Mutex;

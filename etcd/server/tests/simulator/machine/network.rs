@@ -63,6 +63,10 @@ pub(crate) struct Network {
     pub(crate) cuts: Vec<(u8, u8)>,
     /// The further delay of the packets that a host sends.
     pub(crate) delays: BTreeMap<u8, Duration>,
+    /// A firewall refuses new connections from the first host to the second.
+    pub(crate) rejected: Option<(u8, u8)>,
+    /// How often the first host has dialed the second.
+    pub(crate) dials: BTreeMap<(u8, u8), usize>,
     powerless: BTreeSet<u8>,
     pub(super) ends: BTreeMap<u64, End>,
     pub(super) ports: BTreeMap<(u8, u16), Backlog>,
@@ -101,6 +105,7 @@ impl Network {
     pub(super) fn connect(&mut self, other_host: u8, port: u16, options: SocketOptions) -> u64 {
         self.last_id += 2;
         let host = Process::current().host();
+        *self.dials.entry((host, other_host)).or_default() += 1;
         self.ends.insert(self.last_id, End { host, other_host, options, ..End::default() });
         self.send(self.last_id, Packet::Syn { port });
         self.last_id
@@ -130,6 +135,17 @@ impl Network {
             }
             (Some(_), _) => drop(self.ends.remove(&id)),
         }
+    }
+
+    /// Counts the open sockets of the first host that lead to the second. Those in a backlog take no file yet.
+    pub(crate) fn connections(&self, link: (u8, u8)) -> usize {
+        let is_accepted = |id| !self.ports.values().any(|port| port.ends.contains(id));
+        self.ends
+            .iter()
+            .filter(|(id, end)| {
+                (end.host, end.other_host) == link && !end.is_closed && is_accepted(id)
+            })
+            .count()
     }
 
     fn ends_of(&self, host: u8) -> Vec<u64> {
@@ -257,7 +273,8 @@ impl Network {
     }
 
     fn accept(&mut self, id: u64, (host, port): (u8, u16), other_host: u8) {
-        let Some(backlog) = self.ports.get_mut(&(host, port)) else {
+        let is_allowed = self.rejected != Some((other_host, host));
+        let Some(backlog) = self.ports.get_mut(&(host, port)).filter(|_| is_allowed) else {
             return self.reset(id ^ 1, ErrorKind::ConnectionRefused);
         };
         backlog.ends.push_back(id);

@@ -4,9 +4,11 @@
 //! opens that thread's gate. A killed process is a set of threads whose gates never open again.
 
 use super::clock::Clock;
+use super::heap::{self, OWNER, PEAKS};
 use fastrand::Rng;
 use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
@@ -171,6 +173,7 @@ impl Thread {
         let is_woken =
             self.opened.wait_while(gate, |it| it.is_none()).unwrap().take() == Some(true);
         CURRENT.set(Some(self));
+        OWNER.set(self.process.0.try_into().unwrap());
         STEPS_LEFT.set(with(|scheduler, _| {
             let steps_max = scheduler.processes[self.process.0].interruptions().steps_max;
             scheduler.random.u32(steps_max.min(1)..=steps_max)
@@ -198,6 +201,16 @@ impl Process {
 
     pub(crate) fn host(self) -> u8 {
         self.state(|it| it.host)
+    }
+
+    /// Returns the most bytes that the process has had on the heap at one time.
+    pub(crate) fn peak_bytes(self) -> usize {
+        PEAKS[self.0].load(Relaxed)
+    }
+
+    /// Counts the threads of another process than the current one.
+    pub(crate) fn threads(self) -> usize {
+        with(|scheduler, _| scheduler.waiters.iter().filter(|it| it.thread.process == self).count())
     }
 
     pub(crate) fn set_interruptions(self, interruptions: Interruptions) {
@@ -247,7 +260,7 @@ fn with<T>(work: impl FnOnce(&mut Scheduler, &'static Thread) -> T) -> T {
 
 /// Runs `main` on host 0. From then on, this program's clocks and threads are simulated, so it can do this only once.
 pub(crate) fn simulate(seed: u64, main: impl FnOnce() + Send + 'static) -> ! {
-    super::heap::reserve();
+    heap::reserve();
     let mut scheduler = Scheduler {
         now: Duration::ZERO,
         random: Rng::with_seed(seed),
@@ -365,13 +378,14 @@ pub(super) fn give_way() {
     step();
 }
 
-/// Runs `work` without an interruption. In a killed process it never returns.
+/// Runs `work` without an interruption, and counts its memory for the simulator. In a killed process it never returns.
 pub(crate) fn undisturbed<T>(work: impl FnOnce() -> T) -> T {
     if Process::current().state(|it| it.is_killed) {
         sleep(Duration::MAX);
     }
-    let steps = STEPS_LEFT.take();
+    let (steps, owner) = (STEPS_LEFT.take(), OWNER.take());
     let result = work();
+    OWNER.set(owner);
     STEPS_LEFT.set(steps);
     result
 }

@@ -3,6 +3,7 @@
 use super::network::{self, Backlog, Packet};
 use super::one_in;
 use super::scheduler::{Process, fingerprint};
+use super::tap::{Observer, Tap};
 use futures_util::future::BoxFuture;
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, SocketOptions};
 use raftwire_etcd::world::Accept;
@@ -10,6 +11,7 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -18,14 +20,17 @@ pub(crate) fn address(host: u8, port: u16) -> SocketAddr {
 }
 
 #[derive(Debug)]
-pub(crate) struct Socket(u64);
+pub(crate) struct Socket {
+    id: u64,
+    tap: Option<Tap>,
+}
 
 impl Socket {
     pub(crate) async fn connect(host: u8, port: u16, options: SocketOptions) -> io::Result<Self> {
-        let socket = Self(network::with(|it| it.connect(host, port, options)));
+        let socket = Self { id: network::with(|it| it.connect(host, port, options)), tap: None };
         let connected = poll_fn(|context| {
             network::with(|network| {
-                let end = network.end(socket.0);
+                let end = network.end(socket.id);
                 end.reader = Some(context.waker().clone());
                 match end.error {
                     Some(error) => Poll::Ready(Err(error)),
@@ -41,26 +46,30 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        network::with(|it| it.close(self.0));
+        network::with(|it| it.close(self.id));
     }
 }
 
 impl AsyncRead for Socket {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         network::with(|network| {
-            let end = network.end(self.0);
+            let end = network.end(self.id);
             if end.inbox.is_empty() && !end.has_fin {
                 end.reader = Some(context.waker().clone());
                 return end.error.map_or(Poll::Pending, |error| Poll::Ready(Err(error.into())));
             }
             let count = end.inbox.as_slices().0.len().min(buffer.remaining());
-            buffer.put_slice(&end.inbox.as_slices().0[..count]);
+            let bytes = &end.inbox.as_slices().0[..count];
+            buffer.put_slice(bytes);
+            if let Some(tap) = &mut self.tap {
+                tap.read(bytes);
+            }
             end.inbox.drain(..count);
-            if let Some(other) = network.ends.get_mut(&(self.0 ^ 1)) {
+            if let Some(other) = network.ends.get_mut(&(self.id ^ 1)) {
                 other.unread_bytes -= count;
                 network.woken.extend(other.writer.take());
             }
@@ -79,12 +88,12 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_write_vectored(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         network::with(|network| {
-            let (window, end) = (network.window, network.end(self.0));
+            let (window, end) = (network.window, network.end(self.id));
             if let Some(error) = end.error {
                 return Poll::Ready(Err(error.into()));
             }
@@ -103,7 +112,10 @@ impl AsyncWrite for Socket {
             let count = bytes.len();
             end.unread_bytes += count;
             fingerprint(&bytes[..count.min(256)]);
-            network.send(self.0, Packet::Data(bytes));
+            if let Some(tap) = &mut self.tap {
+                tap.wrote(&bytes);
+            }
+            network.send(self.id, Packet::Data(bytes));
             Poll::Ready(Ok(count))
         })
     }
@@ -118,8 +130,8 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(network::with(|network| {
-            network.end(self.0).error.map_or(Ok(()), Err)?;
-            network.send(self.0, Packet::Fin);
+            network.end(self.id).error.map_or(Ok(()), Err)?;
+            network.send(self.id, Packet::Fin);
             Ok(())
         }))
     }
@@ -137,12 +149,15 @@ impl Dial for Dialer {
 
 /// A port of the current host that listens.
 #[derive(Debug)]
-pub(crate) struct Port((u8, u16));
+pub(crate) struct Port {
+    address: (u8, u16),
+    observer: Arc<dyn Observer>,
+}
 
 impl Port {
-    pub(crate) fn open(number: u16) -> Self {
-        let port = Self((Process::current().host(), number));
-        network::with(|it| it.ports.insert(port.0, Backlog::default()));
+    pub(crate) fn open(number: u16, observer: Arc<dyn Observer>) -> Self {
+        let port = Self { address: (Process::current().host(), number), observer };
+        network::with(|it| it.ports.insert(port.address, Backlog::default()));
         port
     }
 }
@@ -150,7 +165,7 @@ impl Port {
 impl Drop for Port {
     fn drop(&mut self) {
         network::with(|it| {
-            it.ports.remove(&self.0).unwrap().ends.into_iter().for_each(|id| it.close(id))
+            it.ports.remove(&self.address).unwrap().ends.into_iter().for_each(|id| it.close(id))
         });
     }
 }
@@ -159,14 +174,15 @@ impl Accept for Port {
     fn accept(&self, options: SocketOptions) -> BoxFuture<'_, (BoxSocket, SocketAddr)> {
         Box::pin(poll_fn(move |context| {
             network::with(|network| {
-                let backlog = network.ports.get_mut(&self.0).unwrap();
+                let backlog = network.ports.get_mut(&self.address).unwrap();
                 let Some(id) = backlog.ends.pop_front() else {
                     backlog.acceptors.push(context.waker().clone());
                     return Poll::Pending;
                 };
                 network.end(id).options = options;
                 let from = address(network.end(id).other_host, u16::try_from(id % 65_536).unwrap());
-                Poll::Ready((Box::new(Socket(id)) as BoxSocket, from))
+                let tap = Some(Tap::new(self.observer.clone()));
+                Poll::Ready((Box::new(Socket { id, tap }) as BoxSocket, from))
             })
         }))
     }

@@ -24,6 +24,7 @@ pub(crate) struct Plan {
     pub(crate) kept_files: usize,
     pub(crate) segment_bytes: u64,
     pub(crate) catch_up_bytes: u64,
+    pub(crate) has_random_timeouts: bool,
     pub(crate) has_users: bool,
     pub(crate) has_v2: bool,
     pub(crate) latency: Duration,
@@ -36,6 +37,8 @@ pub(crate) struct Plan {
     pub(crate) clients: Mix,
     pub(crate) keys: u32,
     pub(crate) value_bytes_max: usize,
+    /// The most memory that one member may use.
+    pub(crate) memory_mib_max: usize,
     /// The longest pause between two requests of a client.
     pub(crate) pause_max: Duration,
     /// The time in which the faults begin.
@@ -74,6 +77,7 @@ impl Plan {
             catch_up_bytes: one_of(&[64 << 10, 64 << 20, 64 << 20]),
             has_users,
             has_v2: one_in(5),
+            has_random_timeouts: false,
             latency: Duration::from_micros(one_of(&[50, 300, 2000, 10_000])),
             window_bytes: one_of(&[16 << 10, 256 << 10]),
             sync_time: Duration::from_micros(one_of(&[100, 1000, 8000])),
@@ -88,6 +92,7 @@ impl Plan {
             span,
             faults: faults::of_any_kinds(span),
             is_calm: false,
+            memory_mib_max: 1000,
             clients: Mix {
                 keys: one_of(&[2, 4, 6]),
                 bursts: one_of(&[0, 0, 1]),
@@ -106,14 +111,45 @@ impl Plan {
         plan.flags += &format!(" --enable-v2={}", plan.has_v2);
         plan
     }
+
+    /// Returns a plan with default flags, fast links and disks, and neither clients nor faults.
+    pub(crate) fn quiet(members: u8) -> Self {
+        Self {
+            members,
+            is_grown: false,
+            flags: fixed_flags(5),
+            kept_files: 5,
+            segment_bytes: 64 << 10,
+            catch_up_bytes: 64 << 20,
+            has_random_timeouts: false,
+            has_users: false,
+            has_v2: false,
+            latency: Duration::from_micros(300),
+            window_bytes: 256 << 10,
+            sync_time: ms(1),
+            is_cold: false,
+            interruptions: Interruptions { steps_max: 2000, time_max: ms(1) },
+            is_calm: false,
+            clients: Mix::default(),
+            keys: 20,
+            value_bytes_max: 16,
+            memory_mib_max: 1000,
+            pause_max: ms(100),
+            span: Duration::ZERO,
+            faults: Vec::new(),
+        }
+    }
+}
+
+fn fixed_flags(kept_files: usize) -> String {
+    // Calls are timed by a clock that bypasses the C library, so no warning may depend on it.
+    format!(
+        "--max-wals={kept_files} --max-snapshots={kept_files} --bcrypt-cost=4 \
+        --warning-unary-request-duration=24h --warning-apply-duration=24h"
+    )
 }
 
 fn flags(kept_files: usize) -> String {
-    // Calls are timed by a clock that bypasses the C library, so no warning may depend on it.
-    let always = format!(
-        "--max-wals={kept_files} --max-snapshots={kept_files} --bcrypt-cost=4 \
-        --warning-unary-request-duration=24h --warning-apply-duration=24h"
-    );
     let choices: [&[&str]; 9] = [
         &["", "--snapshot-count=10", "--snapshot-count=50", "--snapshot-count=300"],
         &[
@@ -134,5 +170,5 @@ fn flags(kept_files: usize) -> String {
             "--corrupt-check-time=2s --feature-gates=CompactHashCheck=true --compact-hash-check-time=2s",
         ],
     ];
-    format!("{} {always}", choices.map(one_of).join(" "))
+    format!("{} {}", choices.map(one_of).join(" "), fixed_flags(kept_files))
 }

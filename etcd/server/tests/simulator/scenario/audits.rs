@@ -3,6 +3,7 @@
 use crate::cluster::logs::{ELECTED, is_harmed};
 use crate::cluster::{Cluster, DATA_DIR};
 use crate::judge::files;
+use crate::judge::raft::Log;
 use crate::machine::ms;
 use crate::plan::RETENTION;
 use crate::timeline::count;
@@ -17,7 +18,7 @@ pub(super) async fn read_files(cluster: &Cluster) {
         sleep(ms(if cluster.plan.value_bytes_max > 1000 { 10_000 } else { 1000 })).await;
         if !is_harmed(host.number) && !cluster.is_ending.get() {
             let disk = host.drive.disk();
-            files::check_votes(&disk, &dir.join("wal"));
+            Log::read(&disk, &dir.join("wal")).check_committed();
             let records = files::read(&disk.contents(&dir.join("snap/db")).unwrap());
             files::compare(&records, &mut cluster.ledger());
             count("readings of files");

@@ -11,10 +11,15 @@ use crate::timeline::{count, note};
 use futures_util::future::join_all;
 use raftwire_etcd::messages::LeaseLeasesResponse;
 use raftwire_mvcc::messages::{PutRequest, Request};
-use std::collections::BTreeSet;
+use raftwire_testkit::FaultDisk;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+
+/// The longest time that an idle member takes to save its commit index. A forced start drops all later entries.
+const COMMIT_INDEX_DELAY: Duration = ms(1000);
 
 pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     note(0, "END", "the faults have ended");
@@ -57,10 +62,13 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     assert_eq!(pairs.iter().find(|pair| pair.lease != 0), None, "a key has outlived its lease");
 
     await_health(cluster).await;
+    sleep(COMMIT_INDEX_DELAY).await;
+    let survivor = cluster.any_host();
+    let crashed = survivor.drive.disk().crashed_copy();
     // The members finish the compaction meanwhile.
     sleep(ms(3000)).await;
     let hosts = cluster.hosts();
-    let _held: Vec<_> = hosts.iter().map(|host| host.hold()).collect();
+    let mut held: BTreeMap<_, _> = hosts.iter().map(|host| (host.number, host.hold())).collect();
     hosts.iter().for_each(|host| host.must_end_well.set(true));
     let stopped = join_all(hosts.iter().map(|host| host.stop(ms(6000)))).await;
     assert!(stopped.iter().all(|it| *it), "a member does not stop");
@@ -82,6 +90,17 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
             host.number
         );
     }
+    held.remove(&survivor.number);
+    start_alone(cluster, survivor, crashed).await;
+}
+
+/// Starts one member with `--force-new-cluster`, from the disk that a loss of power has left. It must have all writes.
+async fn start_alone(cluster: &'static Cluster, host: &Host, disk: FaultDisk) {
+    note(host.number, "ADMIN", "forces a new cluster");
+    host.drive.0.with(|it| it.disk = disk);
+    host.command_line.borrow_mut().push_str(" --force-new-cluster");
+    let read_all = retry(async || Client::at(cluster, host.number).read("\0", "\0").await.ok());
+    within(ms(20_000), "to start alone", read_all).await;
 }
 
 async fn check_member(cluster: &'static Cluster, host: &Host) -> Option<()> {

@@ -7,15 +7,17 @@
 //! sequences  faults of several steps
 //! faults     begins each fault at its time
 //! audits     checks beside the faults
+//! bounds     limits of memory, threads, connections and dials
 //! ending     the checks after the last fault
 //! ```
 
 mod audits;
+mod bounds;
 mod ending;
 mod faults;
 mod losses;
-mod operator;
-mod outages;
+pub(crate) mod operator;
+pub(crate) mod outages;
 mod sequences;
 
 use crate::clients::{self, recorder, users};
@@ -30,6 +32,13 @@ pub(crate) fn run(case: Case) {
     run_plan(Plan::of(case.seed), case.skipped, |_| {});
 }
 
+/// Runs only the faults of the first seconds, which is fast enough for a debug build.
+pub(crate) fn run_briefly(case: Case) {
+    let mut plan = Plan { span: ms(8000), ..Plan::of(case.seed) };
+    plan.faults.retain(|fault| fault.begin < plan.span);
+    run_plan(plan, case.skipped, |_| {});
+}
+
 /// Runs a cluster that must fail, because its disks ignore syncs. Only the second of its three faults shows that.
 pub(crate) fn run_with_lying_disks(case: Case) {
     let fault = |(begin, kind)| Fault { begin: ms(begin), span: ms(100), kind, aim: Aim::All };
@@ -42,14 +51,15 @@ pub(crate) fn run_with_lying_disks(case: Case) {
 
 fn run_plan(mut plan: Plan, skipped: u64, prepare: fn(&Cluster)) {
     let faults = std::mem::take(&mut plan.faults);
-    note(0, "PLAN", format_args!("{plan:?}"));
-    tracing::subscriber::set_global_default(Logs(logs::read_line)).unwrap();
-    network::start(plan.latency, plan.window_bytes);
-    let cluster = Cluster::new(plan);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    LocalSet::new().block_on(&runtime, async {
-        found(cluster).await;
+    with_judges(plan, async |cluster| {
         prepare(cluster);
+        faults::run(cluster, faults, skipped).await;
+    });
+}
+
+/// Runs `work` beside the clients of the plan, with all checks.
+pub(crate) fn with_judges(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) {
+    with_cluster(plan, async |cluster| {
         spawn_local(recorder::run(cluster));
         spawn_local(audits::read_files(cluster));
         if cluster.plan.is_calm {
@@ -57,8 +67,22 @@ fn run_plan(mut plan: Plan, skipped: u64, prepare: fn(&Cluster)) {
             spawn_local(audits::forbid_elections(cluster));
         }
         let clients = clients::start(cluster);
-        faults::run(cluster, faults, skipped).await;
+        work(cluster).await;
         ending::run(cluster, clients).await;
+    });
+}
+
+/// Founds a cluster, and runs `work`. Nobody records the history, so the keys are not checked.
+pub(crate) fn with_cluster(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) {
+    note(0, "PLAN", format_args!("{plan:?}"));
+    tracing::subscriber::set_global_default(Logs(logs::read_line)).unwrap();
+    network::start(plan.latency, plan.window_bytes);
+    let cluster = Cluster::new(plan);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    LocalSet::new().block_on(&runtime, async {
+        spawn_local(bounds::watch(cluster));
+        found(cluster).await;
+        work(cluster).await;
     });
 }
 

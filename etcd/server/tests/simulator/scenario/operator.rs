@@ -17,7 +17,7 @@ use std::time::Duration;
 /// If a host loses power just before it confirms a snapshot, only TCP's keepalive tells the leader. That takes 30 s.
 const RECOVERY_TIME_MAX: Duration = ms(45_000);
 
-pub(super) async fn await_health(cluster: &'static Cluster) {
+pub(crate) async fn await_health(cluster: &'static Cluster) {
     let serves = async |host: &Host| {
         within(
             RECOVERY_TIME_MAX,
@@ -108,7 +108,7 @@ pub(super) async fn remove(cluster: &'static Cluster, host: &Host) {
 }
 
 /// Asks the last leader to hand over to the member on a host.
-pub(super) async fn move_leader(cluster: &'static Cluster, to: u8) -> Option<()> {
+pub(crate) async fn move_leader(cluster: &'static Cluster, to: u8) -> Option<()> {
     let mut client = Client::at(cluster, LEADER.with(|it| *it));
     let target_id = find(list(&mut client, false).await?, to)?.id;
     let moved = client.command("Maintenance/MoveLeader", &MoveLeaderRequest { target_id }).await;

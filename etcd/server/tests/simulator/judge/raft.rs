@@ -1,0 +1,114 @@
+//! Checks the rules of raft, in the messages and the logs of the members.
+//!
+//! A broken rule harms a client only after further, rare faults. These checks find it at once.
+
+use crate::machine::Shared;
+use crate::timeline::count;
+use raftwire::MemberId;
+use raftwire::raftpb::{Entry, HardState, Message, MessageType, Wire};
+use raftwire_storage::wal::{RecordKind, SnapshotRecord, WalReader};
+use raftwire_testkit::FaultDisk;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The leader of each term.
+static LEADERS: Shared<BTreeMap<u64, MemberId>> = Shared::new(BTreeMap::new());
+/// The committed entries by index.
+static COMMITTED: Shared<BTreeMap<u64, Entry>> = Shared::new(BTreeMap::new());
+
+/// Checks that a term has one leader, and that only the leader gets the proposals of that term.
+pub(crate) fn check_leader(message: &Message) {
+    let leader = match message.message_type {
+        // Without a term, these are link heartbeats and etcd's kind of proposals.
+        _ if message.term == 0 => return,
+        MessageType::HEARTBEAT | MessageType::APP => message.from,
+        // A follower of etcd panics at a proposal of its own term.
+        MessageType::PROP => message.to,
+        _ => return,
+    };
+    let known = LEADERS.with(|leaders| *leaders.entry(message.term).or_insert(leader));
+    assert_eq!(known, leader, "term {} has two leaders", message.term);
+}
+
+/// What a member would restore from its log. The replay shares no code with the member.
+#[derive(Default)]
+pub(crate) struct Log {
+    entries: BTreeMap<u64, Entry>,
+    state: HardState,
+    /// The index of the last entry or snapshot.
+    last_index: u64,
+}
+
+impl Log {
+    /// Reads up to the first torn record. A missing log is empty.
+    pub(crate) fn read(disk: &FaultDisk, dir: &Path) -> Self {
+        let (mut log, mut records) = (Self::default(), Vec::new());
+        let Ok(mut reader) = WalReader::open(disk, dir) else { return log };
+        while let Ok(Some(record)) = reader.next_record() {
+            match record.kind {
+                RecordKind::HARD_STATE => log.set_state(HardState::decode(&record.data).unwrap()),
+                _ => records.push(record),
+            }
+        }
+        for record in records {
+            match record.kind {
+                RecordKind::ENTRY => log.append(Entry::decode(&record.data).unwrap()),
+                RecordKind::SNAPSHOT => log.install(&SnapshotRecord::decode(&record.data).unwrap()),
+                _ => {}
+            }
+        }
+        log
+    }
+
+    /// Checks that the term never falls, and that no vote changes within a term.
+    fn set_state(&mut self, new: HardState) {
+        let old = &self.state;
+        let keeps_vote = new.term == old.term && [0, new.vote.0].contains(&old.vote.0);
+        assert!(new.term > old.term || keeps_vote, "a log has {new:?} after {old:?}");
+        self.state = new;
+    }
+
+    fn append(&mut self, entry: Entry) {
+        if entry.index <= self.last_index {
+            self.entries.split_off(&entry.index);
+        }
+        self.last_index = entry.index;
+        self.entries.insert(entry.index, entry);
+    }
+
+    /// Replaces the entries, if the snapshot is committed and they do not lead to it.
+    fn install(&mut self, snapshot: &SnapshotRecord) {
+        let differs = self.entries.get(&snapshot.index).is_some_and(|it| it.term != snapshot.term);
+        if snapshot.index <= self.state.commit && (differs || snapshot.index > self.last_index) {
+            self.entries.clear();
+            self.last_index = snapshot.index;
+        }
+    }
+
+    /// Checks that no log has had another committed entry at the same index.
+    pub(crate) fn check_committed(&self) {
+        COMMITTED.with(|committed| {
+            for (index, entry) in self.entries.range(..=self.state.commit) {
+                let known = committed.entry(*index).or_insert_with(|| entry.clone());
+                assert_eq!(known, entry, "two committed entries differ");
+            }
+        });
+    }
+
+    /// Checks that the log has the vote or the entries that a message confirms.
+    pub(crate) fn check_promise(&self, message: &Message) {
+        let (state, last) = (&self.state, self.last_index);
+        let is_kept = match message.message_type {
+            // A later leader may replace the entries, and a later term has a new vote.
+            _ if state.term != message.term => state.term > message.term,
+            MessageType::VOTE => state.vote == message.from,
+            MessageType::VOTE_RESP => state.vote == message.to,
+            _ => last >= message.index,
+        };
+        assert!(
+            is_kept,
+            "a crash could leave {state:?} and entries up to {last}, after {message:?}"
+        );
+        count("messages compared with the disk");
+    }
+}

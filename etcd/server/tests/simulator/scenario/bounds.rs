@@ -1,0 +1,43 @@
+//! Checks each second that no member uses too much memory, or too many threads, connections and dials.
+
+use crate::cluster::Cluster;
+use crate::machine::{ms, network};
+use crate::timeline::peak;
+use tokio::time::sleep;
+
+const THREADS_MAX: usize = 1000;
+/// Between a member and one of its peers.
+const CONNECTIONS_MAX: usize = 1000;
+const DIALS_PER_SECOND_MAX: usize = 1000;
+
+pub(super) async fn watch(cluster: &Cluster) {
+    loop {
+        sleep(ms(1000)).await;
+        let dials = network::with(|it| std::mem::take(&mut it.dials));
+        for host in cluster.hosts() {
+            let Some(process) = host.process() else { continue };
+            let check = |name, value: usize, limit: usize| {
+                peak(name, value);
+                assert!(
+                    value <= limit,
+                    "{name}: {value} at m{}, but the limit is {limit}",
+                    host.number
+                );
+            };
+            check("most MiB of a member", process.peak_bytes() >> 20, cluster.plan.memory_mib_max);
+            check("most threads of a member", process.threads(), THREADS_MAX);
+            for link in (1..cluster.next_host()).map(|peer| (host.number, peer)) {
+                check(
+                    "most connections with a peer",
+                    network::with(|it| it.connections(link)),
+                    CONNECTIONS_MAX,
+                );
+                check(
+                    "most dials of a peer in a second",
+                    dials.get(&link).copied().unwrap_or(0),
+                    DIALS_PER_SECOND_MAX,
+                );
+            }
+        }
+    }
+}

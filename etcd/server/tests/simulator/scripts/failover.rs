@@ -1,0 +1,256 @@
+//! How fast a cluster replaces its leader, that it does so only when it must, and that no write runs twice.
+
+use super::{roles, run_seeds};
+use crate::clients::keys::{any_key, put};
+use crate::cluster::logs::ELECTED;
+use crate::cluster::{Client, Cluster, Host, within};
+use crate::machine::scheduler::now;
+use crate::machine::{ms, network, one_of, up_to};
+use crate::plan::Plan;
+use crate::runner::variable;
+use crate::scenario::operator::{await_health, move_leader};
+use crate::scenario::outages::{cut, keep_down, swap};
+use crate::scenario::{with_cluster, with_judges};
+use futures_util::future::join_all;
+use raftwire_etcd::messages::StatusResponse;
+use raftwire_mvcc::messages::Request;
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::sleep;
+use tonic::Status;
+
+const SEEDS: u64 = 10;
+
+async fn status(cluster: &'static Cluster, host: &Host) -> StatusResponse {
+    Client::at(cluster, host.number).call("Maintenance/Status", &()).await.unwrap()
+}
+
+async fn write(client: &mut Client) -> Result<(), Status> {
+    client.send(Request::Put(put(client.cluster, any_key(client.cluster)))).await.map(drop)
+}
+
+/// What clients have noticed of a fault.
+#[derive(Debug)]
+struct Effect {
+    slowest_request: Duration,
+    new_terms: u64,
+}
+
+/// Writes and reads at `hosts` during a fault. No request may fail.
+async fn under_load(cluster: &'static Cluster, hosts: &[&Host], fault: impl Future) -> Effect {
+    let term = status(cluster, hosts[0]).await.raft_term;
+    let (slowest, is_over) = (Cell::new(Duration::ZERO), Cell::new(false));
+    let ask = async |host: u8, is_writer: bool| {
+        let mut client = Client::at(cluster, host);
+        while !is_over.get() {
+            let begin = now();
+            let answer = if is_writer {
+                write(&mut client).await
+            } else {
+                client.read("none", "").await.map(drop)
+            };
+            answer.expect("a request has failed");
+            slowest.set(slowest.get().max(now() - begin));
+            sleep(up_to(ms(10))).await;
+        }
+    };
+    let clients = hosts.iter().flat_map(|host| [ask(host.number, true), ask(host.number, false)]);
+    tokio::join!(join_all(clients), async {
+        sleep(ms(100) + up_to(ms(100))).await;
+        fault.await;
+        is_over.set(true);
+    });
+    Effect {
+        slowest_request: slowest.get(),
+        new_terms: status(cluster, hosts[0]).await.raft_term - term,
+    }
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn one_election_replaces_a_killed_leader_before_any_timeout() {
+    run_seeds(2 * SEEDS, |_| {
+        with_judges(Plan::quiet(one_of(&[3, 3, 5])), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let effect =
+                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(300))).await;
+            assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn one_election_replaces_a_silent_leader_after_14_ticks() {
+    run_seeds(2 * SEEDS, |_| {
+        with_judges(Plan::quiet(one_of(&[3, 3, 5])), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let pause = async {
+                leader.process().unwrap().pause(ms(3000));
+                sleep(ms(100)).await;
+            };
+            let effect = under_load(cluster, &followers, pause).await;
+            assert!(
+                effect.new_terms == 1 && (ms(1200)..ms(1700)).contains(&effect.slowest_request),
+                "{effect:?}"
+            );
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leader_does_not_hand_over_to_a_silent_member() {
+    run_seeds(SEEDS, |_| {
+        with_judges(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            followers[0].process().unwrap().pause(ms(3000));
+            // Without a write, the leader notices the silence only at its next check of the quorum.
+            under_load(cluster, &[leader], sleep(ms(300))).await;
+            tokio::join!(
+                within(ms(250), "to hand over", ELECTED.notified()),
+                leader.stop(ms(10_000))
+            );
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_handover_that_is_given_up_fails_no_request() {
+    run_seeds(SEEDS, |_| {
+        with_judges(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let _held = followers[0].hold();
+            followers[0].kill();
+            let handover = async {
+                tokio::task::spawn_local(move_leader(cluster, followers[0].number));
+                sleep(ms(500)).await;
+            };
+            let effect = under_load(cluster, &[leader, followers[1]], handover).await;
+            assert!(
+                effect.new_terms == 0 && (ms(800)..ms(1300)).contains(&effect.slowest_request),
+                "{effect:?}"
+            );
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_firewall_that_rejects_one_follower_causes_no_election() {
+    let runs = run_seeds(SEEDS, |case| {
+        let mut plan = Plan::quiet(3);
+        plan.flags += &format!(" --pre-vote={}", case.seed % 3 > 0);
+        with_judges(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let before = status(cluster, leader).await;
+            for follower in followers.repeat(3) {
+                network::with(|it| it.reset_with(follower.number, &[leader.number]));
+                let reject = |link| network::with(|it| it.rejected = link);
+                swap(up_to(ms(500)), reject, Some((follower.number, leader.number)), None).await;
+                for pause in [0, 1000] {
+                    sleep(ms(pause)).await;
+                    let after = status(cluster, follower).await;
+                    assert_eq!((after.leader, after.raft_term), (before.leader, before.raft_term));
+                }
+            }
+        });
+    });
+    assert!(runs.iter().any(|counts| counts.get("suspected leaders") >= Some(&5)));
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_without_a_quorum_admits_that_it_has_no_leader() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let _held = [leader, followers[0]].map(Host::hold);
+            [leader, followers[0]].into_iter().for_each(Host::kill);
+            sleep(ms(2000)).await;
+            assert_eq!(status(cluster, followers[1]).await.leader, 0);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_proposal_that_reaches_an_old_leader_late_does_not_run_twice() {
+    run_seeds(SEEDS, |_| {
+        with_judges(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            // The cut only delays the first proposal. Meanwhile the follower proposes again, to the new leader.
+            let (near, far) = ([followers[0].number], [leader.number]);
+            let delay = cut(&near, &far, async {
+                sleep(ms(100)).await;
+                move_leader(cluster, followers[1].number).await.unwrap();
+                sleep(ms(100)).await;
+            });
+            under_load(cluster, &followers[..1], delay).await;
+            sleep(ms(500)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_write_that_returns_within_a_snapshot_does_not_run_twice() {
+    run_seeds(SEEDS, |_| {
+        let mut plan = Plan::quiet(3);
+        plan.flags += " --snapshot-count=10 --snapshot-catchup-entries=5";
+        with_judges(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (deaf, others) = ([followers[0].number], [leader.number, followers[1].number]);
+            let fall_behind = cut(&others, &deaf, async {
+                under_load(cluster, &[leader], sleep(ms(300))).await;
+                move_leader(cluster, others[1]).await.unwrap();
+                under_load(cluster, &[leader], sleep(ms(2000))).await;
+                network::with(|it| it.reset_with(deaf[0], &others));
+            });
+            let mut client = Client { patience: ms(8000), ..Client::at(cluster, deaf[0]) };
+            let ((), written) = tokio::join!(fall_behind, write(&mut client));
+            let error = written.expect_err("the member cannot know the outcome");
+            assert!(error.message().contains("timed out"), "{error}");
+        });
+    });
+}
+
+/// Every 4 s, changes the delays of all links, and stalls a member. That is the leader most of the time.
+async fn stall_members(cluster: &'static Cluster, seed: u64, minutes: u64) {
+    let mut random = fastrand::Rng::with_seed(seed);
+    for _ in 0..minutes * 15 {
+        for host in cluster.hosts() {
+            network::with(|it| it.delays.insert(host.number, ms(random.u64(20..=80))));
+        }
+        // A stall of less than 0.7 s causes no election. Each further 0.2 s makes a stall half as likely.
+        let stall = ms(700) + ms(200).mul_f64(-(1.0 - random.f64()).log2());
+        let host = if random.u8(..4) == 0 { cluster.any_host() } else { roles(cluster).0 };
+        host.process().unwrap().pause(stall);
+        sleep(ms(4000)).await;
+    }
+    await_health(cluster).await;
+}
+
+/// `RAFTWIRE_MINUTES` is the simulated time for each kind of timeouts.
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn jitter_and_stalls_cause_no_more_elections_than_random_timeouts_do() {
+    // A follower remembers a stall for an hour, so longer runs would show nothing new.
+    fn pairs_and_minutes() -> (u64, u64) {
+        let minutes = variable("RAFTWIRE_MINUTES").unwrap_or(20);
+        let pairs = minutes.div_ceil(60).max(4);
+        (pairs, minutes.div_ceil(pairs))
+    }
+    let runs = run_seeds(2 * pairs_and_minutes().0, |case| {
+        let (pair, has_random_timeouts) = (case.seed / 2, case.seed % 2 == 1);
+        let plan = Plan { has_random_timeouts, ..Plan::quiet(if pair % 4 == 3 { 5 } else { 3 }) };
+        with_cluster(plan, async |cluster| {
+            stall_members(cluster, pair, pairs_and_minutes().1).await
+        });
+    });
+    let [fixed, random]: [u64; 2] =
+        [0, 1].map(|kind| runs.iter().skip(kind).step_by(2).map(|it| it["elections"] - 1).sum());
+    println!("{fixed} elections with fixed timeouts, {random} with random ones");
+    assert!(random > 0 && fixed <= random);
+}

@@ -1,0 +1,110 @@
+//! Offers a member more bytes than a queue may hold, while the reader of that queue stands still.
+//!
+//! Each test allows the limits of `docs/limits.md` that apply, on top of [`BASE_MIB`].
+
+use super::{roles, run_seeds};
+use crate::cluster::{Client, Cluster, Host};
+use crate::machine::drive::Area;
+use crate::machine::ms;
+use crate::machine::scheduler::now;
+use crate::plan::Plan;
+use crate::scenario::operator::await_health;
+use crate::scenario::with_cluster;
+use futures_util::future::try_join_all;
+use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_mvcc::messages::{
+    PutRequest, Request, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
+};
+use tokio::time::sleep;
+
+/// What a member needs for a steady flow of large values: buffers, the cache, and changes before their commit.
+const BASE_MIB: usize = 1000;
+const PUTS: usize = 200;
+const VALUE_BYTES: usize = 1_000_000;
+
+fn run(members: u8, queues_mib: usize, script: impl AsyncFnOnce(&'static Cluster)) {
+    let plan = Plan {
+        memory_mib_max: BASE_MIB + queues_mib,
+        value_bytes_max: VALUE_BYTES,
+        segment_bytes: 8 << 20,
+        ..Plan::quiet(members)
+    };
+    with_cluster(plan, async |cluster| {
+        script(cluster).await;
+        await_health(cluster).await;
+        // The bounds are checked once a second.
+        sleep(ms(1000)).await;
+    });
+}
+
+/// Sends [`PUTS`] large puts on one connection, `at_once` at a time. All must succeed.
+///
+/// Without `is_stored`, each put is in the unused branch of a transaction. It then fills only the log.
+async fn flood(cluster: &'static Cluster, host: &Host, at_once: usize, is_stored: bool) {
+    let connection = Client::at(cluster, host.number).connect().await.unwrap();
+    let put =
+        PutRequest { key: "k".into(), value: vec![1; VALUE_BYTES].into(), ..Default::default() };
+    let mut txn = TxnRequest::default();
+    let branch = if is_stored { &mut txn.success } else { &mut txn.failure };
+    branch.push(RequestOp { request: Some(Request::Put(put)) });
+    for _ in 0..PUTS / at_once {
+        try_join_all((0..at_once).map(|_| connection.call::<()>("KV/Txn", &txn))).await.unwrap();
+    }
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_watch_that_is_not_read_holds_few_events_and_misses_none() {
+    dbg!(run_seeds(1, |_| {
+        run(1, 4, async |cluster| {
+            let create =
+                WatchCreateRequest { key: "k".into(), start_revision: 1, ..Default::default() };
+            let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+            let connection = Client::new(cluster).connect().await.unwrap();
+            let mut responses = connection.stream("Watch/Watch", &request).await.unwrap();
+            flood(cluster, cluster.any_host(), 1, true).await;
+            let mut missing = PUTS;
+            while missing > 0 {
+                missing -= responses.next::<WatchResponse>().await.unwrap().unwrap().events.len();
+            }
+        });
+    }));
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_entries_for_a_paused_follower_are_limited() {
+    dbg!(run_seeds(1, |_| {
+        // The entries in memory, and those on their way to the follower.
+        run(3, 64 + 64, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            followers[0].process().unwrap().pause(ms(10_000));
+            flood(cluster, leader, 4, false).await;
+        });
+    }));
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_requests_that_wait_for_a_hung_log_are_limited() {
+    dbg!(run_seeds(1, |_| {
+        // The reserved bytes of a connection, its other bytes, and the requests on their way to the log.
+        run(1, 64 + 16 + 16, async |cluster| {
+            let host = cluster.any_host();
+            host.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(3000))));
+            flood(cluster, host, PUTS, false).await;
+        });
+    }));
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_changes_that_wait_for_a_hung_database_are_limited() {
+    dbg!(run_seeds(1, |_| {
+        run(1, 64, async |cluster| {
+            let host = cluster.any_host();
+            host.drive.0.with(|it| it.hang = Some((Area::State, now() + ms(5000))));
+            flood(cluster, host, 4, true).await;
+        });
+    }));
+}
