@@ -321,7 +321,11 @@ impl WatchStream {
             return Ok(None);
         }
         let range = KeyRange { start: &pair.key[..], end: End::Single };
-        Ok(find(&view, &range, revision, 1, Content::Pair)?.pairs.pop())
+        match find(&view, &range, revision, 1, Content::Pair) {
+            // A leader has sent another database meanwhile. The watch goes on with that one.
+            Err(Error::Replaced) => self.previous(event, pair, on_miss),
+            found => Ok(found?.pairs.pop()),
+        }
     }
 
     pub(super) fn shared(&self) -> &Shared {
