@@ -48,7 +48,7 @@ impl WatchStream {
         readers.retain(|reader| {
             let is_compacted = reader.from < state.compacted;
             if is_compacted {
-                self.queue.lock().end_compacted(reader.id, state.compacted);
+                self.queue.lock().end_compacted(reader, state.compacted);
             }
             !is_compacted
         });
@@ -86,11 +86,8 @@ impl WatchStream {
         let current = state.map(|state| state.revision).filter(|current| next > *current);
         let mut hub = self.shared().hub();
         let client = &mut *self.queue.lock();
-        for Reader { id, watch, from, .. } in readers {
-            // The client may have canceled the watch meanwhile, and created another one.
-            let same =
-                |other: &&mut Box<Watch>| Arc::ptr_eq(&other.range.start, &watch.range.start);
-            let Some(watch) = client.watches.get_mut(id).filter(same) else { continue };
+        for reader @ Reader { id, from, .. } in readers {
+            let Some(watch) = client.watch_of(reader) else { continue };
             let Some(current) = current else {
                 watch.position = Position::Behind(next.max(*from));
                 continue;
@@ -100,7 +97,7 @@ impl WatchStream {
             let start = if *from > current + 1 { *from } else { 0 };
             watch.position = Position::Live(start);
             client.behind.remove(id);
-            hub.add(&watch.range, Watcher { queue: self.queue.clone(), id: *id, start });
+            hub.add(&reader.watch.range, Watcher { queue: self.queue.clone(), id: *id, start });
         }
     }
 }
@@ -140,12 +137,21 @@ impl Client {
         readers
     }
 
-    fn end_compacted(&mut self, id: i64, compact_revision: i64) {
-        self.remove(id);
+    /// Returns the watch of a reader, unless the client has canceled it. Another watch may have its id by now.
+    fn watch_of(&mut self, reader: &Reader) -> Option<&mut Watch> {
+        let watch = self.watches.get_mut(&reader.id)?;
+        Arc::ptr_eq(&watch.range.start, &reader.watch.range.start).then_some(watch)
+    }
+
+    fn end_compacted(&mut self, reader: &Reader, compact_revision: i64) {
+        if self.watch_of(reader).is_none() {
+            return;
+        }
+        self.remove(reader.id);
         self.respond(WatchResponse {
             // etcd has no revision here either.
             header: ResponseHeader::at(0),
-            watch_id: id,
+            watch_id: reader.id,
             canceled: true,
             compact_revision,
             ..WatchResponse::default()
