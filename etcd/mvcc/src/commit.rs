@@ -2,13 +2,13 @@
 
 use crate::error::Error;
 use crate::loans::{Borrower, Loan};
-use crate::lock::lock;
+use crate::lock::{MutexGuard, lock};
 use crate::state::Saved;
 use crate::store::{Shared, Store};
 use raftwire_bolt::{FileCopy, Snapshot};
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, MutexGuard};
 use std::{mem, thread};
 
 /// A log entry that is being applied. It ends when this is dropped.

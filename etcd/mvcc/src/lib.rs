@@ -100,6 +100,10 @@ mod lock;
 pub mod messages;
 mod pair_buffer;
 mod quota;
+#[cfg(test)]
+#[cfg(shuttle)]
+#[path = "../../races/mvcc/mod.rs"]
+mod races;
 mod raft_thread;
 mod range_reader;
 mod range_set;

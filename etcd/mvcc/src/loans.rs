@@ -10,12 +10,12 @@
 //!
 //! Beyond a limit, the store ends the loan that was not read for the longest time.
 
-use crate::lock::lock;
+use crate::lock::{AtomicU64, Mutex, lock};
 use raftwire_bolt::Snapshot;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use tracing::warn;
 
 /// Loans may hold this much unless the quota is near. A loan that holds more gets a warning.

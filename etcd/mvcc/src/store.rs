@@ -4,7 +4,10 @@ use crate::error::{Error, unless_missed};
 use crate::hub::Hub;
 use crate::lease::LeaseClock;
 use crate::loans::Loans;
-use crate::lock::lock;
+use crate::lock::{
+    AtomicBool, AtomicI64, AtomicUsize, Mutex, MutexGuard, RwLock, RwLockReadGuard,
+    RwLockWriteGuard, lock,
+};
 use crate::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     TxnRequest, TxnResponse,
@@ -20,10 +23,8 @@ use raftwire_bolt::Database;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
-};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError, TryLockError};
 use std::task::Waker;
 
 /// How much [`Store::range_if_short`] may read. Any single value is shorter.

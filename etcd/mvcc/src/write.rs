@@ -5,13 +5,14 @@ use crate::error::Error;
 use crate::index::{Latest, Version};
 use crate::key_range::KeyRange;
 use crate::lease::Lease;
+use crate::lock::RwLockWriteGuard;
 use crate::messages::KeyValue;
 use crate::read::Source;
 use crate::record::{Record, deleted_pair, encode};
 use crate::revision::Revision;
 use crate::state::State;
 use bytes::Bytes;
-use std::sync::{Arc, RwLockWriteGuard};
+use std::sync::Arc;
 
 /// Changes that become visible together, at one revision.
 ///

@@ -11,11 +11,17 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message};
 use raftwire_storage::snap::ReceivedState;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+use sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
+
+// The tests in `etcd/races` switch threads at each lock and each atomic operation.
+#[cfg(all(test, shuttle))]
+use shuttle::sync;
+#[cfg(not(all(test, shuttle)))]
+use std::sync;
 
 /// A client's request for the state machine.
 pub(super) struct QueuedRequest<O> {
@@ -355,6 +361,11 @@ fn bytes_of(message: &Message) -> usize {
 }
 
 #[cfg(test)]
+#[cfg(shuttle)]
+#[path = "../../../races/mailbox.rs"]
+mod races;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::config::NodeConfig;
@@ -372,14 +383,17 @@ mod tests {
         }
     }
 
-    fn mailbox() -> Mailbox<Tally> {
+    pub(super) fn member() -> Member<Tally> {
         let dir = tempfile::tempdir().unwrap();
         let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir.path());
         config.join = true;
         config.wal.segment_bytes = 64 << 10;
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        let member = Member::open(config, Tally::open, &disk, 1).unwrap();
-        Mailbox::new(&member, Recorder::default())
+        Member::open(config, Tally::open, &disk, 1).unwrap()
+    }
+
+    fn mailbox() -> Mailbox<Tally> {
+        Mailbox::new(&member(), Recorder::default())
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! The watches of one client, and the queue of responses to it.
 
 use crate::key_range::KeyRange;
-use crate::lock::lock;
+use crate::lock::{Mutex, MutexGuard, lock};
 use crate::messages::{Event, EventType, ResponseHeader, WatchResponse};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::Waker;
 
 /// The size of queued events from which the watches of a client fall behind.
