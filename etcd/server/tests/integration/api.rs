@@ -264,19 +264,6 @@ async fn a_lease_survives_a_leader_whose_disk_hangs() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_hangs_is_replaced() {
-    let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
-    let hanging = disk.hang();
-    let through_others =
-        async { while clients[(leader + 1) % 3].put(put("a", "3")).await.is_err() {} };
-    let (refused, ()) = tokio::join!(clients[leader].put(put("a", "2")), through_others);
-    assert_eq!(refused.unwrap_err().message(), "etcdserver: request timed out");
-    drop(hanging);
-    // The old leader follows again.
-    assert!(clients[leader].get("a").await.is_some());
-}
-
-#[tokio::test]
 async fn errors_are_those_of_etcd() {
     let Cluster { clients, _dirs, .. } = Cluster::start().await;
     let error = clients[0].put(PutRequest::default()).await.unwrap_err();

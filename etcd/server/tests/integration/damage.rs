@@ -5,9 +5,9 @@ use crate::support::process::wait;
 use crate::support::until;
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::{
-    AlarmRequest, AlarmResponse, CompactionRequest, CompactionResponse, HealthCheckRequest,
-    HealthCheckResponse, MoveLeaderRequest, MoveLeaderResponse, ServingStatus, SnapshotRequest,
-    SnapshotResponse, StatusRequest, StatusResponse,
+    AlarmRequest, AlarmResponse, HealthCheckRequest, HealthCheckResponse, MoveLeaderRequest,
+    MoveLeaderResponse, ServingStatus, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse,
 };
 use raftwire_memberkit::client::Client;
 use raftwire_testkit::process;
@@ -29,8 +29,8 @@ fn places(bytes: &[u8], text: &str) -> Vec<usize> {
 }
 
 /// Starts a cluster in which member 1 has the right value in its file, in a page that no commit needs.
-fn start(options: Options) -> Cluster {
-    let cluster = Cluster::start(options);
+fn start() -> Cluster {
+    let cluster = Cluster::start(Options::new());
     for (key, text) in [("account", RIGHT), ("a", "second value"), ("b", "third value")] {
         cluster.put(1, key, &format!("{text:5000}"));
         until("a commit", || places(&fs::read(file(&cluster, 1)).unwrap(), text).pop());
@@ -125,7 +125,7 @@ fn assert_contained(cluster: &Cluster) {
 
 #[test]
 fn the_scrub_finds_a_flipped_byte_that_nobody_reads() {
-    let cluster = start(Options::new());
+    let cluster = start();
     until("member 1 leads", || {
         (cluster.leader() == 1).then_some(()).or_else(|| {
             offer_leadership(&cluster);
@@ -151,53 +151,9 @@ fn the_scrub_finds_a_flipped_byte_that_nobody_reads() {
 
 #[test]
 fn the_majority_decides_who_differs() {
-    let cluster = start(Options::new());
+    let cluster = start();
     restart_with_wrong_value(&cluster);
     await_line(&cluster, 2, &format!("the data of member {:x} differs", id(&cluster, 1)));
     assert_contained(&cluster);
     assert!(!log(&cluster, 1).contains("differs"), "a damaged member blames another one");
-}
-
-#[test]
-fn two_members_convict_nobody() {
-    let cluster = start(Options::new().members(2));
-    restart_with_wrong_value(&cluster);
-    for number in [1, 2] {
-        await_line(&cluster, number, "No majority says which is right");
-        assert_eq!(cluster.pairs(number).len(), 3);
-    }
-}
-
-#[test]
-fn the_initial_check_ends_only_the_member_that_differs() {
-    let cluster = start(Options::new().flag("feature-gates", "InitialCorruptCheck=true"));
-    cluster.kill(2);
-    cluster.start_member(2);
-    assert_eq!((cluster.pairs(2).len(), cluster.pairs(3).len()), (3, 3));
-    restart_with_wrong_value(&cluster);
-    await_line(&cluster, 1, "found data inconsistency with peers");
-    assert_eq!(cluster.process(1).unwrap().client_address(), None);
-}
-
-#[test]
-fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
-    let periodic = Options::new().flag("corrupt-check-time", "200ms");
-    let after_compactions = Options::new()
-        .flag("feature-gates", "CompactHashCheck=true")
-        .flag("compact-hash-check-time", "200ms");
-    for options in [periodic, after_compactions] {
-        let cluster = start(options);
-        assert_eq!(alarmed(&cluster), [0; 0]);
-        restart_with_wrong_value(&cluster);
-        let (damaged, healthy) = (id(&cluster, 1), client(&cluster, 2));
-        // Without a majority, the alarm would be about another member.
-        assert_eq!(cluster.pairs(3).len(), 3);
-        let alarmed = until("an alarm", || {
-            let request = CompactionRequest { revision: 3, physical: false };
-            let _ =
-                wait(healthy.call::<_, CompactionResponse>("/etcdserverpb.KV/Compact", request));
-            Some(alarmed(&cluster)).filter(|alarmed| !alarmed.is_empty())
-        });
-        assert_eq!(alarmed, [damaged]);
-    }
 }

@@ -48,13 +48,17 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
         cluster.ledger().leases.saw_end(id, now());
     }
     if one_in(2) {
-        cluster.ledger().leases.begin_revoking(id);
-        let _: LeaseRevokeResponse =
-            client.call("Lease/LeaseRevoke", &LeaseRevokeRequest { id }).await?;
-        cluster.ledger().leases.saw_end(id, now());
-        check_keys_are_gone(client, id).await?;
+        revoke(client, id).await?;
     }
     Ok(())
+}
+
+pub(super) async fn revoke(client: &mut Client, id: i64) -> Result<(), Status> {
+    client.cluster.ledger().leases.begin_revoking(id);
+    let _: LeaseRevokeResponse =
+        client.call("Lease/LeaseRevoke", &LeaseRevokeRequest { id }).await?;
+    client.cluster.ledger().leases.saw_end(id, now());
+    check_keys_are_gone(client, id).await
 }
 
 /// Returns `None` unless a new lease can be renewed and revoked.

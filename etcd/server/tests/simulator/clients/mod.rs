@@ -3,6 +3,7 @@
 //! A client works in rounds. A round ends at the first change whose outcome is unknown. The next one uses new names, because
 //! that change may still take effect.
 
+mod bulk;
 pub(crate) mod keys;
 pub(crate) mod leases;
 mod locks;
@@ -24,6 +25,7 @@ pub(crate) fn start(cluster: &'static Cluster) -> JoinSet<()> {
     clients.add(mix.keys, 1, keys::round);
     clients.add(mix.bursts, 60, keys::burst);
     clients.add(mix.floods, 40, watches::flood);
+    clients.add(mix.bulk, 10, bulk::round);
     clients.add(mix.watches, 3, watches::round);
     clients.add(mix.leases, 3, leases::round);
     clients.add(mix.locks, 3, locks::round);

@@ -6,6 +6,7 @@ use crate::cluster::{Client, Cluster, ROOT, retry};
 use crate::machine::{one_in, one_of};
 use crate::timeline::count;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use raftwire_etcd::messages::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
     AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
@@ -41,6 +42,9 @@ async fn add_user(root: &mut Client, name: &str) -> Result<(), Status> {
 pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     let (cluster, name) = (root.cluster, format!("user{}", root.cluster.unique()));
     add_user(root, &name).await?;
+    if one_in(10) {
+        grant_unused_rights(root, &name).await?;
+    }
     let (key, range_end) = (Bytes::from("k001"), Bytes::from("k003"));
     let right = one_of(&[PermissionType::Read, PermissionType::ReadWrite]);
     let perm = Some(KeyPermission {
@@ -103,6 +107,24 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
         cluster.pause(5).await;
     }
     Ok(())
+}
+
+/// Gives a role many overlapping ranges that no client uses. They must allow nothing else, and all members must sort them alike.
+async fn grant_unused_rights(root: &Client, role: &str) -> Result<(), Status> {
+    let grant = async |_| {
+        let first = fastrand::u8(10..40);
+        let [key, range_end] =
+            [first, first + fastrand::u8(1..9)].map(|it| format!("p{it}").into());
+        let perm =
+            Some(KeyPermission { perm_type: PermissionType::ReadWrite.into(), key, range_end });
+        root.clone()
+            .command(
+                "Auth/RoleGrantPermission",
+                &AuthRoleGrantPermissionRequest { name: role.into(), perm },
+            )
+            .await
+    };
+    try_join_all((0..70).map(grant)).await.map(drop)
 }
 
 /// Sends a request that needs a right for a range, perhaps deep in a transaction.

@@ -6,7 +6,7 @@ use super::logs::is_harmed;
 use crate::machine::{ms, one_in, one_of};
 use crate::timeline::{count, note};
 use prost::Message;
-use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse, RangeStreamResponse};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, Response};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -69,8 +69,31 @@ impl Client {
         method: &str,
         request: &impl Message,
     ) -> Result<A, Status> {
+        self.attempt(method, async |connection| connection.call(method, request).await).await
+    }
+
+    /// Reads a range in parts, and merges them as etcd's client does.
+    async fn stream_range(&mut self, range: &RangeRequest) -> Result<RangeResponse, Status> {
+        const METHOD: &str = "KV/RangeStream";
+        self.attempt(METHOD, async |connection| {
+            let (mut parts, mut whole) =
+                (connection.stream(METHOD, range).await?, RangeStreamResponse::default());
+            while let Some(part) = parts.next_bytes().await? {
+                whole.merge(part).unwrap();
+            }
+            Ok(whole.response.unwrap())
+        })
+        .await
+    }
+
+    /// Makes a call with the client's timeout, and checks its error.
+    async fn attempt<A>(
+        &mut self,
+        method: &str,
+        call: impl AsyncFnOnce(&Connection) -> Result<A, Status>,
+    ) -> Result<A, Status> {
         let connection = self.connect().await?;
-        let answer = timeout(self.patience, connection.call(method, request)).await;
+        let answer = timeout(self.patience, call(&connection)).await;
         let answer = answer.unwrap_or_else(|late| Err(unavailable(late)));
         answer.inspect_err(|status| self.judge_error(connection.host, method, status))
     }
@@ -107,6 +130,11 @@ impl Client {
         self.connect().await?;
         let begun = self.cluster.ledger().begin(request);
         let answer = match &begun.request {
+            Request::Range(range)
+                if range.sort_order == 0 && range.min_mod_revision == 0 && one_in(3) =>
+            {
+                self.stream_range(range).await.map(Response::Range)
+            }
             Request::Range(range) => self.call("KV/Range", range).await.map(Response::Range),
             Request::Put(put) => self.call("KV/Put", put).await.map(Response::Put),
             Request::DeleteRange(delete) => {

@@ -116,7 +116,7 @@ impl Responses {
         self.received.len()
     }
 
-    async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {
+    pub(super) async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let end = self.received.get(1..5).map(|mut length| 5 + length.get_u32() as usize);
             if let Some(end) = end.filter(|end| *end <= self.received.len()) {

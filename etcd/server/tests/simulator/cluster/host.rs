@@ -1,6 +1,6 @@
 //! A machine that runs one member, and restarts it after each exit, like systemd.
 
-use super::logs::is_harmed;
+use super::logs::{LINES, is_harmed};
 use crate::judge::raft::{Log, check_leader};
 use crate::machine::drive::Drive;
 use crate::machine::scheduler::{Process, undisturbed};
@@ -28,7 +28,9 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) const CLIENT_PORT: u16 = 2379;
 /// Only the simulated disks have this folder. But a member asks the system whether it could create it.
-pub(crate) const DATA_DIR: &str = "/tmp/raftwire-simulated";
+const DATA_DIR: &str = "/tmp/raftwire-simulated";
+pub(crate) const LOG_DIR: &str = "/tmp/raftwire-simulated/member/wal";
+pub(crate) const DATABASE: &str = "/tmp/raftwire-simulated/member/snap/db";
 
 pub(crate) fn peer_url(host: u8) -> String {
     format!("http://{}", address(host, 2380))
@@ -102,8 +104,7 @@ impl Observer for Surroundings {
             _ => false,
         };
         if is_checked && !message.reject {
-            Log::read(&self.drive.disk().crashed_copy(), &Path::new(DATA_DIR).join("member/wal"))
-                .check_promise(message);
+            Log::read(&self.drive.disk().crashed_copy(), Path::new(LOG_DIR)).check_promise(message);
         }
     }
 }
@@ -172,6 +173,7 @@ impl Host {
     fn judge_end(&self, result: Result<(), String>, was_stopped: bool) {
         let text = result.as_ref().err().map_or("no error", String::as_str);
         note(self.number, "HOST", format_args!("the member has ended: {text}"));
+        LINES.with(|lines| lines.push((self.number, text.into())));
         let has_reason = match &result {
             Ok(()) => was_stopped || self.is_leaving.get(),
             Err(_) if is_harmed(self.number) || self.drive.0.with(|it| it.has_failed) => true,

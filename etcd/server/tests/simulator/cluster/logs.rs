@@ -1,10 +1,13 @@
 //! Checks the log lines of the members, and detects elections and snapshots in them.
 
-use crate::machine::Shared;
+use crate::machine::{Shared, ms};
 use crate::timeline::count;
 use std::collections::BTreeSet;
 use tokio::sync::Notify;
+use tokio::time::sleep;
 
+/// All lines so far, each with its host.
+pub(super) static LINES: Shared<Vec<(u8, String)>> = Shared::new(Vec::new());
 /// The hosts whose files a fault has damaged or replaced.
 pub(crate) static HARMED: Shared<BTreeSet<u8>> = Shared::new(BTreeSet::new());
 /// The hosts whose member has removed old files since its start. A crash may leave some until the next snapshot.
@@ -22,7 +25,15 @@ pub(crate) fn is_harmed(host: u8) -> bool {
     HARMED.with(|hosts| hosts.contains(&host))
 }
 
+/// Waits until a member has logged a text or has ended with it, at any time in this run.
+pub(crate) async fn await_line(host: u8, text: &str) {
+    while !LINES.with(|lines| lines.iter().any(|it| it.0 == host && it.1.contains(text))) {
+        sleep(ms(100)).await;
+    }
+}
+
 pub(crate) fn read_line(host: u8, line: &str) {
+    LINES.with(|lines| lines.push((host, line.into())));
     if line.contains("this member is the leader") {
         count("elections");
         LEADER.with(|leader| *leader = host);

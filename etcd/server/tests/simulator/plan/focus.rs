@@ -12,7 +12,7 @@ pub(super) fn narrow(plan: &mut Plan, seed: u64) {
         1 => elections,
         2 => snapshots,
         3 => crashes,
-        4 => much_data,
+        4 => one_of(&[much_data, many_keys]),
         5 => calm,
         6 => losses,
         7 => commits,
@@ -99,6 +99,18 @@ fn much_data(plan: &mut Plan) {
     };
     plan.flags += " --backend-batch-interval=100ms --snapshot-count=50";
     plan.faults = spread(1, plan.span, || (one_of(&[Kill, SlowDisk, Stalls]), any(), 1000));
+}
+
+/// Long ranges and large leases.
+fn many_keys(plan: &mut Plan) {
+    (plan.members, plan.span) = (one_of(&[1, 1, 3]), ms(8000));
+    (plan.latency, plan.window_bytes, plan.segment_bytes) = (ms(1) / 10, 256 << 10, 1 << 20);
+    (plan.interruptions.steps_max, plan.value_bytes_max, plan.catch_up_bytes) =
+        (2000, 2000, 64 << 20);
+    plan.clients = Mix { keys: 6, bulk: 1, watches: 3, compactions: 1, ..Mix::default() };
+    plan.faults = spread(3, plan.span, || {
+        (one_of(&[PowerLoss, CrashAt(Area::State, 5), SlowDisk]), any(), 1000)
+    });
 }
 
 fn calm(plan: &mut Plan) {

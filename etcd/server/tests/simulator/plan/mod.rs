@@ -14,6 +14,8 @@ use std::time::Duration;
 /// By how much the rate of a clock may be wrong.
 pub(crate) const DRIFT_MAX: f64 = 0.005;
 pub(crate) const RETENTION: Duration = ms(6000);
+/// A run writes little, so a member needs much less memory than its limits allow.
+const MEMORY_MIB_MAX: usize = 96;
 
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -52,6 +54,7 @@ pub(crate) struct Mix {
     pub(crate) keys: u8,
     pub(crate) bursts: u8,
     pub(crate) floods: u8,
+    pub(crate) bulk: u8,
     pub(crate) watches: u8,
     pub(crate) leases: u8,
     pub(crate) locks: u8,
@@ -92,7 +95,7 @@ impl Plan {
             span,
             faults: faults::of_any_kinds(span),
             is_calm: false,
-            memory_mib_max: 1000,
+            memory_mib_max: MEMORY_MIB_MAX,
             clients: Mix {
                 keys: one_of(&[2, 4, 6]),
                 bursts: one_of(&[0, 0, 1]),
@@ -133,11 +136,15 @@ impl Plan {
             clients: Mix::default(),
             keys: 20,
             value_bytes_max: 16,
-            memory_mib_max: 1000,
+            memory_mib_max: MEMORY_MIB_MAX,
             pause_max: ms(100),
             span: Duration::ZERO,
             faults: Vec::new(),
         }
+    }
+
+    pub(crate) fn with_flags(self, flags: &str) -> Self {
+        Self { flags: format!("{} {flags}", self.flags), ..self }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks that run beside the faults.
 
 use crate::cluster::logs::{ELECTED, is_harmed};
-use crate::cluster::{Cluster, DATA_DIR};
+use crate::cluster::{Cluster, DATABASE, LOG_DIR};
 use crate::judge::files;
 use crate::judge::raft::Log;
 use crate::machine::ms;
@@ -13,13 +13,12 @@ use tokio::time::sleep;
 
 /// Periodically checks the log and the database of each initial member. They must be valid at all times.
 pub(super) async fn read_files(cluster: &Cluster) {
-    let (hosts, dir) = (cluster.hosts(), Path::new(DATA_DIR).join("member"));
-    for host in hosts.iter().cycle() {
+    for host in cluster.hosts().iter().cycle() {
         sleep(ms(if cluster.plan.value_bytes_max > 1000 { 10_000 } else { 1000 })).await;
         if !is_harmed(host.number) && !cluster.is_ending.get() {
             let disk = host.drive.disk();
-            Log::read(&disk, &dir.join("wal")).check_committed();
-            let records = files::read(&disk.contents(&dir.join("snap/db")).unwrap());
+            Log::read(&disk, Path::new(LOG_DIR)).check_committed();
+            let records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
             files::compare(&records, &mut cluster.ledger());
             count("readings of files");
         }

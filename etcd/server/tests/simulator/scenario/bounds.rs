@@ -5,10 +5,10 @@ use crate::machine::{ms, network};
 use crate::timeline::peak;
 use tokio::time::sleep;
 
-const THREADS_MAX: usize = 1000;
-/// Between a member and one of its peers.
-const CONNECTIONS_MAX: usize = 1000;
-const DIALS_PER_SECOND_MAX: usize = 1000;
+// These limits are a few times what a healthy member needs in a run. They find leaks, and retries without a pause.
+const THREADS_MAX: usize = 64;
+const CONNECTIONS_MAX: usize = 128;
+const DIALS_PER_SECOND_MAX: usize = 500;
 
 pub(super) async fn watch(cluster: &Cluster) {
     loop {

@@ -4,7 +4,7 @@ use super::operator::{await_health, list, move_leader};
 use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::logs::PURGED;
-use crate::cluster::{Client, Cluster, DATA_DIR, Host, peer_url, retry, within};
+use crate::cluster::{Client, Cluster, DATABASE, Host, peer_url, retry, within};
 use crate::judge::files::{self, Records};
 use crate::machine::ms;
 use crate::timeline::{count, note};
@@ -160,8 +160,7 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
     // After a clean stop, all data must survive a loss of power.
     host.lose_power();
     let disk = host.drive.disk();
-    let mut records =
-        files::read(&disk.contents(&Path::new(DATA_DIR).join("member/snap/db")).unwrap());
+    let mut records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
     let last = files::compare(&records, &mut cluster.ledger());
     assert_eq!(
         last,

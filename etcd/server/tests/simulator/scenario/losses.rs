@@ -5,7 +5,7 @@
 
 use super::operator;
 use crate::cluster::logs::HARMED;
-use crate::cluster::{Cluster, DATA_DIR, Host};
+use crate::cluster::{Cluster, DATABASE, Host};
 use crate::machine::{ms, one_in};
 use crate::plan::Loss;
 use crate::timeline::{count, note};
@@ -67,7 +67,7 @@ fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
         }
         Loss::SectorsOfDatabase => {
             for _ in 0..fastrand::u8(1..20) {
-                damage_sector(&disk, &Path::new(DATA_DIR).join("member/snap/db"));
+                damage_sector(&disk, Path::new(DATABASE));
             }
         }
         Loss::Directory => host.drive.0.with(|it| it.disk = FaultDisk::new(0)),

@@ -29,7 +29,7 @@ pub(crate) async fn await_health(cluster: &'static Cluster) {
     join_all(cluster.hosts().into_iter().map(serves)).await;
 }
 
-pub(super) async fn await_service(cluster: &'static Cluster, host: &Host) {
+pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
     retry(async || {
         let mut client = Client::at(cluster, host.number);
         // This goes through the log, also during an alarm.

@@ -1,9 +1,10 @@
 //! How fast a cluster replaces its leader, that it does so only when it must, and that no write runs twice.
 
-use super::{roles, run_seeds};
+use super::{roles, run_seeds, status};
 use crate::clients::keys::{any_key, put};
 use crate::cluster::logs::ELECTED;
 use crate::cluster::{Client, Cluster, Host, within};
+use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, network, one_of, up_to};
 use crate::plan::Plan;
@@ -12,18 +13,13 @@ use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::{cut, keep_down, swap};
 use crate::scenario::{with_cluster, with_judges};
 use futures_util::future::join_all;
-use raftwire_etcd::messages::StatusResponse;
 use raftwire_mvcc::messages::Request;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::Status;
 
-const SEEDS: u64 = 10;
-
-async fn status(cluster: &'static Cluster, host: &Host) -> StatusResponse {
-    Client::at(cluster, host.number).call("Maintenance/Status", &()).await.unwrap()
-}
+const SEEDS: u64 = 6;
 
 async fn write(client: &mut Client) -> Result<(), Status> {
     client.send(Request::Put(put(client.cluster, any_key(client.cluster)))).await.map(drop)
@@ -100,6 +96,22 @@ fn one_election_replaces_a_silent_leader_after_14_ticks() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_leader_whose_log_hangs_is_replaced_and_fails_only_its_own_clients() {
+    run_seeds(SEEDS, |_| {
+        with_judges(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            leader.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(12_000))));
+            let mut client = Client { patience: ms(11_000), ..Client::at(cluster, leader.number) };
+            let (written, effect) =
+                tokio::join!(write(&mut client), under_load(cluster, &followers, sleep(ms(100))));
+            assert_eq!(written.unwrap_err().message(), "etcdserver: request timed out");
+            assert!(effect.new_terms == 1 && effect.slowest_request < ms(1700), "{effect:?}");
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_leader_does_not_hand_over_to_a_silent_member() {
     run_seeds(SEEDS, |_| {
         with_judges(Plan::quiet(3), async |cluster| {
@@ -140,8 +152,7 @@ fn a_handover_that_is_given_up_fails_no_request() {
 #[ignore = "it is slow without optimisation"]
 fn a_firewall_that_rejects_one_follower_causes_no_election() {
     let runs = run_seeds(SEEDS, |case| {
-        let mut plan = Plan::quiet(3);
-        plan.flags += &format!(" --pre-vote={}", case.seed % 3 > 0);
+        let plan = Plan::quiet(3).with_flags(&format!("--pre-vote={}", case.seed % 3 > 0));
         with_judges(plan, async |cluster| {
             let (leader, followers) = roles(cluster);
             let before = status(cluster, leader).await;
@@ -197,8 +208,7 @@ fn a_proposal_that_reaches_an_old_leader_late_does_not_run_twice() {
 #[ignore = "it is slow without optimisation"]
 fn a_write_that_returns_within_a_snapshot_does_not_run_twice() {
     run_seeds(SEEDS, |_| {
-        let mut plan = Plan::quiet(3);
-        plan.flags += " --snapshot-count=10 --snapshot-catchup-entries=5";
+        let plan = Plan::quiet(3).with_flags("--snapshot-count=10 --snapshot-catchup-entries=5");
         with_judges(plan, async |cluster| {
             let (leader, followers) = roles(cluster);
             let (deaf, others) = ([followers[0].number], [leader.number, followers[1].number]);

@@ -18,7 +18,7 @@ use raftwire_mvcc::messages::{
 use tokio::time::sleep;
 
 /// What a member needs for a steady flow of large values: buffers, the cache, and changes before their commit.
-const BASE_MIB: usize = 1000;
+const BASE_MIB: usize = 48;
 const PUTS: usize = 200;
 const VALUE_BYTES: usize = 1_000_000;
 
@@ -55,7 +55,7 @@ async fn flood(cluster: &'static Cluster, host: &Host, at_once: usize, is_stored
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_watch_that_is_not_read_holds_few_events_and_misses_none() {
-    dbg!(run_seeds(1, |_| {
+    run_seeds(1, |_| {
         run(1, 4, async |cluster| {
             let create =
                 WatchCreateRequest { key: "k".into(), start_revision: 1, ..Default::default() };
@@ -68,43 +68,43 @@ fn a_watch_that_is_not_read_holds_few_events_and_misses_none() {
                 missing -= responses.next::<WatchResponse>().await.unwrap().unwrap().events.len();
             }
         });
-    }));
+    });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn the_entries_for_a_paused_follower_are_limited() {
-    dbg!(run_seeds(1, |_| {
+    run_seeds(1, |_| {
         // The entries in memory, and those on their way to the follower.
         run(3, 64 + 64, async |cluster| {
             let (leader, followers) = roles(cluster);
             followers[0].process().unwrap().pause(ms(10_000));
             flood(cluster, leader, 4, false).await;
         });
-    }));
+    });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn the_requests_that_wait_for_a_hung_log_are_limited() {
-    dbg!(run_seeds(1, |_| {
+    run_seeds(1, |_| {
         // The reserved bytes of a connection, its other bytes, and the requests on their way to the log.
         run(1, 64 + 16 + 16, async |cluster| {
             let host = cluster.any_host();
             host.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(3000))));
             flood(cluster, host, PUTS, false).await;
         });
-    }));
+    });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn the_changes_that_wait_for_a_hung_database_are_limited() {
-    dbg!(run_seeds(1, |_| {
+    run_seeds(1, |_| {
         run(1, 64, async |cluster| {
             let host = cluster.any_host();
             host.drive.0.with(|it| it.hang = Some((Area::State, now() + ms(5000))));
             flood(cluster, host, 4, true).await;
         });
-    }));
+    });
 }

@@ -1,0 +1,164 @@
+//! One member has a wrong value in its database. It must stop serving, and the others must go on.
+
+use super::{roles, run_seeds, status};
+use crate::clients::maintenance::compact_at;
+use crate::cluster::logs::{HARMED, await_line};
+use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
+use crate::machine::ms;
+use crate::plan::Plan;
+use crate::scenario::operator::{await_health, await_service};
+use crate::scenario::outages::keep_down;
+use crate::scenario::with_cluster;
+use raftwire_bolt::{Batch, Database, Options};
+use raftwire_etcd::messages::{AlarmRequest, AlarmResponse};
+use raftwire_mvcc::messages::{PutRequest, Request};
+use raftwire_testkit::Disk;
+use std::path::Path;
+use tokio::time::sleep;
+
+const SEEDS: u64 = 4;
+const RIGHT: &str = "balance=1000";
+const WRONG: &str = "balance=9000";
+
+/// Runs a script once the databases have the right value, in a page that no later commit needs.
+fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cluster)) {
+    let plan = Plan::quiet(members).with_flags("--backend-batch-interval=100ms").with_flags(flags);
+    with_cluster(plan, async |cluster| {
+        for (key, text) in [("account", RIGHT), ("a", "second"), ("b", "third")] {
+            let put = PutRequest {
+                key: key.into(),
+                value: format!("{text:5000}").into(),
+                ..Default::default()
+            };
+            Client::new(cluster).send(Request::Put(put)).await.unwrap();
+            sleep(ms(500)).await;
+        }
+        within(ms(60_000), "to find the damage", script(cluster)).await;
+    });
+}
+
+fn falsify(mut bytes: Vec<u8>) -> Vec<u8> {
+    while let Some(place) = bytes.windows(RIGHT.len()).position(|it| it == RIGHT.as_bytes()) {
+        bytes[place..][..WRONG.len()].copy_from_slice(WRONG.as_bytes());
+    }
+    bytes
+}
+
+/// The checksums stay right, as if etcd had written the file last.
+fn restart_with_wrong_value(host: &Host) {
+    host.kill();
+    HARMED.with(|hosts| hosts.insert(host.number));
+    let file = host.drive.disk().open_database(Path::new(DATABASE)).unwrap();
+    let (database, mut batch) =
+        (Database::with_file(file, &Options::default()).unwrap(), Batch::new());
+    for record in database.snapshot().bucket(b"key").unwrap().unwrap().range(..) {
+        let (revision, pair) = record.unwrap();
+        batch.put("key", revision, falsify(pair.into()));
+    }
+    database.commit(batch).unwrap();
+}
+
+/// Returns the ids of the members that have an alarm.
+async fn alarmed(cluster: &'static Cluster) -> Vec<u64> {
+    let list = async || {
+        Client::new(cluster).call("Maintenance/Alarm", &AlarmRequest::default()).await.ok()
+    };
+    let AlarmResponse { alarms, .. } = retry(list).await;
+    alarms.iter().map(|alarm| alarm.member_id).collect()
+}
+
+async fn check_containment(cluster: &'static Cluster, damaged: &Host, healthy: &Host) {
+    await_line(damaged.number, "this member is damaged").await;
+    retry(async || (roles(cluster).0.number != damaged.number).then_some(())).await;
+    await_service(cluster, healthy).await;
+    let refusal = Client::at(cluster, damaged.number).read("b", "").await.unwrap_err();
+    assert!(refusal.message().contains("damaged"), "{refusal}");
+    assert_eq!(alarmed(cluster).await, [0; 0]);
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leader_finds_a_flipped_byte_that_nobody_reads_and_hands_over() {
+    run_seeds(SEEDS, |_| {
+        run(3, "", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            HARMED.with(|hosts| hosts.insert(leader.number));
+            let (disk, path) = (leader.drive.disk(), Path::new(DATABASE));
+            disk.open(path)
+                .unwrap()
+                .write_durably_at(&falsify(disk.contents(path).unwrap()), 0)
+                .unwrap();
+            check_containment(cluster, leader, followers[0]).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_that_differs_from_the_majority_never_serves_again() {
+    run_seeds(SEEDS, |_| {
+        run(3, "", async |cluster| {
+            let hosts = cluster.hosts();
+            restart_with_wrong_value(hosts[0]);
+            check_containment(cluster, hosts[0], hosts[1]).await;
+            sleep(ms(1000)).await;
+            hosts[0].lose_power();
+            await_line(1, "remove this member from the cluster").await;
+            Client::at(cluster, 1).read("account", "").await.unwrap_err();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn two_members_convict_nobody() {
+    run_seeds(SEEDS, |_| {
+        run(2, "", async |cluster| {
+            restart_with_wrong_value(cluster.any_host());
+            for host in [1, 2] {
+                await_line(host, "No majority says which is right").await;
+            }
+            sleep(ms(5000)).await;
+            await_health(cluster).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_initial_check_ends_only_the_member_that_differs() {
+    run_seeds(SEEDS, |_| {
+        run(3, "--feature-gates=InitialCorruptCheck=true", async |cluster| {
+            keep_down(cluster.any_host(), Host::kill, ms(100)).await;
+            await_health(cluster).await;
+            restart_with_wrong_value(cluster.hosts()[0]);
+            tokio::select! {
+                () = await_line(1, "found data inconsistency with peers") => {}
+                () = await_service(cluster, cluster.hosts()[0]) => panic!("the damaged member serves"),
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
+    run_seeds(SEEDS, |case| {
+        let flags = match case.seed % 2 {
+            0 => "--corrupt-check-time=200ms",
+            _ => "--feature-gates=CompactHashCheck=true --compact-hash-check-time=200ms",
+        };
+        run(3, flags, async |cluster| {
+            let damaged = cluster.any_host();
+            let id = status(cluster, damaged).await.header.unwrap().member_id;
+            assert_eq!(alarmed(cluster).await, [0; 0]);
+            restart_with_wrong_value(damaged);
+            let alarm = async || {
+                // Only the first compaction that gets through succeeds.
+                let _ = compact_at(&mut Client::new(cluster), 3, false).await;
+                Some(alarmed(cluster).await).filter(|ids| !ids.is_empty())
+            };
+            assert_eq!(retry(alarm).await, [id]);
+        });
+    });
+}
