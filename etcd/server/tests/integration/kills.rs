@@ -4,7 +4,7 @@
 //! `RAFTWIRE_SEED=N` repeats the random choices of a run, but not its timing.
 //!
 //! These tests do not check fsyncs, because the system keeps the writes of a killed process. The
-//! simulation (`sim`) does.
+//! simulator does.
 
 #![cfg(unix)]
 

@@ -128,6 +128,31 @@ fn a_joint_change_replaces_two_of_three_members() {
     cluster.assert_equal();
 }
 
+#[test]
+fn a_joint_change_survives_restarts_from_the_log_and_from_a_snapshot() {
+    let cluster = LocalCluster::start(|config| config.snapshot_entries = 40);
+    cluster.change(1, &MemberChange::Joint(vec![MemberChange::Remove { id: MemberId(3) }]));
+    let changed = cluster.status(1).applied;
+    for puts in [0, 50] {
+        cluster.put_many(1, 0, puts);
+        for id in 1..=3 {
+            cluster.until_status("it has a snapshot", id, |status| {
+                puts == 0 || status.snapshot_index > changed
+            });
+        }
+        (1..=3).for_each(|id| cluster.stop_member(id));
+        (1..=3).for_each(|id| cluster.start_member(id));
+        for id in 1..=3 {
+            cluster.until_status("both sets vote", id, |status| {
+                status.voters == [1, 2] && status.voters_outgoing == [1, 2, 3]
+            });
+        }
+    }
+    cluster.transfer(1);
+    cluster.change(1, &MemberChange::LeaveJoint);
+    cluster.ended(3);
+}
+
 /// Replaces the members `old` by `new`. Member 1 must lead.
 fn replace(cluster: &LocalCluster, old: [u64; 2], new: [u64; 2]) {
     let add = |id: u64| MemberChange::AddVoter { id: MemberId(id), urls: cluster.urls(id) };

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const CLIENT_PORT: u16 = 2379;
 /// Only the simulated disks have this folder. But a member asks the system whether it could create it.
 const DATA_DIR: &str = "/tmp/raftwire-simulated";
-pub(crate) const LOG_DIR: &str = "/tmp/raftwire-simulated/member/wal";
+const LOG_DIR: &str = "/tmp/raftwire-simulated/member/wal";
 pub(crate) const DATABASE: &str = "/tmp/raftwire-simulated/member/snap/db";
 
 pub(crate) fn peer_url(host: u8) -> String {
@@ -86,6 +86,7 @@ impl World for Surroundings {
 
     fn adjust(&self, node: &mut NodeConfig, options: &mut StartOptions) {
         options.has_random_timeouts = self.plan.has_random_timeouts;
+        node.check_quorum = self.plan.checks_quorum;
         node.wal.segment_bytes = self.plan.segment_bytes;
         node.catch_up_bytes = self.plan.catch_up_bytes;
     }
@@ -153,6 +154,7 @@ impl Host {
     fn start(&self) -> (Life, oneshot::Receiver<Result<(), String>>) {
         note(self.number, "HOST", "starts the member");
         count("starts");
+        self.check_log();
         network::with(|it| it.power_on(self.number));
         self.drive.0.with(|it| it.has_failed = false);
         let (stop, (sender, result)) = (CancellationToken::new(), oneshot::channel());
@@ -184,6 +186,13 @@ impl Host {
                 .any(|begin| text.starts_with(begin)),
         };
         assert!(has_reason, "m{} has ended without a reason: {text}", self.number);
+    }
+
+    /// Compares the committed entries in this host's log with those of all other logs.
+    pub(crate) fn check_log(&self) {
+        if !is_harmed(self.number) {
+            Log::read(&self.drive.disk(), Path::new(LOG_DIR)).check_committed();
+        }
     }
 
     pub(crate) fn process(&self) -> Option<Process> {

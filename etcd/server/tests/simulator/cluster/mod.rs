@@ -13,7 +13,7 @@ mod host;
 pub(crate) mod logs;
 
 pub(crate) use client::{Client, ROOT};
-pub(crate) use host::{CLIENT_PORT, DATABASE, Host, LOG_DIR, peer_url};
+pub(crate) use host::{CLIENT_PORT, DATABASE, Host, peer_url};
 
 use crate::judge::ledger::Ledger;
 use crate::machine::scheduler::now;

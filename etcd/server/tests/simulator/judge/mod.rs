@@ -1,4 +1,4 @@
-//! The checks for keys, leases, files and raft. They share only the message types with the store.
+//! The checks for keys, leases, files and raft. They share only the message types and the readers of files with the member.
 //!
 //! ```text
 //! history   all changes of keys, by revision

@@ -19,7 +19,7 @@ static COMMITTED: Shared<BTreeMap<u64, Entry>> = Shared::new(BTreeMap::new());
 /// Checks that a term has one leader, and that only the leader gets the proposals of that term.
 pub(crate) fn check_leader(message: &Message) {
     let leader = match message.message_type {
-        // Without a term, these are link heartbeats and etcd's kind of proposals.
+        // Link heartbeats and proposals in etcd's format have no term.
         _ if message.term == 0 => return,
         MessageType::HEARTBEAT | MessageType::APP => message.from,
         // A follower of etcd panics at a proposal of its own term.
@@ -27,7 +27,7 @@ pub(crate) fn check_leader(message: &Message) {
         _ => return,
     };
     let known = LEADERS.with(|leaders| *leaders.entry(message.term).or_insert(leader));
-    assert_eq!(known, leader, "term {} has two leaders", message.term);
+    assert_eq!(known, leader, "this term has another leader: {message:?}");
 }
 
 /// What a member would restore from its log. The replay shares no code with the member.

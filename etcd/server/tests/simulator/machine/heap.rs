@@ -15,7 +15,7 @@ const ADDRESSES: Range<usize> = 128 << 30..136 << 30;
 
 /// The size of the smallest block.
 const GRAIN_BYTES: usize = 16;
-/// The address of a table with a `u16` for each grain. It has the owner of the block that begins there.
+/// The address of a table with a `u16` for each 16 bytes of the heap. It names the owner of the block that begins there.
 const OWNERS: usize = 127 << 30;
 
 thread_local! {

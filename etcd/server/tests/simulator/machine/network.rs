@@ -137,7 +137,7 @@ impl Network {
         }
     }
 
-    /// Counts the open sockets of the first host that lead to the second. Those in a backlog take no file yet.
+    /// Counts the open sockets of the first host that lead to the second. Leaves out those that it has not accepted yet.
     pub(crate) fn connections(&self, link: (u8, u8)) -> usize {
         let is_accepted = |id| !self.ports.values().any(|port| port.ends.contains(id));
         self.ends

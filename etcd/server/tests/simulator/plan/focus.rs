@@ -107,6 +107,7 @@ fn many_keys(plan: &mut Plan) {
     (plan.latency, plan.window_bytes, plan.segment_bytes) = (ms(1) / 10, 256 << 10, 1 << 20);
     (plan.interruptions.steps_max, plan.value_bytes_max, plan.catch_up_bytes) =
         (2000, 2000, 64 << 20);
+    plan.flags += " --compaction-batch-limit=100";
     plan.clients = Mix { keys: 6, bulk: 1, watches: 3, compactions: 1, ..Mix::default() };
     plan.faults = spread(3, plan.span, || {
         (one_of(&[PowerLoss, CrashAt(Area::State, 5), SlowDisk]), any(), 1000)

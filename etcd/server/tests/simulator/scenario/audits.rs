@@ -1,9 +1,8 @@
 //! Checks that run beside the faults.
 
 use crate::cluster::logs::{ELECTED, is_harmed};
-use crate::cluster::{Cluster, DATABASE, LOG_DIR};
+use crate::cluster::{Cluster, DATABASE};
 use crate::judge::files;
-use crate::judge::raft::Log;
 use crate::machine::ms;
 use crate::plan::RETENTION;
 use crate::timeline::count;
@@ -17,7 +16,7 @@ pub(super) async fn read_files(cluster: &Cluster) {
         sleep(ms(if cluster.plan.value_bytes_max > 1000 { 10_000 } else { 1000 })).await;
         if !is_harmed(host.number) && !cluster.is_ending.get() {
             let disk = host.drive.disk();
-            Log::read(&disk, Path::new(LOG_DIR)).check_committed();
+            host.check_log();
             let records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
             files::compare(&records, &mut cluster.ledger());
             count("readings of files");

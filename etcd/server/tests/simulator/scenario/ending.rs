@@ -14,12 +14,8 @@ use raftwire_mvcc::messages::{PutRequest, Request};
 use raftwire_testkit::FaultDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-
-/// The longest time that an idle member takes to save its commit index. A forced start drops all later entries.
-const COMMIT_INDEX_DELAY: Duration = ms(1000);
 
 pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     note(0, "END", "the faults have ended");
@@ -62,7 +58,8 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     assert_eq!(pairs.iter().find(|pair| pair.lease != 0), None, "a key has outlived its lease");
 
     await_health(cluster).await;
-    sleep(COMMIT_INDEX_DELAY).await;
+    // A forced start drops the entries after the saved commit index. An idle member saves it within this time.
+    sleep(ms(1000)).await;
     let survivor = cluster.any_host();
     let crashed = survivor.drive.disk().crashed_copy();
     // The members finish the compaction meanwhile.
@@ -95,7 +92,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
 }
 
 /// Starts one member with `--force-new-cluster`, from the disk that a loss of power has left. It must have all writes.
-async fn start_alone(cluster: &'static Cluster, host: &Host, disk: FaultDisk) {
+pub(crate) async fn start_alone(cluster: &'static Cluster, host: &Host, disk: FaultDisk) {
     note(host.number, "ADMIN", "forces a new cluster");
     host.drive.0.with(|it| it.disk = disk);
     host.command_line.borrow_mut().push_str(" --force-new-cluster");
@@ -159,6 +156,7 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
 
     // After a clean stop, all data must survive a loss of power.
     host.lose_power();
+    host.check_log();
     let disk = host.drive.disk();
     let mut records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
     let last = files::compare(&records, &mut cluster.ledger());

@@ -13,7 +13,7 @@
 
 mod audits;
 mod bounds;
-mod ending;
+pub(crate) mod ending;
 mod faults;
 mod losses;
 pub(crate) mod operator;

@@ -1,7 +1,6 @@
 //! One member has a wrong value in its database. It must stop serving, and the others must go on.
 
 use super::{roles, run_seeds, status};
-use crate::clients::maintenance::compact_at;
 use crate::cluster::logs::{HARMED, await_line};
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
 use crate::machine::ms;
@@ -10,7 +9,7 @@ use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::keep_down;
 use crate::scenario::with_cluster;
 use raftwire_bolt::{Batch, Database, Options};
-use raftwire_etcd::messages::{AlarmRequest, AlarmResponse};
+use raftwire_etcd::messages::{AlarmRequest, AlarmResponse, CompactionRequest};
 use raftwire_mvcc::messages::{PutRequest, Request};
 use raftwire_testkit::Disk;
 use std::path::Path;
@@ -154,8 +153,14 @@ fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
             assert_eq!(alarmed(cluster).await, [0; 0]);
             restart_with_wrong_value(damaged);
             let alarm = async || {
-                // Only the first compaction that gets through succeeds.
-                let _ = compact_at(&mut Client::new(cluster), 3, false).await;
+                // Any error is allowed: the revision may be compacted already, or the alarm may be raised.
+                let request = CompactionRequest { revision: 3, physical: false };
+                let _ = Client::new(cluster)
+                    .connect()
+                    .await
+                    .ok()?
+                    .call::<()>("KV/Compact", &request)
+                    .await;
                 Some(alarmed(cluster).await).filter(|ids| !ids.is_empty())
             };
             assert_eq!(retry(alarm).await, [id]);

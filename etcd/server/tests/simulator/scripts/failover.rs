@@ -1,8 +1,7 @@
 //! How fast a cluster replaces its leader, that it does so only when it must, and that no write runs twice.
 
-use super::{roles, run_seeds, status};
-use crate::clients::keys::{any_key, put};
-use crate::cluster::logs::ELECTED;
+use super::{roles, run_seeds, status, write};
+use crate::cluster::logs::{ELECTED, await_line};
 use crate::cluster::{Client, Cluster, Host, within};
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
@@ -13,17 +12,11 @@ use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::{cut, keep_down, swap};
 use crate::scenario::{with_cluster, with_judges};
 use futures_util::future::join_all;
-use raftwire_mvcc::messages::Request;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::sleep;
-use tonic::Status;
 
 const SEEDS: u64 = 6;
-
-async fn write(client: &mut Client) -> Result<(), Status> {
-    client.send(Request::Put(put(client.cluster, any_key(client.cluster)))).await.map(drop)
-}
 
 /// What clients have noticed of a fault.
 #[derive(Debug)]
@@ -65,7 +58,7 @@ async fn under_load(cluster: &'static Cluster, hosts: &[&Host], fault: impl Futu
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn one_election_replaces_a_killed_leader_before_any_timeout() {
-    run_seeds(2 * SEEDS, |_| {
+    let runs = run_seeds(2 * SEEDS, |_| {
         with_judges(Plan::quiet(one_of(&[3, 3, 5])), async |cluster| {
             let (leader, followers) = roles(cluster);
             let effect =
@@ -73,6 +66,7 @@ fn one_election_replaces_a_killed_leader_before_any_timeout() {
             assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
         });
     });
+    assert!(runs.iter().all(|counts| counts.contains_key("messages compared with the disk")));
 }
 
 #[test]
@@ -153,7 +147,7 @@ fn a_handover_that_is_given_up_fails_no_request() {
 fn a_firewall_that_rejects_one_follower_causes_no_election() {
     let runs = run_seeds(SEEDS, |case| {
         let plan = Plan::quiet(3).with_flags(&format!("--pre-vote={}", case.seed % 3 > 0));
-        with_judges(plan, async |cluster| {
+        with_judges(Plan { checks_quorum: case.seed % 3 != 1, ..plan }, async |cluster| {
             let (leader, followers) = roles(cluster);
             let before = status(cluster, leader).await;
             for follower in followers.repeat(3) {
@@ -198,7 +192,9 @@ fn a_proposal_that_reaches_an_old_leader_late_does_not_run_twice() {
                 move_leader(cluster, followers[1].number).await.unwrap();
                 sleep(ms(100)).await;
             });
-            under_load(cluster, &followers[..1], delay).await;
+            let mut client = Client::at(cluster, near[0]);
+            let answer = within(ms(200), "to answer during the cut", write(&mut client));
+            tokio::join!(delay, answer).1.unwrap();
             sleep(ms(500)).await;
         });
     });
@@ -222,6 +218,7 @@ fn a_write_that_returns_within_a_snapshot_does_not_run_twice() {
             let ((), written) = tokio::join!(fall_behind, write(&mut client));
             let error = written.expect_err("the member cannot know the outcome");
             assert!(error.message().contains("timed out"), "{error}");
+            within(ms(5000), "for a snapshot", await_line(deaf[0], "installed a snapshot")).await;
         });
     });
 }

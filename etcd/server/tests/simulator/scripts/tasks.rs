@@ -1,9 +1,10 @@
-//! Tasks of a leader that take too long for a random run, or that need an operator.
+//! Tasks of a member that take too long for a random run, or that need an operator.
 
-use super::{roles, run_seeds, status};
+use super::{roles, run_seeds, status, write};
 use crate::cluster::{Client, Cluster, Host, retry, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
+use crate::scenario::ending::start_alone;
 use crate::scenario::operator::await_health;
 use crate::scenario::outages::keep_down;
 use crate::scenario::{with_cluster, with_judges};
@@ -77,6 +78,24 @@ fn a_downgrade_ends_although_its_leader_loses_power() {
             }
             // The leader notices within 5 s that the downgrade is over. That entry must not race with the final stop.
             sleep(ms(6000)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_forced_start_keeps_a_write_from_half_a_second_before_a_loss_of_power() {
+    run_seeds(10, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            // The members commit their databases right after the founding. That must not save the write.
+            sleep(ms(1000) + up_to(ms(1000))).await;
+            write(&mut Client::new(cluster)).await.unwrap();
+            sleep(ms(500)).await;
+            cluster.hosts().into_iter().for_each(Host::lose_power);
+            let (survivor, mut others) = (cluster.any_host(), cluster.hosts());
+            others.retain(|host| host.number != survivor.number);
+            let _held: Vec<_> = others.into_iter().map(Host::hold).collect();
+            start_alone(cluster, survivor, survivor.drive.disk()).await;
         });
     });
 }
