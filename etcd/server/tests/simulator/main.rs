@@ -70,6 +70,10 @@ fn a_seed_passes_and_gives_the_same_run_again() {
 #[test]
 fn disks_that_ignore_syncs_are_found_and_the_faults_shrink_to_the_loss_of_power() {
     let runner = Runner::new(scenario::run_with_lying_disks);
-    let (case, outcome) = search::shrink(&runner, Case::of(1), 3, runner.run(Case::of(1), 0));
-    assert!(outcome.failure.is_some() && case.skipped == 0b101, "{case:?}\n{}", outcome.output);
+    let is_found = |case| {
+        let outcome = runner.run(case, 0);
+        outcome.failure.is_some() && search::shrink(&runner, case, 3, outcome).0.skipped == 0b101
+    };
+    // A loss of power may keep all unsynced writes, so not each seed fails.
+    assert!((0..30).map(Case::of).any(is_found));
 }

@@ -131,6 +131,7 @@ fn a_joint_change_replaces_two_of_three_members() {
 #[test]
 fn a_joint_change_survives_restarts_from_the_log_and_from_a_snapshot() {
     let cluster = LocalCluster::start(|config| config.snapshot_entries = 40);
+    cluster.transfer(1);
     cluster.change(1, &MemberChange::Joint(vec![MemberChange::Remove { id: MemberId(3) }]));
     let changed = cluster.status(1).applied;
     for puts in [0, 50] {

@@ -23,7 +23,7 @@ mod sequences;
 use crate::clients::{self, recorder, users};
 use crate::cluster::{Cluster, logs, within};
 use crate::machine::{ms, network, scheduler};
-use crate::plan::{Aim, Fault, Kind, Plan};
+use crate::plan::{Aim, Fault, Kind, Mix, Plan};
 use crate::runner::Case;
 use crate::timeline::{Logs, note};
 use tokio::task::{LocalSet, spawn_local};
@@ -44,8 +44,8 @@ pub(crate) fn run_with_lying_disks(case: Case) {
     let fault = |(begin, kind)| Fault { begin: ms(begin), span: ms(100), kind, aim: Aim::All };
     let faults =
         [(500, Kind::Resets), (1000, Kind::PowerLoss), (1500, Kind::Pause)].map(fault).to_vec();
-    let plan =
-        Plan { members: 1, span: ms(2000), pause_max: ms(100), faults, ..Plan::of(case.seed) };
+    let clients = Mix { keys: 4, ..Mix::default() };
+    let plan = Plan { span: ms(2000), clients, faults, ..Plan::quiet(1) };
     run_plan(plan, case.skipped, |cluster| cluster.hosts()[0].drive.disk().ignore_syncs());
 }
 
