@@ -21,7 +21,7 @@ pub(super) fn explore(test: impl Fn() + Send + Sync + 'static) {
         config.failure_persistence = FailurePersistence::None;
         // The warning says that shuttle treats all atomics as `SeqCst`.
         config.silence_warnings = true;
-        // A random schedule switches threads often. PCT stops a few threads for a long time.
+        // The random scheduler switches threads often. The priority scheduler (PCT) pauses a few threads for a long time.
         if seed % 4 == 0 {
             let scheduler = RandomScheduler::new_from_seed(seed, SCHEDULES_PER_SEED);
             Runner::new(scheduler, config).run(move || test());

@@ -27,7 +27,7 @@ fn explore(test: impl Fn(&Mailbox<Tally>) + Send + Sync + 'static) {
 
 /// Calls the mailbox as the member's loop does, until a client stops it. Returns the number of inputs of each turn.
 ///
-/// The answer to a proposal is its position in the log. There are no ticks, because they would hide a lost wake-up.
+/// Answers each proposal with a sequence number. Uses no timer, because a periodic wake-up would hide a missed notification.
 fn serve(mailbox: &Mailbox<Tally>) -> Vec<usize> {
     let (mut taken, mut inputs, mut position) = (Queues::default(), Vec::new(), 0);
     loop {

@@ -18,7 +18,7 @@ fn a_lease_lives_for_its_whole_time_after_each_acknowledged_renewal() {
         let now = || Duration::from_secs(seconds.load(SeqCst));
         store.start_leases_in(TERM, ZERO, ZERO);
         store.grant_lease(LEASE, TTL, ZERO).unwrap();
-        // Returns when the client has sent the renewal, if it is acknowledged.
+        // Returns the start time of the renewal, or `None` if the lease has already ended.
         let renew = || {
             let sent = now();
             match store.renew_lease_in(TERM, LEASE, now) {

@@ -23,7 +23,7 @@ fn watch_from(start_revision: i64) -> WatchCreateRequest {
     }
 }
 
-/// Waits for the next response. shuttle reports a lost wake-up as a deadlock.
+/// Blocks until the next watch response. If the store never wakes this thread, shuttle reports a deadlock.
 fn next(stream: &WatchStream) -> WatchResponse {
     block_on(poll_fn(|context| stream.poll_next(context))).unwrap()
 }
@@ -96,7 +96,7 @@ fn a_watch_that_falls_behind_gets_each_event_or_learns_of_the_compaction() {
         thread::scope(|scope| {
             scope.spawn(|| {
                 put_both(&store, 1);
-                // The lease counts as large, so the watch must read its deletions from the history.
+                // Revoking a large lease sends no events directly. The watcher must read the deletions from the store's history.
                 store.revoke_lease(1).unwrap();
                 put_both(&store, 0);
                 store.compact(one_of(&[2, 4])).unwrap();

@@ -13,7 +13,7 @@ pub(crate) const FAILED: &str = "failed: ";
 /// The start of the last line of a run that has passed. Its counts follow, in JSON.
 pub(crate) const PASSED: &str = "passed: ";
 
-/// The start of the name of a count that is a maximum, not a sum.
+/// The name prefix of counters for which the report shows the maximum of all runs instead of the sum.
 pub(crate) const PEAK: &str = "most ";
 
 pub(crate) type Counts = BTreeMap<String, u64>;

@@ -1,4 +1,4 @@
-//! Attaches many keys or large values to a lease, lists them, and revokes it. A member has other code for these sizes.
+//! Attaches many keys or large values to a lease, lists them, and revokes the lease. Large data takes separate code paths.
 
 use super::keys::{any_key, put};
 use super::leases::{grant, revoke};

@@ -109,7 +109,7 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     Ok(())
 }
 
-/// Gives a role many overlapping ranges that no client uses. They must allow nothing else, and all members must sort them alike.
+/// Grants a role many overlapping permissions on unused keys. All members must store them in the same order.
 async fn grant_unused_rights(root: &Client, role: &str) -> Result<(), Status> {
     let grant = async |_| {
         let first = fastrand::u8(10..40);

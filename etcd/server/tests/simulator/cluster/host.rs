@@ -98,7 +98,7 @@ impl Observer for Surroundings {
             return;
         }
         check_leader(message);
-        // Each check copies the disk, so only a sample of the answers to appends gets one.
+        // The durability check copies the whole disk, which is slow. So it runs for all votes, but only for some append responses.
         let is_checked = match message.message_type {
             MessageType::VOTE | MessageType::VOTE_RESP => true,
             MessageType::APP_RESP => self.plan.value_bytes_max <= 1000 && one_in(100),

@@ -1,4 +1,4 @@
-//! The checks for keys, leases, files and raft. They share only the message types and the readers of files with the member.
+//! Checks keys, leases, files and raft. From the member's code, the checks use only message types and file readers.
 //!
 //! ```text
 //! history   all changes of keys, by revision

@@ -1,6 +1,6 @@
 //! Checks the rules of raft, in the messages and the logs of the members.
 //!
-//! A broken rule harms a client only after further, rare faults. These checks find it at once.
+//! Clients notice a violation of these rules only after rare combinations of faults. These checks detect it directly.
 
 use crate::machine::Shared;
 use crate::timeline::count;
@@ -22,7 +22,7 @@ pub(crate) fn check_leader(message: &Message) {
         // Link heartbeats and proposals in etcd's format have no term.
         _ if message.term == 0 => return,
         MessageType::HEARTBEAT | MessageType::APP => message.from,
-        // A follower of etcd panics at a proposal of its own term.
+        // An etcd follower panics if it receives a proposal that carries the current term.
         MessageType::PROP => message.to,
         _ => return,
     };
@@ -76,7 +76,7 @@ impl Log {
         self.entries.insert(entry.index, entry);
     }
 
-    /// Replaces the entries, if the snapshot is committed and they do not lead to it.
+    /// Discards all entries if the snapshot is committed, and conflicts with the log or is newer than its last entry.
     fn install(&mut self, snapshot: &SnapshotRecord) {
         let differs = self.entries.get(&snapshot.index).is_some_and(|it| it.term != snapshot.term);
         if snapshot.index <= self.state.commit && (differs || snapshot.index > self.last_index) {
@@ -85,7 +85,7 @@ impl Log {
         }
     }
 
-    /// Checks that no log has had another committed entry at the same index.
+    /// Checks that each committed entry equals the entry at the same index in all logs that were read earlier.
     pub(crate) fn check_committed(&self) {
         COMMITTED.with(|committed| {
             for (index, entry) in self.entries.range(..=self.state.commit) {
@@ -95,7 +95,7 @@ impl Log {
         });
     }
 
-    /// Checks that the log has the vote or the entries that a message confirms.
+    /// Checks that a member had saved a vote or entries to its log before it confirmed them in `message`.
     pub(crate) fn check_promise(&self, message: &Message) {
         let (state, last) = (&self.state, self.last_index);
         let is_kept = match message.message_type {

@@ -19,11 +19,11 @@ const GRAIN_BYTES: usize = 16;
 const OWNERS: usize = 127 << 30;
 
 thread_local! {
-    /// The number of the process that the allocations of this thread count for. 0 is the simulator.
+    /// The simulated process that owns this thread's new allocations. 0 means the simulator itself.
     pub(super) static OWNER: Cell<u16> = const { Cell::new(0) };
 }
 
-/// The bytes that each process has now, and the most that it has had.
+/// The current and the peak heap use of each simulated process, in bytes.
 static USED: [AtomicUsize; 1 << 16] = [const { AtomicUsize::new(0) }; 1 << 16];
 pub(super) static PEAKS: [AtomicUsize; 1 << 16] = [const { AtomicUsize::new(0) }; 1 << 16];
 
@@ -85,7 +85,7 @@ fn owner_of(block: usize) -> &'static AtomicU16 {
     unsafe { &*owner }
 }
 
-/// Counts a new block for the current process, and returns it.
+/// Adds a new block to the heap use of the current process. Returns the block's pointer.
 fn hand_out(block: usize, bytes: usize) -> *mut u8 {
     owner_of(block).store(OWNER.get(), Relaxed);
     let owner = usize::from(OWNER.get());

@@ -63,9 +63,9 @@ pub(crate) struct Network {
     pub(crate) cuts: Vec<(u8, u8)>,
     /// The further delay of the packets that a host sends.
     pub(crate) delays: BTreeMap<u8, Duration>,
-    /// A firewall refuses new connections from the first host to the second.
+    /// If set, a firewall refuses new connections for this pair of source host and target host.
     pub(crate) rejected: Option<(u8, u8)>,
-    /// How often the first host has dialed the second.
+    /// The number of connection attempts for each pair of source host and target host.
     pub(crate) dials: BTreeMap<(u8, u8), usize>,
     powerless: BTreeSet<u8>,
     pub(super) ends: BTreeMap<u64, End>,
@@ -137,7 +137,7 @@ impl Network {
         }
     }
 
-    /// Counts the open sockets of the first host that lead to the second. Leaves out those that it has not accepted yet.
+    /// Counts the open sockets for a pair of local host and remote host. Connections in the accept queue do not count.
     pub(crate) fn connections(&self, link: (u8, u8)) -> usize {
         let is_accepted = |id| !self.ports.values().any(|port| port.ends.contains(id));
         self.ends

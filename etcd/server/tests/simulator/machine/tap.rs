@@ -13,7 +13,7 @@ pub(crate) trait Observer: Send + Sync + Debug {
     fn sent(&self, message: &Message);
 }
 
-/// Follows one accepted connection.
+/// Decodes the traffic of one accepted connection.
 #[derive(Debug)]
 pub(super) struct Tap {
     observer: Arc<dyn Observer>,

@@ -101,7 +101,7 @@ fn much_data(plan: &mut Plan) {
     plan.faults = spread(1, plan.span, || (one_of(&[Kill, SlowDisk, Stalls]), any(), 1000));
 }
 
-/// Long ranges and large leases.
+/// Changes the plan to test range reads with large results, and leases with many keys.
 fn many_keys(plan: &mut Plan) {
     (plan.members, plan.span) = (one_of(&[1, 1, 3]), ms(8000));
     (plan.latency, plan.window_bytes, plan.segment_bytes) = (ms(1) / 10, 256 << 10, 1 << 20);

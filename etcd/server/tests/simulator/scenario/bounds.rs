@@ -1,4 +1,4 @@
-//! Checks each second that no member uses too much memory, or too many threads, connections and dials.
+//! Checks once a second that each member stays within limits for memory, threads, connections and connection attempts.
 
 use crate::cluster::Cluster;
 use crate::machine::{ms, network};

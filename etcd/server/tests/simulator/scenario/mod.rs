@@ -57,7 +57,7 @@ fn run_plan(mut plan: Plan, skipped: u64, prepare: fn(&Cluster)) {
     });
 }
 
-/// Runs `work` beside the clients of the plan, with all checks.
+/// Starts a new cluster, and runs `work` while the plan's clients send requests. Checks all responses and files.
 pub(crate) fn with_judges(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) {
     with_cluster(plan, async |cluster| {
         spawn_local(recorder::run(cluster));
@@ -72,7 +72,7 @@ pub(crate) fn with_judges(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) 
     });
 }
 
-/// Founds a cluster, and runs `work`. Nobody records the history, so the keys are not checked.
+/// Starts a new cluster, and runs `work`. Does not record the writes, and so does not compare responses with the model.
 pub(crate) fn with_cluster(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) {
     note(0, "PLAN", format_args!("{plan:?}"));
     tracing::subscriber::set_global_default(Logs(logs::read_line)).unwrap();

@@ -19,7 +19,7 @@ const SEEDS: u64 = 4;
 const RIGHT: &str = "balance=1000";
 const WRONG: &str = "balance=9000";
 
-/// Runs a script once the databases have the right value, in a page that no later commit needs.
+/// Writes a known value, and then runs `script`. The value is in a database page that later commits do not touch.
 fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cluster)) {
     let plan = Plan::quiet(members).with_flags("--backend-batch-interval=100ms").with_flags(flags);
     with_cluster(plan, async |cluster| {
@@ -43,7 +43,7 @@ fn falsify(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// The checksums stay right, as if etcd had written the file last.
+/// Kills a member, and changes a value in its database. The page checksums stay valid. The host then restarts the member.
 fn restart_with_wrong_value(host: &Host) {
     host.kill();
     HARMED.with(|hosts| hosts.insert(host.number));

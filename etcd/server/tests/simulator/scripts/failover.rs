@@ -1,4 +1,4 @@
-//! How fast a cluster replaces its leader, that it does so only when it must, and that no write runs twice.
+//! Tests that failover is fast, that no election happens without a reason, and that no write is applied twice.
 
 use super::{roles, run_seeds, status, write};
 use crate::cluster::logs::{ELECTED, await_line};
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 const SEEDS: u64 = 6;
 
-/// What clients have noticed of a fault.
+/// The highest request latency and the number of new raft terms during a fault.
 #[derive(Debug)]
 struct Effect {
     slowest_request: Duration,
@@ -185,7 +185,7 @@ fn a_proposal_that_reaches_an_old_leader_late_does_not_run_twice() {
     run_seeds(SEEDS, |_| {
         with_judges(Plan::quiet(3), async |cluster| {
             let (leader, followers) = roles(cluster);
-            // The cut only delays the first proposal. Meanwhile the follower proposes again, to the new leader.
+            // The broken link delays the proposal to the old leader. Meanwhile the follower sends it again, to the new leader.
             let (near, far) = ([followers[0].number], [leader.number]);
             let delay = cut(&near, &far, async {
                 sleep(ms(100)).await;

@@ -1,6 +1,6 @@
-//! Offers a member more bytes than a queue may hold, while the reader of that queue stands still.
+//! Blocks the consumer of a queue, sends more data than the queue may hold, and checks the member's memory use.
 //!
-//! Each test allows the limits of `docs/limits.md` that apply, on top of [`BASE_MIB`].
+//! A member may use [`BASE_MIB`] of memory, plus the sizes that `docs/limits.md` gives for the tested queues.
 
 use super::{roles, run_seeds};
 use crate::cluster::{Client, Cluster, Host};
@@ -17,7 +17,7 @@ use raftwire_mvcc::messages::{
 };
 use tokio::time::sleep;
 
-/// What a member needs for a steady flow of large values: buffers, the cache, and changes before their commit.
+/// The normal memory use during large writes: buffers, the page cache, and uncommitted database changes.
 const BASE_MIB: usize = 48;
 const PUTS: usize = 200;
 const VALUE_BYTES: usize = 1_000_000;
@@ -39,7 +39,7 @@ fn run(members: u8, queues_mib: usize, script: impl AsyncFnOnce(&'static Cluster
 
 /// Sends [`PUTS`] large puts on one connection, `at_once` at a time. All must succeed.
 ///
-/// Without `is_stored`, each put is in the unused branch of a transaction. It then fills only the log.
+/// If `is_stored` is false, each put is in a transaction branch that never runs. The raft log grows, but the database does not.
 async fn flood(cluster: &'static Cluster, host: &Host, at_once: usize, is_stored: bool) {
     let connection = Client::at(cluster, host.number).connect().await.unwrap();
     let put =
@@ -75,7 +75,7 @@ fn a_watch_that_is_not_read_holds_few_events_and_misses_none() {
 #[ignore = "it is slow without optimisation"]
 fn the_entries_for_a_paused_follower_are_limited() {
     run_seeds(1, |_| {
-        // The entries in memory, and those on their way to the follower.
+        // Allows 64 MiB for log entries in memory, and 64 MiB for entries that the follower has not acknowledged.
         run(3, 64 + 64, async |cluster| {
             let (leader, followers) = roles(cluster);
             followers[0].process().unwrap().pause(ms(10_000));
@@ -88,7 +88,7 @@ fn the_entries_for_a_paused_follower_are_limited() {
 #[ignore = "it is slow without optimisation"]
 fn the_requests_that_wait_for_a_hung_log_are_limited() {
     run_seeds(1, |_| {
-        // The reserved bytes of a connection, its other bytes, and the requests on their way to the log.
+        // Allows 64 MiB of reserved and 16 MiB of unreserved request buffers, and 16 MiB of pending proposals.
         run(1, 64 + 16 + 16, async |cluster| {
             let host = cluster.any_host();
             host.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(3000))));

@@ -1,4 +1,4 @@
-//! Tests with fixed steps. Their seeds decide only the timing.
+//! Simulator tests that inject specific faults in a fixed order. The seed varies the timing and the choice of members.
 //!
 //! ```text
 //! failover   how fast a leader is replaced, and that no request fails or runs twice

@@ -76,7 +76,7 @@ fn a_downgrade_ends_although_its_leader_loses_power() {
                     within(ms(20_000), "to lower the storage version", retry(is_ready)).await;
                 }
             }
-            // The leader notices within 5 s that the downgrade is over. That entry must not race with the final stop.
+            // Within 5 s, the leader writes a log entry that ends the downgrade. All members must apply it before they stop.
             sleep(ms(6000)).await;
         });
     });
@@ -87,7 +87,7 @@ fn a_downgrade_ends_although_its_leader_loses_power() {
 fn a_forced_start_keeps_a_write_from_half_a_second_before_a_loss_of_power() {
     run_seeds(10, |_| {
         with_cluster(Plan::quiet(3), async |cluster| {
-            // The members commit their databases right after the founding. That must not save the write.
+            // Wait for the first database commit. The next write is then only in the raft log, which this test checks.
             sleep(ms(1000) + up_to(ms(1000))).await;
             write(&mut Client::new(cluster)).await.unwrap();
             sleep(ms(500)).await;
