@@ -6,16 +6,17 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use raftwire_mvcc::messages::{
     Compare, CompareTarget, DeleteRangeRequest, Operand, PutRequest, RangeRequest, Request,
-    RequestOp, SortOrder, TxnRequest,
+    RequestOp, SortOrder, SortTarget, TxnRequest,
 };
 use std::ops::Range;
 use tonic::Status;
 
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
-    let mut request = request(client.cluster, 0..client.cluster.plan.keys, 0);
+    let cluster = client.cluster;
+    let mut request = any_request(cluster, cluster.plan.keys, cluster.common_lease.get());
     if let Request::Range(range) = &mut request {
         range.serializable = one_in(5);
-        range.revision = if one_in(3) { old_revision(client.cluster) } else { 0 };
+        range.revision = if one_in(3) { old_revision(cluster) } else { 0 };
     }
     match one_in(30) {
         // This client vanishes during its call.
@@ -42,7 +43,7 @@ pub(crate) async fn put_many(client: &mut Client, count: u32) -> Result<(), Stat
     Ok(())
 }
 
-fn key(number: u32) -> Bytes {
+pub(super) fn key(number: u32) -> Bytes {
     format!("k{number:03}").into()
 }
 
@@ -76,64 +77,83 @@ pub(crate) fn put(cluster: &Cluster, key: Bytes) -> PutRequest {
     }
 }
 
+/// Returns a request for the first `keys` keys. Some of its puts use `lease`.
+pub(super) fn any_request(cluster: &Cluster, keys: u32, lease: i64) -> Request {
+    request(cluster, keys, lease, 0..keys, 0)
+}
+
 /// Returns a request that writes only keys with these `numbers`. A transaction must not write a key twice.
-fn request(cluster: &Cluster, numbers: Range<u32>, depth: u8) -> Request {
+fn request(cluster: &Cluster, keys: u32, lease: i64, numbers: Range<u32>, depth: u8) -> Request {
     match fastrand::u8(..if depth < 2 { 12 } else { 9 }) {
         0..4 => {
             let put = put(cluster, span(numbers).0);
             Request::Put(match fastrand::u8(..16) {
                 0 => PutRequest { ignore_value: true, value: Bytes::new(), ..put },
                 1 => PutRequest { ignore_lease: true, ..put },
-                2 | 3 => PutRequest { lease: cluster.common_lease.get(), ..put },
+                2 | 3 => PutRequest { lease, ..put },
                 _ => put,
             })
         }
-        4..8 => Request::Range(range(cluster)),
+        4..8 => Request::Range(range(cluster, keys)),
         8 => {
             let (key, range_end) = span(numbers);
             Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: one_in(3) })
         }
         _ => {
             let [success, failure] = [(); 2].map(|()| {
-                let keys = numbers.end - numbers.start;
-                let count = fastrand::u32(1..=keys.min(4));
-                let border = |part| numbers.start + keys * part / count;
+                let width = numbers.end - numbers.start;
+                let count = fastrand::u32(1..=width.min(4));
+                let border = |part| numbers.start + width * part / count;
                 let operation = |part| RequestOp {
-                    request: Some(request(cluster, border(part)..border(part + 1), depth + 1)),
+                    request: Some(request(
+                        cluster,
+                        keys,
+                        lease,
+                        border(part)..border(part + 1),
+                        depth + 1,
+                    )),
                 };
                 let mut operations: Vec<_> = (0..count).map(operation).collect();
                 fastrand::shuffle(&mut operations);
                 operations
             });
-            let compare = (0..fastrand::u8(..3)).map(|_| condition(cluster)).collect();
+            let compare = (0..fastrand::u8(..3)).map(|_| condition(cluster, keys)).collect();
             Request::Txn(TxnRequest { compare, success, failure })
         }
     }
 }
 
-fn range(cluster: &Cluster) -> RangeRequest {
-    let (key, range_end) = span(0..cluster.plan.keys);
+fn range(cluster: &Cluster, keys: u32) -> RangeRequest {
+    let ((key, range_end), is_sorted) = (span(0..keys), one_in(2));
+    let rare_revision = || if one_in(20) { old_revision(cluster) } else { 0 };
     RangeRequest {
         key,
         range_end,
         limit: one_of(&[0, 0, 1, 3]),
-        sort_order: one_of(&[
-            SortOrder::None,
-            SortOrder::None,
-            SortOrder::Ascend,
-            SortOrder::Descend,
-        ])
-        .into(),
+        revision: rare_revision(),
+        sort_order: if is_sorted {
+            one_of(&[SortOrder::Ascend, SortOrder::Descend]).into()
+        } else {
+            0
+        },
+        sort_target: if is_sorted && one_in(2) {
+            fastrand::i32(0..=SortTarget::Value.into())
+        } else {
+            0
+        },
+        serializable: false,
         keys_only: one_in(6),
         count_only: one_in(10),
-        min_mod_revision: if one_in(10) { old_revision(cluster) } else { 0 },
-        ..Default::default()
+        min_mod_revision: rare_revision(),
+        max_mod_revision: rare_revision(),
+        min_create_revision: rare_revision(),
+        max_create_revision: rare_revision(),
     }
 }
 
 /// Returns a comparison with what a key had a moment ago.
-fn condition(cluster: &Cluster) -> Compare {
-    let (key, range_end) = span(0..cluster.plan.keys);
+fn condition(cluster: &Cluster, keys: u32) -> Compare {
+    let (key, range_end) = span(0..keys);
     let pair = cluster.ledger().history.pairs(i64::MAX, &key, &range_end).pop().unwrap_or_default();
     let (target, operand) = match fastrand::u8(..5) {
         0 => (CompareTarget::Version, Operand::Version(pair.version)),

@@ -17,16 +17,17 @@ use tonic::Status;
 
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let (name, (lease, _)) = (Bytes::from(QUEUES), grant(client).await?);
+    let asked_at = client.cluster.ledger().seen;
     if one_in(2) {
         let LockResponse { key, .. } =
             client.call("v3lockpb.Lock/Lock", &LockRequest { name, lease }).await?;
-        hold(client, lease).await?;
+        hold(client, lease, asked_at).await?;
         return client.command("v3lockpb.Lock/Unlock", &UnlockRequest { key }).await;
     }
     let campaign = CampaignRequest { name: name.clone(), lease, value: "first".into() };
     let CampaignResponse { leader, .. } =
         client.call("v3electionpb.Election/Campaign", &campaign).await?;
-    hold(client, lease).await?;
+    hold(client, lease, asked_at).await?;
     let proclaim = ProclaimRequest { leader: leader.clone(), value: "second".into() };
     client.command("v3electionpb.Election/Proclaim", &proclaim).await?;
     let told: LeaderResponse =
@@ -35,11 +36,29 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
         pair if pair.lease == lease => assert_eq!(pair.value, "second"),
         _ => client.cluster.ledger().leases.saw_end(lease, now()),
     }
-    client.command("v3electionpb.Election/Resign", &ResignRequest { leader }).await
+    client.command("v3electionpb.Election/Resign", &ResignRequest { leader }).await?;
+    let late = client.command("v3electionpb.Election/Proclaim", &proclaim).await;
+    assert!(late.is_err(), "a leader proclaims after it has resigned");
+    Ok(())
 }
 
-async fn hold(client: &mut Client, lease: i64) -> Result<(), Status> {
-    let found = client.read(&format!("{QUEUES}/"), &format!("{QUEUES}0")).await?;
+/// Checks a lock that the client has just got. `asked_at` is a revision from before its call.
+async fn hold(client: &mut Client, lease: i64, asked_at: i64) -> Result<(), Status> {
+    let (begin, end) = (format!("{QUEUES}/"), format!("{QUEUES}0"));
+    let found = client.read(&begin, &end).await?;
+    let revision = found.header.unwrap().revision;
+    client.cluster.ledger().check_at(revision, move |history| {
+        let holder = |at| {
+            history
+                .pairs(at, begin.as_bytes(), end.as_bytes())
+                .into_iter()
+                .min_by_key(|it| it.create_revision)
+        };
+        assert!(
+            (asked_at..=revision).rev().filter_map(holder).any(|it| it.lease == lease),
+            "lease {lease} got a lock, but never had the oldest key"
+        );
+    });
     let mut queue: Vec<_> = found.kvs.into_iter().map(|it| KeyValue::decode(it).unwrap()).collect();
     queue.sort_by_key(|pair| pair.create_revision);
     match queue.iter().position(|pair| pair.lease == lease) {

@@ -9,6 +9,7 @@ pub(crate) mod leases;
 mod locks;
 pub(crate) mod maintenance;
 pub(crate) mod recorder;
+mod rights;
 pub(crate) mod users;
 mod v2;
 mod watches;
@@ -33,6 +34,7 @@ pub(crate) fn start(cluster: &'static Cluster) -> JoinSet<()> {
     clients.add(mix.backups, 15, maintenance::back_up);
     clients.add(mix.maintenance, 15, maintenance::round);
     clients.add(4 * u8::from(cluster.plan.has_users), 8, users::round);
+    clients.add(cluster.plan.has_users.into(), 3, rights::round);
     clients.add(cluster.plan.has_v2.into(), 3, v2::round);
     clients.tasks
 }

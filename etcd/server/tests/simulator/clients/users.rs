@@ -27,7 +27,7 @@ pub(crate) async fn enable(cluster: &'static Cluster) {
 }
 
 /// Adds a user whose password and role have the same name.
-async fn add_user(root: &mut Client, name: &str) -> Result<(), Status> {
+pub(crate) async fn add_user(root: &mut Client, name: &str) -> Result<(), Status> {
     let user =
         AuthUserAddRequest { name: name.into(), password: name.into(), ..Default::default() };
     root.command("Auth/UserAdd", &user).await?;

@@ -1,13 +1,10 @@
 //! Increments a counter through the v2 API, with compare-and-swap at random members.
 
 use crate::cluster::grpc::unavailable;
-use crate::cluster::{CLIENT_PORT, Client};
+use crate::cluster::{Client, http};
 use crate::machine::one_in;
-use crate::machine::socket::Socket;
 use crate::timeline::count;
-use raftwire::transport::SocketOptions;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -37,23 +34,9 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 }
 
 async fn ask(client: &Client, method: &str, path: String) -> Result<Value, Status> {
-    let mut text = String::new();
-    let exchange = async {
-        let mut socket = Socket::connect(
-            client.cluster.any_host().number,
-            CLIENT_PORT,
-            SocketOptions::default(),
-        )
-        .await?;
-        socket
-            .write_all(
-                format!("{method} /v2/keys/{path} HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
-                    .as_bytes(),
-            )
-            .await?;
-        socket.read_to_string(&mut text).await
-    };
-    timeout(client.patience, exchange).await.map_err(unavailable)??;
+    let path = format!("/v2/keys/{path}");
+    let exchange = http::exchange(client.cluster.any_host().number, method, &path);
+    let text = timeout(client.patience, exchange).await.map_err(unavailable)??;
     let answer = text.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
     let is_definite = |it: &Value| {
         it["action"].is_string() || it["errorCode"].as_u64().is_some_and(|code| code < RAFT_ERROR)

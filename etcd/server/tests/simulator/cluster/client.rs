@@ -131,7 +131,7 @@ impl Client {
         let begun = self.cluster.ledger().begin(request);
         let answer = match &begun.request {
             Request::Range(range)
-                if range.sort_order == 0 && range.min_mod_revision == 0 && one_in(3) =>
+                if range.sort_order == 0 && !range.has_revision_filters() && one_in(3) =>
             {
                 self.stream_range(range).await.map(Response::Range)
             }

@@ -12,6 +12,8 @@ use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use raftwire::transport::SocketOptions;
+use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
 use std::fmt::Debug;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tonic::body::Body;
@@ -25,6 +27,7 @@ pub(crate) fn unavailable(cause: impl Debug) -> Status {
 pub(crate) struct Connection {
     pub(crate) host: u8,
     pub(crate) token: Option<String>,
+    requires_leader: bool,
     sender: SendRequest<Body>,
 }
 
@@ -46,7 +49,25 @@ impl Connection {
         builder.initial_stream_window_size(one_of(&[4 << 10, 1 << 20]));
         let (sender, task) = builder.handshake(TokioIo::new(socket)).await.map_err(unavailable)?;
         tokio::spawn(task);
-        Ok(Self { host, token: None, sender })
+        Ok(Self { host, token: None, requires_leader: false, sender })
+    }
+
+    /// Makes calls fail, and streams end, while the member has no leader.
+    pub(crate) fn requiring_leader(self) -> Self {
+        Self { requires_leader: true, ..self }
+    }
+
+    /// Waits until the member has created a watch. Returns the responses after that.
+    pub(crate) async fn watch(&self, create: WatchCreateRequest) -> Result<Responses, Status> {
+        let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+        let mut responses = self.stream("Watch/Watch", &request).await?;
+        let first: WatchResponse =
+            responses.next().await?.ok_or_else(|| unavailable("no response"))?;
+        if first.canceled { Err(Status::aborted(first.cancel_reason)) } else { Ok(responses) }
+    }
+
+    pub(crate) async fn watch_key(&self, key: &'static str) -> Responses {
+        self.watch(WatchCreateRequest { key: key.into(), ..Default::default() }).await.unwrap()
     }
 
     /// Begins a call of a method such as `KV/Put`. The member may send its head only after the first request.
@@ -59,6 +80,9 @@ impl Connection {
             .header("content-type", "application/grpc");
         if let Some(token) = &self.token {
             head = head.header("token", token);
+        }
+        if self.requires_leader {
+            head = head.header("hasleader", "true");
         }
         let (requests, mut frames) = unbounded_channel();
         let body = Body::new(StreamBody::new(poll_fn(move |context| frames.poll_recv(context))));

@@ -4,16 +4,18 @@
 //! logs     checks the log lines of the members
 //! host     starts, kills and restarts one member, and judges why it ends
 //! grpc     a connection to a member
+//! http     single requests of HTTP/1.0
 //! client   calls any member, and reports to the ledger
 //! ```
 
 mod client;
 pub(crate) mod grpc;
 mod host;
+pub(crate) mod http;
 pub(crate) mod logs;
 
 pub(crate) use client::{Client, ROOT};
-pub(crate) use host::{CLIENT_PORT, DATABASE, Host, peer_url};
+pub(crate) use host::{DATABASE, Host, peer_url};
 
 use crate::judge::ledger::Ledger;
 use crate::machine::scheduler::now;
@@ -107,6 +109,11 @@ pub(crate) async fn retry<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
         }
         sleep(ms(200)).await;
     }
+}
+
+/// Fails the run unless a condition becomes true in time.
+pub(crate) async fn until(limit: Duration, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    within(limit, what, retry(async || holds().await.then_some(()))).await;
 }
 
 /// Fails the run unless `work` ends in time.

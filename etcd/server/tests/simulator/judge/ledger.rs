@@ -21,8 +21,14 @@ use std::time::Duration;
 pub(crate) const QUEUES: &str = "queue";
 
 /// A request that fails with such an error has no effect.
-const REFUSALS: [&str; 4] =
-    ["not found", "permission denied", "invalid auth token", "space exceeded"];
+const REFUSALS: [&str; 6] = [
+    "not found",
+    "permission denied",
+    "invalid auth token",
+    "space exceeded",
+    "has been compacted",
+    "future revision",
+];
 
 type Check = Box<dyn FnOnce(&History)>;
 
@@ -113,6 +119,7 @@ impl Ledger {
 
     /// Notes a request that ended with this error.
     pub(crate) fn failed(&mut self, begun: Begun, error: &str) {
+        assert!(!error.contains("duplicate key"), "a valid request is refused: {begun:?}");
         match &begun.request {
             Request::Range(range) if error.ends_with("has been compacted") => {
                 assert!(

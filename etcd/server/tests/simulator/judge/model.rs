@@ -6,8 +6,8 @@ use prost::Message;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     Compare, CompareResult, DeleteRangeRequest, DeleteRangeResponse, Operand, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, Request, Response, ResponseOp, SortOrder, TxnRequest,
-    TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, Request, Response, ResponseOp, SortOrder, SortTarget,
+    TxnRequest, TxnResponse,
 };
 
 /// Returns the response and the changes of a request that runs after `revision`. `None` means "key not found".
@@ -58,18 +58,37 @@ impl Run<'_> {
             old => self.history.pairs(old, &range.key, &range.range_end),
         };
         let count = pairs.len() as i64;
-        pairs.retain(|pair| !range.count_only && pair.mod_revision >= range.min_mod_revision);
-        if range.sort_order() == SortOrder::Descend {
-            pairs.reverse();
-        }
+        let passes = |revision, min, max| min <= revision && (max == 0 || revision <= max);
+        pairs.retain(|pair| {
+            !range.count_only
+                && passes(pair.mod_revision, range.min_mod_revision, range.max_mod_revision)
+                && passes(
+                    pair.create_revision,
+                    range.min_create_revision,
+                    range.max_create_revision,
+                )
+        });
+        pairs.sort_by(|one, two| {
+            let order = match range.sort_target() {
+                SortTarget::Key => one.key.cmp(&two.key),
+                SortTarget::Version => one.version.cmp(&two.version),
+                SortTarget::Create => one.create_revision.cmp(&two.create_revision),
+                SortTarget::Mod => one.mod_revision.cmp(&two.mod_revision),
+                SortTarget::Value => one.value.cmp(&two.value),
+            };
+            if range.sort_order() == SortOrder::Descend { order.reverse() } else { order }
+        });
         let limit = usize::try_from(range.limit).unwrap();
         let more = limit > 0 && pairs.len() > limit;
         if more {
             pairs.truncate(limit);
         }
-        if range.keys_only {
-            // etcd takes these pairs from its index, which has no leases.
-            pairs.iter_mut().for_each(|pair| (pair.value, pair.lease) = (Bytes::new(), 0));
+        for pair in pairs.iter_mut().filter(|_| range.keys_only) {
+            pair.value.clear();
+            // Unless it needs the values, etcd takes the pairs from its index, which has no leases.
+            if range.sort_target() != SortTarget::Value {
+                pair.lease = 0;
+            }
         }
         RangeResponse { header: None, kvs: pairs.iter().map(encode).collect(), more, count }
     }

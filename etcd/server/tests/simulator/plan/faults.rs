@@ -68,6 +68,9 @@ pub(crate) enum Kind {
 pub(crate) enum Loss {
     SectorOfLog,
     SectorsOfDatabase,
+    SectorOfSnapshot,
+    /// The database, or one segment or snapshot, is removed or cut short.
+    File,
     Directory,
     /// The directory is put back from an older copy.
     RecentWrites,
@@ -77,8 +80,14 @@ pub(crate) enum Loss {
 fn kinds() -> Vec<Kind> {
     use Kind::*;
     let area = one_of(&[Area::Log, Area::State, Area::Names]);
-    let loss =
-        one_of(&[Loss::SectorOfLog, Loss::SectorsOfDatabase, Loss::Directory, Loss::RecentWrites]);
+    let loss = one_of(&[
+        Loss::SectorOfLog,
+        Loss::SectorsOfDatabase,
+        Loss::SectorOfSnapshot,
+        Loss::File,
+        Loss::Directory,
+        Loss::RecentWrites,
+    ]);
     let (crash, split) =
         (CrashAt(area, fastrand::u32(..12)), Split(fastrand::u8(..), fastrand::bool()));
     let processes =

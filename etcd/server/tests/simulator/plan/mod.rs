@@ -81,8 +81,6 @@ impl Plan {
             catch_up_bytes: one_of(&[64 << 10, 64 << 20, 64 << 20]),
             has_users,
             has_v2: one_in(5),
-            has_random_timeouts: false,
-            checks_quorum: true,
             latency: Duration::from_micros(one_of(&[50, 300, 2000, 10_000])),
             window_bytes: one_of(&[16 << 10, 256 << 10]),
             sync_time: Duration::from_micros(one_of(&[100, 1000, 8000])),
@@ -96,8 +94,6 @@ impl Plan {
             pause_max,
             span,
             faults: faults::of_any_kinds(span),
-            is_calm: false,
-            memory_mib_max: MEMORY_MIB_MAX,
             clients: Mix {
                 keys: one_of(&[2, 4, 6]),
                 bursts: one_of(&[0, 0, 1]),
@@ -108,6 +104,7 @@ impl Plan {
                 maintenance: one_of(&[0, 1, 2]),
                 ..Mix::default()
             },
+            ..Self::quiet(0)
         };
         focus::narrow(&mut plan, seed);
         // A follower never catches up if more than this is written during each of its snapshots.

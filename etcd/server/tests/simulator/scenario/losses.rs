@@ -6,7 +6,7 @@
 use super::operator;
 use crate::cluster::logs::HARMED;
 use crate::cluster::{Cluster, DATABASE, Host};
-use crate::machine::{ms, one_in};
+use crate::machine::{ms, one_in, one_of};
 use crate::plan::Loss;
 use crate::timeline::{count, note};
 use raftwire_testkit::{Disk, FaultDisk, SECTOR_BYTES};
@@ -57,13 +57,28 @@ fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
     count("losses of files");
     HARMED.with(|hosts| hosts.insert(host.number));
     let disk = host.drive.disk();
+    // Returns the newest file with this ending, or sometimes the one before it.
+    let recent = |end: &str| {
+        let paths = disk.files().into_iter().filter(|path| path.to_string_lossy().ends_with(end));
+        paths.rev().take(1 + usize::from(one_in(4))).last()
+    };
     match loss {
-        Loss::SectorOfLog => {
-            let segments = disk
-                .files()
-                .into_iter()
-                .filter(|path| path.extension().is_some_and(|it| it == "wal"));
-            damage_sector(&disk, &segments.rev().take(1 + usize::from(one_in(4))).last().unwrap());
+        Loss::SectorOfLog => damage_sector(&disk, &recent(".wal").unwrap()),
+        Loss::SectorOfSnapshot => {
+            damage_sector(&disk, &recent(".snap").unwrap_or_else(|| DATABASE.into()))
+        }
+        Loss::File => {
+            let path = recent(one_of(&[".wal", ".wal", ".snap", "/db"]))
+                .unwrap_or_else(|| DATABASE.into());
+            let used =
+                disk.contents(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap_or(0);
+            let length = one_of(&[None, None, Some(0), Some(fastrand::u64(..=used as u64))]);
+            note(
+                host.number,
+                "FAULT",
+                format_args!("the length of {} is now {length:?}", path.display()),
+            );
+            length.map_or_else(|| disk.remove(&path), |it| disk.open(&path)?.truncate(it)).unwrap();
         }
         Loss::SectorsOfDatabase => {
             for _ in 0..fastrand::u8(1..20) {

@@ -40,7 +40,7 @@ pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
     .await;
 }
 
-pub(super) async fn list(client: &mut Client, linearizable: bool) -> Option<Vec<ClusterMember>> {
+pub(crate) async fn list(client: &mut Client, linearizable: bool) -> Option<Vec<ClusterMember>> {
     let listed = client
         .call::<MembersResponse>("Cluster/MemberList", &MemberListRequest { linearizable })
         .await;

@@ -18,7 +18,7 @@ pub(crate) async fn swap<T>(span: Duration, set: impl Fn(T), faulty: T, usual: T
     set(usual);
 }
 
-pub(super) async fn split(one: &[u8], two: &[u8], end: impl Future) {
+pub(crate) async fn split(one: &[u8], two: &[u8], end: impl Future) {
     cut(one, two, cut(two, one, end)).await;
 }
 

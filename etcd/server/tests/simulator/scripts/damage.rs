@@ -1,6 +1,7 @@
-//! One member has a wrong value in its database. It must stop serving, and the others must go on.
+//! One member has a wrong value in its database, or a hole in its log. It must stop serving, and the others must go on.
 
-use super::{roles, run_seeds, status};
+use super::calls::{exists, put, status};
+use super::{roles, run_seeds};
 use crate::cluster::logs::{HARMED, await_line};
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
 use crate::machine::ms;
@@ -11,7 +12,7 @@ use crate::scenario::with_cluster;
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::{AlarmRequest, AlarmResponse, CompactionRequest};
 use raftwire_mvcc::messages::{PutRequest, Request};
-use raftwire_testkit::Disk;
+use raftwire_testkit::{Disk, SECTOR_BYTES};
 use std::path::Path;
 use tokio::time::sleep;
 
@@ -164,6 +165,52 @@ fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
                 Some(alarmed(cluster).await).filter(|ids| !ids.is_empty())
             };
             assert_eq!(retry(alarm).await, [id]);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_by_force() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(1), async |cluster| {
+            let (host, client) = (cluster.any_host(), &mut Client::new(cluster));
+            // The database commits once after the start. The writes after that are only in the log.
+            sleep(ms(2000)).await;
+            for key in [
+                "early",
+                &"-".repeat(2 * SECTOR_BYTES),
+                &"#".repeat(2 * SECTOR_BYTES),
+                &"-".repeat(2 * SECTOR_BYTES),
+                "a",
+                "b",
+                "c",
+            ] {
+                put(client, key, 0).await.unwrap();
+            }
+            host.kill();
+            HARMED.with(|hosts| hosts.insert(host.number));
+            let disk = host.drive.disk();
+            let file = |end| {
+                disk.files().into_iter().find(|it| it.to_string_lossy().ends_with(end)).unwrap()
+            };
+            disk.remove(&file("durable.tmp")).unwrap();
+            let sector = disk
+                .contents(&file(".wal"))
+                .unwrap()
+                .chunks(SECTOR_BYTES)
+                .position(|it| it == [b'#'; SECTOR_BYTES]);
+            let offset = (sector.unwrap() * SECTOR_BYTES) as u64;
+            disk.open(&file(".wal")).unwrap().write_durably_at(&[0; SECTOR_BYTES], offset).unwrap();
+            within(ms(10_000), "to refuse the log", await_line(1, "The log has lost entries"))
+                .await;
+
+            host.command_line.borrow_mut().push_str(" --force-new-cluster");
+            // The lost revisions do not count any more.
+            cluster.ledger().seen = 0;
+            await_health(cluster).await;
+            let client = &mut Client::new(cluster);
+            assert!(exists(client, "early").await && !exists(client, "c").await);
         });
     });
 }

@@ -1,6 +1,7 @@
 //! Tests that failover is fast, that no election happens without a reason, and that no write is applied twice.
 
-use super::{roles, run_seeds, status, write};
+use super::calls::{status, write};
+use super::{roles, run_seeds};
 use crate::cluster::logs::{ELECTED, await_line};
 use crate::cluster::{Client, Cluster, Host, within};
 use crate::machine::drive::Area;

@@ -10,17 +10,15 @@ use crate::machine::scheduler::now;
 use crate::plan::Plan;
 use crate::scenario::operator::await_health;
 use crate::scenario::with_cluster;
-use futures_util::future::try_join_all;
-use raftwire_etcd::messages::{WatchOperation, WatchRequest};
-use raftwire_mvcc::messages::{
-    PutRequest, Request, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
-};
+use futures_util::future::{join_all, try_join_all};
+
+use raftwire_mvcc::messages::{PutRequest, Request, RequestOp, TxnRequest, WatchResponse};
 use tokio::time::sleep;
 
 /// The normal memory use during large writes: buffers, the page cache, and uncommitted database changes.
 const BASE_MIB: usize = 48;
 const PUTS: usize = 200;
-const VALUE_BYTES: usize = 1_000_000;
+const VALUE_BYTES: usize = 1 << 20;
 
 fn run(members: u8, queues_mib: usize, script: impl AsyncFnOnce(&'static Cluster)) {
     let plan = Plan {
@@ -37,17 +35,23 @@ fn run(members: u8, queues_mib: usize, script: impl AsyncFnOnce(&'static Cluster
     });
 }
 
-/// Sends [`PUTS`] large puts on one connection, `at_once` at a time. All must succeed.
+/// Sends `rounds` times `at_once` large puts on one connection. All must succeed.
 ///
 /// If `is_stored` is false, each put is in a transaction branch that never runs. The raft log grows, but the database does not.
-async fn flood(cluster: &'static Cluster, host: &Host, at_once: usize, is_stored: bool) {
+async fn flood(
+    cluster: &'static Cluster,
+    host: &Host,
+    rounds: usize,
+    at_once: usize,
+    is_stored: bool,
+) {
     let connection = Client::at(cluster, host.number).connect().await.unwrap();
     let put =
         PutRequest { key: "k".into(), value: vec![1; VALUE_BYTES].into(), ..Default::default() };
     let mut txn = TxnRequest::default();
     let branch = if is_stored { &mut txn.success } else { &mut txn.failure };
     branch.push(RequestOp { request: Some(Request::Put(put)) });
-    for _ in 0..PUTS / at_once {
+    for _ in 0..rounds {
         try_join_all((0..at_once).map(|_| connection.call::<()>("KV/Txn", &txn))).await.unwrap();
     }
 }
@@ -57,12 +61,8 @@ async fn flood(cluster: &'static Cluster, host: &Host, at_once: usize, is_stored
 fn a_watch_that_is_not_read_holds_few_events_and_misses_none() {
     run_seeds(1, |_| {
         run(1, 4, async |cluster| {
-            let create =
-                WatchCreateRequest { key: "k".into(), start_revision: 1, ..Default::default() };
-            let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-            let connection = Client::new(cluster).connect().await.unwrap();
-            let mut responses = connection.stream("Watch/Watch", &request).await.unwrap();
-            flood(cluster, cluster.any_host(), 1, true).await;
+            let mut responses = Client::new(cluster).connect().await.unwrap().watch_key("k").await;
+            flood(cluster, cluster.any_host(), PUTS, 1, true).await;
             let mut missing = PUTS;
             while missing > 0 {
                 missing -= responses.next::<WatchResponse>().await.unwrap().unwrap().events.len();
@@ -79,7 +79,7 @@ fn the_entries_for_a_paused_follower_are_limited() {
         run(3, 64 + 64, async |cluster| {
             let (leader, followers) = roles(cluster);
             followers[0].process().unwrap().pause(ms(10_000));
-            flood(cluster, leader, 4, false).await;
+            flood(cluster, leader, PUTS / 4, 4, false).await;
         });
     });
 }
@@ -92,7 +92,7 @@ fn the_requests_that_wait_for_a_hung_log_are_limited() {
         run(1, 64 + 16 + 16, async |cluster| {
             let host = cluster.any_host();
             host.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(3000))));
-            flood(cluster, host, PUTS, false).await;
+            flood(cluster, host, 1, 256, false).await;
         });
     });
 }
@@ -104,7 +104,20 @@ fn the_changes_that_wait_for_a_hung_database_are_limited() {
         run(1, 64, async |cluster| {
             let host = cluster.any_host();
             host.drive.0.with(|it| it.hang = Some((Area::State, now() + ms(5000))));
-            flood(cluster, host, 4, true).await;
+            flood(cluster, host, PUTS / 4, 4, true).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn all_connections_share_one_limit_for_their_requests() {
+    run_seeds(1, |_| {
+        // Each of the 8 connections may hold 8 MiB without a reservation. Alone, each could also reserve 64 MiB.
+        run(1, 256 + 8 * 8 + 16, async |cluster| {
+            let host = cluster.any_host();
+            host.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(3000))));
+            join_all((0..8).map(|_| flood(cluster, host, 1, 64, false))).await;
         });
     });
 }

@@ -2,24 +2,31 @@
 //!
 //! ```text
 //! failover   how fast a leader is replaced, and that no request fails or runs twice
+//! quorum     isolated members, learners, and changes of members
+//! recovery   each kind of state survives restarts and snapshots
+//! leases     when leases end, and who gets a lock next
+//! users      tokens, and the rights to leases and to maintenance
+//! quota      a full database, and stalled backups
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
-//! damage     a member with a wrong value stops serving
-//! tasks      checkpoints of leases, downgrades, and a forced start
+//! damage     a member with damaged files stops serving
+//! tasks      automatic compaction, progress of watches, downgrades, and a forced start
 //! ```
 
+mod calls;
 mod damage;
 mod failover;
+mod leases;
 mod memory;
+mod quorum;
+mod quota;
+mod recovery;
 mod tasks;
+mod users;
 
-use crate::clients::keys::{any_key, put};
 use crate::cluster::logs::LEADER;
 use crate::cluster::{Client, Cluster, Host};
 use crate::runner::{Case, Runner, variable};
 use crate::timeline::Counts;
-use raftwire_etcd::messages::StatusResponse;
-use raftwire_mvcc::messages::Request;
-use tonic::Status;
 
 /// Runs `count` seeds, and returns the counters of each. `RAFTWIRE_TIMES` multiplies the count.
 fn run_seeds(count: u64, body: fn(Case)) -> Vec<Counts> {
@@ -44,10 +51,7 @@ fn roles(cluster: &Cluster) -> (&'static Host, Vec<&'static Host>) {
     (leader, hosts)
 }
 
-async fn status(cluster: &'static Cluster, host: &Host) -> StatusResponse {
-    Client::at(cluster, host.number).call("Maintenance/Status", &()).await.unwrap()
-}
-
-async fn write(client: &mut Client) -> Result<(), Status> {
-    client.send(Request::Put(put(client.cluster, any_key(client.cluster)))).await.map(drop)
+/// Returns one client for each member.
+fn clients(cluster: &'static Cluster) -> Vec<Client> {
+    cluster.hosts().iter().map(|host| Client::at(cluster, host.number)).collect()
 }

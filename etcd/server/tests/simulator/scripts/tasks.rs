@@ -1,54 +1,18 @@
 //! Tasks of a member that take too long for a random run, or that need an operator.
 
-use super::{roles, run_seeds, status, write};
-use crate::cluster::{Client, Cluster, Host, retry, within};
+use super::calls::*;
+use super::{clients, roles, run_seeds};
+use crate::cluster::logs::await_line;
+use crate::cluster::{Client, Host, retry, until, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
 use crate::scenario::ending::start_alone;
-use crate::scenario::operator::await_health;
+use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::keep_down;
 use crate::scenario::{with_cluster, with_judges};
-use raftwire_etcd::messages::{
-    DowngradeAction, DowngradeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-};
+use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
 use tokio::time::sleep;
-
-async fn seconds_left(cluster: &'static Cluster, id: i64) -> i64 {
-    let request = LeaseTimeToLiveRequest { id, keys: false };
-    let lease: LeaseTimeToLiveResponse =
-        Client::new(cluster).call("Lease/LeaseTimeToLive", &request).await.unwrap();
-    lease.ttl
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn a_checkpoint_of_a_lease_survives_a_loss_of_power_unless_the_lease_was_renewed() {
-    run_seeds(2, |_| {
-        with_cluster(
-            Plan::quiet(3).with_flags("--feature-gates=LeaseCheckpoint=true"),
-            async |cluster| {
-                let mut client = Client::new(cluster);
-                for id in [1, 2] {
-                    client
-                        .command("Lease/LeaseGrant", &LeaseGrantRequest { id, ttl: 1000 })
-                        .await
-                        .unwrap();
-                }
-                // The first checkpoint is due after 300 s.
-                sleep(ms(310_000)).await;
-                client
-                    .command("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id: 2 })
-                    .await
-                    .unwrap();
-                cluster.hosts().into_iter().for_each(Host::lose_power);
-                await_health(cluster).await;
-                let left = [seconds_left(cluster, 1).await, seconds_left(cluster, 2).await];
-                assert!(matches!(left, [690..710, 995..1005]), "{left:?}");
-            },
-        );
-    });
-}
 
 #[test]
 #[ignore = "it is slow without optimisation"]
@@ -70,14 +34,14 @@ fn a_downgrade_ends_although_its_leader_loses_power() {
                 keep_down(roles(cluster).0, Host::lose_power, ms(500)).await;
                 await_health(cluster).await;
                 for host in cluster.hosts() {
-                    let is_ready = async || {
-                        (status(cluster, host).await.storage_version == version).then_some(())
-                    };
-                    within(ms(20_000), "to lower the storage version", retry(is_ready)).await;
+                    let is_ready = async || status(cluster, host).await.storage_version == version;
+                    until(ms(20_000), "to lower the storage version", is_ready).await;
                 }
             }
-            // Within 5 s, the leader writes a log entry that ends the downgrade. All members must apply it before they stop.
-            sleep(ms(6000)).await;
+            let has_ended = async || {
+                !status(cluster, roles(cluster).0).await.downgrade_info.is_some_and(|it| it.enabled)
+            };
+            until(ms(10_000), "to end the downgrade", has_ended).await;
         });
     });
 }
@@ -97,5 +61,83 @@ fn a_forced_start_keeps_a_write_from_half_a_second_before_a_loss_of_power() {
             let _held: Vec<_> = others.into_iter().map(Host::hold).collect();
             start_alone(cluster, survivor, survivor.drive.disk()).await;
         });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_automatic_compaction_keeps_its_retention_across_a_change_of_the_leader() {
+    run_seeds(3, |case| {
+        // In both modes, the retention has 10 writes, and a compaction is due after each 10.
+        let (flags, pause, writes) = match case.seed % 2 {
+            0 => ("--auto-compaction-retention=10s", ms(1000), 50),
+            _ => ("--auto-compaction-mode=revision --auto-compaction-retention=10", ms(30_000), 25),
+        };
+        with_cluster(
+            Plan { has_users: case.seed % 4 == 2, ..Plan::quiet(2).with_flags(flags) },
+            async |cluster| {
+                for revision in (2..).take(writes) {
+                    write(&mut Client::new(cluster)).await.unwrap();
+                    for client in &mut clients(cluster) {
+                        assert!(
+                            revision <= 9 || !is_compacted(client, revision - 9).await,
+                            "too much is compacted"
+                        );
+                        assert!(
+                            revision <= 22 || is_compacted(client, revision - 22).await,
+                            "too little is compacted"
+                        );
+                    }
+                    if revision == 15 {
+                        move_leader(cluster, roles(cluster).1[0].number).await.unwrap();
+                    }
+                    sleep(pause).await;
+                }
+                for host in [1, 2] {
+                    within(
+                        ms(5000),
+                        "to end a compaction",
+                        await_line(host, "finished scheduled compaction"),
+                    )
+                    .await;
+                }
+            },
+        );
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_quiet_watch_gets_its_progress_periodically_and_on_request() {
+    run_seeds(4, |case| {
+        with_cluster(
+            Plan::quiet(3).with_flags("--watch-progress-notify-interval=1s"),
+            async |cluster| {
+                let (client, progress_notify) = (&mut Client::at(cluster, 1), case.seed % 2 == 0);
+                let (requests, responses) = client.connect().await.unwrap().begin("Watch/Watch");
+                let send = |operation| requests.send(&WatchRequest { operation: Some(operation) });
+                send(WatchOperation::Create(WatchCreateRequest {
+                    key: "quiet".into(),
+                    progress_notify,
+                    ..Default::default()
+                }));
+                let mut responses = responses.await.unwrap();
+                let mut next = async || responses.next::<WatchResponse>().await.unwrap().unwrap();
+                assert!(next().await.created);
+                for (revision, key) in (2..).zip(["other", "quiet", "other"]) {
+                    put(client, key, 0).await.unwrap();
+                    if key == "quiet" {
+                        assert_eq!(next().await.events.len(), 1);
+                    }
+                    if !progress_notify {
+                        send(WatchOperation::Progress(WatchProgressRequest {}));
+                    }
+                    assert_eq!(
+                        within(ms(3000), "for the progress", next()).await.header.unwrap().revision,
+                        revision
+                    );
+                }
+            },
+        );
     });
 }

@@ -1,0 +1,176 @@
+//! Changes the roles of one user at random. Each member must allow and refuse exactly the requests that a plain model does.
+
+use super::keys::{any_request, key, span};
+use super::users::add_user;
+use crate::cluster::Client;
+use crate::cluster::grpc::unavailable;
+use crate::judge::history::is_within;
+use crate::machine::{one_in, one_of};
+use crate::timeline::count;
+use raftwire_etcd::messages::PermissionType::{Read, ReadWrite, Write};
+use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::{RangeRequest, Request, WatchCreateRequest};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+/// Permissions and requests use only this many keys, so they often overlap.
+const KEYS: u32 = 4;
+
+struct Role {
+    name: String,
+    is_granted: bool,
+    /// No two of them begin at the same key, because etcd's rule for replacing one would then depend on their order.
+    permissions: Vec<KeyPermission>,
+}
+
+struct User([Role; 2]);
+
+pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
+    let (cluster, name) = (root.cluster, format!("user{}", root.cluster.unique()));
+    let role = |name, is_granted| Role { name, is_granted, permissions: Vec::new() };
+    let mut model = User([role(name.clone(), true), role(format!("{name}b"), false)]);
+    add_user(root, &name).await?;
+    root.command("Auth/RoleAdd", &AuthRoleAddRequest { name: model.0[1].name.clone() }).await?;
+    let login = AuthenticateRequest { name: name.clone(), password: name.clone() };
+    let mut user = Client { login, ..Client::new(cluster) };
+    while cluster.pause(3).await {
+        model.0[fastrand::usize(..2)].change(root, &name).await?;
+        for _ in 0..4 {
+            // A failed check panics. Any other error leaves the model valid.
+            let _ = model.check(&mut user).await;
+        }
+    }
+    Ok(())
+}
+
+impl Role {
+    /// Makes the same random change in the model and in the cluster.
+    async fn change(&mut self, root: &mut Client, user: &str) -> Result<(), Status> {
+        let (role, user) = (self.name.clone(), user.to_owned());
+        if !self.is_granted && one_in(2) {
+            self.is_granted = true;
+            root.command("Auth/UserGrantRole", &AuthUserGrantRoleRequest { user, role }).await
+        } else if self.is_granted && one_in(10) {
+            self.is_granted = false;
+            root.command("Auth/UserRevokeRole", &AuthUserRevokeRoleRequest { name: user, role })
+                .await
+        } else if one_in(10) {
+            // A new role inherits nothing from a deleted one with the same name.
+            (self.is_granted, self.permissions) = (false, Vec::new());
+            root.command("Auth/RoleDelete", &AuthRoleDeleteRequest { role: role.clone() }).await?;
+            root.command("Auth/RoleAdd", &AuthRoleAddRequest { name: role }).await
+        } else {
+            self.change_permission(root).await
+        }
+    }
+
+    async fn change_permission(&mut self, root: &mut Client) -> Result<(), Status> {
+        let (name, (key, mut range_end)) = (self.name.clone(), span(0..KEYS));
+        if let Some(position) = self.permissions.iter().position(|it| it.key == key) {
+            range_end = self.permissions.remove(position).range_end;
+            if one_in(2) {
+                let request = AuthRoleRevokePermissionRequest { role: name, key, range_end };
+                return root.command("Auth/RoleRevokePermission", &request).await;
+            }
+        }
+        let perm = Some(KeyPermission {
+            perm_type: one_of(&[Read, Write, ReadWrite]).into(),
+            key,
+            range_end,
+        });
+        self.permissions.extend(perm.clone());
+        root.command("Auth/RoleGrantPermission", &AuthRoleGrantPermissionRequest { name, perm })
+            .await
+    }
+}
+
+impl User {
+    /// Sends one random request as the user.
+    async fn check(&self, user: &mut Client) -> Result<(), Status> {
+        match fastrand::u8(..12) {
+            0 | 1 => self.check_watch(user).await,
+            2 => self.check_backward_range(user).await,
+            _ => {
+                let request = any_request(user.cluster, KEYS, 0);
+                let answer = user.send(request.clone()).await;
+                let is_allowed = match answer {
+                    Err(error) if error.code() != Code::PermissionDenied => return Err(error),
+                    _ => answer.is_ok(),
+                };
+                assert_eq!(
+                    is_allowed,
+                    self.allows(&request),
+                    "{request:?} with {:?}",
+                    self.permissions()
+                );
+                count(if is_allowed {
+                    "requests with the right"
+                } else {
+                    "requests without the right"
+                });
+                Ok(())
+            }
+        }
+    }
+
+    async fn check_watch(&self, user: &Client) -> Result<(), Status> {
+        // A login goes through the log, so this member has applied all changes of the roles afterwards.
+        let connection = Client { connection: None, ..user.clone() }.connect().await?;
+        let (key, range_end) = span(0..KEYS);
+        let is_allowed = self.has(Read, &key, &range_end);
+        let watch = connection.watch(WatchCreateRequest { key, range_end, ..Default::default() });
+        match timeout(user.patience, watch).await.map_err(unavailable)? {
+            Err(error) if !error.message().ends_with("permission denied") => return Err(error),
+            created => {
+                assert_eq!(created.is_ok(), is_allowed, "a watch with {:?}", self.permissions())
+            }
+        }
+        Ok(())
+    }
+
+    /// A range that ends before its first key is empty. etcd allows only some of them, and only with the right to that key.
+    async fn check_backward_range(&self, user: &mut Client) -> Result<(), Status> {
+        let first = fastrand::u32(..KEYS);
+        let range = RangeRequest {
+            key: key(first),
+            range_end: key(fastrand::u32(..=first)),
+            ..Default::default()
+        };
+        user.send(Request::Range(range)).await?;
+        assert!(self.has(Read, &key(first), b""), "a backward range with {:?}", self.permissions());
+        Ok(())
+    }
+
+    fn permissions(&self) -> Vec<&KeyPermission> {
+        self.0.iter().filter(|role| role.is_granted).flat_map(|role| &role.permissions).collect()
+    }
+
+    fn has(&self, right: PermissionType, begin: &[u8], end: &[u8]) -> bool {
+        let mut permissions = self.permissions();
+        permissions.retain(|it| [right, ReadWrite].contains(&it.perm_type()));
+        // The key with the suffix stands for all possible keys between two numbers.
+        (0..=KEYS)
+            .flat_map(|number| [key(number).to_vec(), [&key(number), &b"+"[..]].concat()])
+            .filter(|key| is_within(key, begin, end))
+            .all(|key| permissions.iter().any(|it| is_within(&key, &it.key, &it.range_end)))
+    }
+
+    fn allows(&self, request: &Request) -> bool {
+        let may_change = |begin: &[u8], end: &[u8], reads: bool| {
+            self.has(Write, begin, end) && (!reads || self.has(Read, begin, end))
+        };
+        match request {
+            Request::Range(range) => self.has(Read, &range.key, &range.range_end),
+            Request::Put(put) => may_change(&put.key, b"", put.prev_kv),
+            Request::DeleteRange(delete) => {
+                may_change(&delete.key, &delete.range_end, delete.prev_kv)
+            }
+            Request::Txn(txn) => {
+                let mut requests =
+                    txn.success.iter().chain(&txn.failure).flat_map(|it| &it.request);
+                txn.compare.iter().all(|it| self.has(Read, &it.key, &it.range_end))
+                    && requests.all(|it| self.allows(it))
+            }
+        }
+    }
+}

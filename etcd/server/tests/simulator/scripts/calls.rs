@@ -1,0 +1,76 @@
+//! Calls that several scripts make. Those without a `Result` must succeed.
+
+use crate::clients::keys::{self, any_key};
+use crate::cluster::{Client, Cluster, Host};
+use prost::Message;
+use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request};
+use std::fmt::Debug;
+use tonic::{Code, Status};
+
+pub(super) async fn status(cluster: &'static Cluster, host: &Host) -> StatusResponse {
+    Client::at(cluster, host.number).call("Maintenance/Status", &()).await.unwrap()
+}
+
+/// Puts a random key.
+pub(super) async fn write(client: &mut Client) -> Result<(), Status> {
+    client.send(Request::Put(keys::put(client.cluster, any_key(client.cluster)))).await.map(drop)
+}
+
+pub(super) async fn put(client: &mut Client, key: &str, lease: i64) -> Result<(), Status> {
+    let put = PutRequest { lease, ..keys::put(client.cluster, key.to_owned().into()) };
+    client.send(Request::Put(put)).await.map(drop)
+}
+
+pub(super) async fn exists(client: &mut Client, key: &str) -> bool {
+    client.read(key, "").await.unwrap().count == 1
+}
+
+pub(super) async fn is_compacted(client: &mut Client, revision: i64) -> bool {
+    let range = RangeRequest { key: "none".into(), revision, ..Default::default() };
+    client
+        .command("KV/Range", &range)
+        .await
+        .inspect_err(|it| assert_eq!(it.code(), Code::OutOfRange))
+        .is_err()
+}
+
+pub(super) async fn order(client: &mut Client, method: &str, request: impl Message) {
+    client.command(method, &request).await.expect(method);
+}
+
+/// Fails the run unless `answer` is an error that contains `text`.
+#[track_caller]
+pub(super) fn assert_refused<T>(answer: Result<T, impl Debug>, text: &str) {
+    let answer = format!("{:?}", answer.map(drop));
+    assert!(answer.contains(text), "expected the error {text:?}, got {answer}");
+}
+
+pub(super) async fn grant(client: &mut Client, id: i64, ttl: i64) {
+    order(client, "Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await;
+}
+
+/// Returns the new time to live, in seconds.
+pub(super) async fn renew(client: &mut Client, id: i64) -> Result<i64, Status> {
+    let renewed: LeaseKeepAliveResponse =
+        client.call("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id }).await?;
+    Ok(renewed.ttl)
+}
+
+pub(super) async fn lease(client: &mut Client, id: i64) -> LeaseTimeToLiveResponse {
+    client.call("Lease/LeaseTimeToLive", &LeaseTimeToLiveRequest { id, keys: true }).await.unwrap()
+}
+
+pub(super) async fn alarm(
+    client: &mut Client,
+    action: AlarmAction,
+    about: AlarmMember,
+) -> Vec<AlarmMember> {
+    let request =
+        AlarmRequest { action: action.into(), member_id: about.member_id, alarm: about.alarm };
+    client.call::<AlarmResponse>("Maintenance/Alarm", &request).await.unwrap().alarms
+}
+
+pub(super) async fn alarms(client: &mut Client) -> Vec<AlarmMember> {
+    alarm(client, AlarmAction::Get, AlarmMember::default()).await
+}

@@ -1,0 +1,296 @@
+//! A member must recover each kind of state from its log, from its database, and from a leader's snapshot.
+
+use super::calls::*;
+use super::{clients, roles, run_seeds};
+use crate::clients::maintenance::compact_at;
+use crate::clients::users::add_user;
+use crate::cluster::logs::SENDING;
+use crate::cluster::{Client, Cluster, Host, ROOT, http, peer_url, retry, within};
+use crate::machine::{ms, network};
+use crate::plan::Plan;
+use crate::runner::Case;
+use crate::scenario::operator::{await_health, await_service, list, move_leader};
+use crate::scenario::outages::split;
+use crate::scenario::with_cluster;
+use futures_util::future::join_all;
+use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::DeleteRangeRequest;
+use tokio::time::sleep;
+
+/// Where a member finds a change again.
+#[derive(Clone, Copy)]
+enum Source {
+    Log,
+    Database,
+    CleanStop,
+    Snapshot,
+    SnapshotOnDisk,
+}
+
+const SOURCES: [Source; 5] =
+    [Source::Log, Source::Database, Source::CleanStop, Source::Snapshot, Source::SnapshotOnDisk];
+const SEEDS: u64 = SOURCES.len() as u64;
+
+fn run(case: Case, flags: &str, script: impl AsyncFnOnce(&'static Cluster, Source)) {
+    let source = SOURCES[(case.seed % SEEDS) as usize];
+    let plan = Plan::quiet(3).with_flags(flags).with_flags(match source {
+        Source::Log | Source::CleanStop => "",
+        Source::Database => "--backend-batch-interval=100ms",
+        Source::Snapshot | Source::SnapshotOnDisk => {
+            "--snapshot-count=10 --snapshot-catchup-entries=5"
+        }
+    });
+    with_cluster(plan, async |cluster| script(cluster, source).await);
+}
+
+impl Source {
+    /// Makes a change, and forces members to recover it from this source. One of them leads afterwards.
+    async fn recover(self, cluster: &'static Cluster, change: impl AsyncFnOnce(&mut Client)) {
+        let (leader, followers) = roles(cluster);
+        let (mut client, behind) = (Client::at(cluster, leader.number), followers[0]);
+        if matches!(self, Self::Snapshot | Self::SnapshotOnDisk) {
+            let others = [leader.number, followers[1].number];
+            split(&[behind.number], &others, async {
+                change(&mut client).await;
+                // A new leader keeps no entries for a member that has never answered it.
+                move_leader(cluster, others[1]).await.unwrap();
+                for _ in 0..30 {
+                    await_service(cluster, leader).await;
+                    sleep(ms(100)).await;
+                }
+                network::with(|it| it.reset_with(behind.number, &others));
+            })
+            .await;
+            within(ms(10_000), "for a snapshot", SENDING.notified()).await;
+            await_health(cluster).await;
+        } else {
+            change(&mut client).await;
+        }
+        match self {
+            Self::Log | Self::SnapshotOnDisk => {
+                cluster.hosts().into_iter().for_each(Host::lose_power)
+            }
+            Self::Database => {
+                sleep(ms(1000)).await;
+                cluster.hosts().into_iter().for_each(Host::lose_power);
+            }
+            Self::CleanStop => {
+                drop(join_all(cluster.hosts().iter().map(|it| it.stop(ms(10_000)))).await)
+            }
+            Self::Snapshot => {}
+        }
+        await_health(cluster).await;
+        within(
+            ms(10_000),
+            "to move the leader",
+            retry(async || move_leader(cluster, behind.number).await),
+        )
+        .await;
+        await_health(cluster).await;
+    }
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn alarms_and_compactions_are_recovered() {
+    run_seeds(SEEDS, |case| {
+        run(case, "", async |cluster, source| {
+            let [one, two] =
+                [1, 2].map(|member_id| AlarmMember { member_id, alarm: AlarmType::NoSpace.into() });
+            let raise = async |client: &mut Client| {
+                put(client, "key", 0).await.unwrap();
+                // After the compaction, no key has the newest revision.
+                order(
+                    client,
+                    "KV/DeleteRange",
+                    DeleteRangeRequest { key: "key".into(), ..Default::default() },
+                )
+                .await;
+                compact_at(client, 3, true).await.unwrap();
+                alarm(client, AlarmAction::Activate, one).await;
+                alarm(client, AlarmAction::Activate, two).await;
+                alarm(client, AlarmAction::Deactivate, one).await;
+            };
+            source.recover(cluster, raise).await;
+            for client in &mut clients(cluster) {
+                assert_eq!(alarms(client).await, [two]);
+                assert_refused(write(client).await, "space exceeded");
+                assert!(is_compacted(client, 2).await && !is_compacted(client, 3).await);
+                assert_refused(compact_at(client, 3, false).await, "has been compacted");
+                assert_refused(compact_at(client, 4, false).await, "future revision");
+            }
+            source
+                .recover(cluster, async |it| drop(alarm(it, AlarmAction::Deactivate, two).await))
+                .await;
+            for client in &mut clients(cluster) {
+                assert_eq!(alarms(client).await, []);
+                write(client).await.unwrap();
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn leases_and_their_keys_are_recovered() {
+    run_seeds(SEEDS, |case| {
+        run(case, "", async |cluster, source| {
+            let create = async |client: &mut Client| {
+                for id in 1..=3 {
+                    grant(client, id, 100 * id).await;
+                }
+                for (key, id) in [("kept", 1), ("moved", 1), ("freed", 1), ("revoked", 2)] {
+                    put(client, key, id).await.unwrap();
+                }
+            };
+            source.recover(cluster, create).await;
+            let change = async |client: &mut Client| {
+                for id in [2, 3] {
+                    order(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
+                }
+                grant(client, 2, 15).await;
+                put(client, "moved", 2).await.unwrap();
+                put(client, "freed", 0).await.unwrap();
+            };
+            source.recover(cluster, change).await;
+            for client in &mut clients(cluster) {
+                let listed: LeaseLeasesResponse =
+                    client.call("Lease/LeaseLeases", &()).await.unwrap();
+                assert_eq!(listed.leases.len(), 2, "{listed:?}");
+                for (id, ttl, key) in [(1, 100, "kept"), (2, 15, "moved")] {
+                    let found = lease(client, id).await;
+                    assert!(
+                        found.granted_ttl == ttl
+                            && found.keys == [key]
+                            && found.ttl.abs_diff(ttl) < 3,
+                        "{found:?}"
+                    );
+                }
+                assert_refused(put(client, "late", 3).await, "lease not found");
+                assert_refused(
+                    client.command("Lease/LeaseGrant", &LeaseGrantRequest { id: 1, ttl: 5 }).await,
+                    "exists",
+                );
+            }
+            order(&mut Client::new(cluster), "Lease/LeaseRevoke", LeaseRevokeRequest { id: 1 })
+                .await;
+            // A new leader adds one election timeout to the 15 s of the second lease.
+            sleep(ms(17_000)).await;
+            for client in &mut clients(cluster) {
+                assert!(
+                    exists(client, "freed").await
+                        && client.read("a", "z").await.unwrap().count == 1
+                );
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn users_and_the_switch_of_the_authentication_are_recovered() {
+    run_seeds(SEEDS, |case| {
+        run(case, "", async |cluster, source| {
+            let enable = async |client: &mut Client| {
+                for name in [ROOT, "old"] {
+                    add_user(client, name).await.unwrap();
+                }
+                order(client, "Auth/AuthEnable", ()).await;
+                cluster.needs_login.set(true);
+            };
+            source.recover(cluster, enable).await;
+            for client in &mut clients(cluster) {
+                write(client).await.unwrap();
+                client.connection.as_mut().unwrap().token = None;
+                assert_refused(client.read("none", "").await, "user name is empty");
+            }
+            let disable = async |client: &mut Client| {
+                order(client, "Auth/UserDelete", AuthUserDeleteRequest { name: "old".into() })
+                    .await;
+                order(client, "Auth/RoleDelete", AuthRoleDeleteRequest { role: "old".into() })
+                    .await;
+                order(client, "Auth/AuthDisable", ()).await;
+                cluster.needs_login.set(false);
+            };
+            source.recover(cluster, disable).await;
+            for client in &mut clients(cluster) {
+                let AuthUserListResponse { users, .. } =
+                    client.call("Auth/UserList", &()).await.unwrap();
+                let AuthRoleListResponse { roles, .. } =
+                    client.call("Auth/RoleList", &()).await.unwrap();
+                let AuthStatusResponse { auth_revision, .. } =
+                    client.call("Auth/AuthStatus", &()).await.unwrap();
+                assert_eq!([users, roles], [[ROOT]; 2]);
+                assert_eq!(
+                    auth_revision, 10,
+                    "it begins at 1, and each change but `AuthEnable` adds 1"
+                );
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_learner_its_new_address_and_its_removal_are_recovered() {
+    run_seeds(SEEDS, |case| {
+        run(case, "--strict-reconfig-check=false", async |cluster, source| {
+            let mut id = 0;
+            let add = async |client: &mut Client| {
+                let request = MemberAddRequest { peer_urls: vec![peer_url(8)], is_learner: true };
+                id = client
+                    .call::<MemberAddResponse>("Cluster/MemberAdd", &request)
+                    .await
+                    .unwrap()
+                    .member
+                    .unwrap()
+                    .id;
+                order(
+                    client,
+                    "Cluster/MemberUpdate",
+                    MemberUpdateRequest { id, peer_urls: vec![peer_url(9)] },
+                )
+                .await;
+            };
+            source.recover(cluster, add).await;
+            for client in &mut clients(cluster) {
+                let added =
+                    list(client, true).await.unwrap().into_iter().find(|it| it.id == id).unwrap();
+                assert!(added.is_learner && added.peer_urls == [peer_url(9)], "{added:?}");
+            }
+            source
+                .recover(cluster, async |it| {
+                    order(it, "Cluster/MemberRemove", MemberIdRequest { id }).await
+                })
+                .await;
+            for client in &mut clients(cluster) {
+                assert_eq!(list(client, true).await.unwrap().len(), 3);
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_key_of_v2_is_recovered_and_expires() {
+    run_seeds(SEEDS, |case| {
+        run(case, "--enable-v2", async |cluster, source| {
+            let ask = async |client: &Client, method: &str, query: &str, expected: &str| {
+                let response =
+                    http::exchange(client.host.unwrap(), method, &format!("/v2/keys/key?{query}"))
+                        .await
+                        .unwrap();
+                assert!(response.contains(expected), "{response}");
+            };
+            source
+                .recover(cluster, async |it| ask(it, "PUT", "value=alive&ttl=20", "alive").await)
+                .await;
+            for (seconds, expected) in [(0, "alive"), (22, "Key not found")] {
+                sleep(ms(1000 * seconds)).await;
+                for client in &clients(cluster) {
+                    ask(client, "GET", "quorum=true", expected).await;
+                }
+            }
+        });
+    });
+}

@@ -1,0 +1,118 @@
+//! When a token ends, and what a user may do besides requests for keys.
+
+use super::calls::*;
+use super::run_seeds;
+use crate::clients::users::add_user;
+use crate::cluster::Client;
+use crate::machine::ms;
+use crate::plan::Plan;
+use crate::scenario::with_cluster;
+use raftwire_etcd::messages::*;
+use tokio::time::sleep;
+
+const USER: &str = "user";
+const DENIED: &str = "permission denied";
+const INVALID: &str = "invalid auth token";
+
+/// Runs a script with the clients of root and of a user who may read and write only the key `own`.
+fn run(flags: &str, script: impl AsyncFnOnce(&mut Client, &mut Client)) {
+    with_cluster(Plan { has_users: true, ..Plan::quiet(3).with_flags(flags) }, async |cluster| {
+        let [root, user] = &mut [(); 2].map(|()| Client::at(cluster, cluster.any_host().number));
+        user.login = AuthenticateRequest { name: USER.into(), password: USER.into() };
+        add_user(root, USER).await.unwrap();
+        permit(root, "own", PermissionType::ReadWrite).await;
+        put(user, "own", 0).await.unwrap();
+        script(root, user).await;
+    });
+}
+
+async fn permit(root: &mut Client, key: &'static str, right: PermissionType) {
+    let perm =
+        Some(KeyPermission { perm_type: right.into(), key: key.into(), ..Default::default() });
+    order(
+        root,
+        "Auth/RoleGrantPermission",
+        AuthRoleGrantPermissionRequest { name: USER.into(), perm },
+    )
+    .await;
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_token_lives_only_while_it_is_used() {
+    run_seeds(2, |_| {
+        run("--auth-token-ttl=5", async |_, user| {
+            for _ in 0..3 {
+                sleep(ms(4000)).await;
+                user.read("own", "").await.unwrap();
+            }
+            sleep(ms(6000)).await;
+            assert_refused(user.read("own", "").await, INVALID);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_token_does_not_return_with_the_authentication_or_with_the_name_of_its_user() {
+    run_seeds(2, |_| {
+        run("", async |root, user| {
+            order(root, "Auth/UserDelete", AuthUserDeleteRequest { name: USER.into() }).await;
+            order(root, "Auth/RoleDelete", AuthRoleDeleteRequest { role: USER.into() }).await;
+            add_user(root, USER).await.unwrap();
+            permit(root, "own", PermissionType::Read).await;
+            user.read("own", "").await.unwrap_err();
+            // After the error, the client logs in again.
+            user.connection = None;
+            user.read("own", "").await.unwrap();
+
+            order(root, "Auth/AuthDisable", ()).await;
+            root.connection.as_mut().unwrap().token = None;
+            order(root, "Auth/AuthEnable", ()).await;
+            user.read("own", "").await.unwrap_err();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_user_cannot_reach_other_keys_through_a_lease_or_as_an_operator() {
+    run_seeds(2, |_| {
+        run("", async |root, user| {
+            permit(root, "shown", PermissionType::Read).await;
+            for (id, key) in [(1, "shown"), (2, "secret")] {
+                grant(root, id, 600).await;
+                put(root, "own", id).await.unwrap();
+                put(root, key, id).await.unwrap();
+                user.read("own", "").await.unwrap();
+                assert_refused(put(user, "own", id).await, DENIED);
+                assert_refused(renew(user, id).await, DENIED);
+                assert_refused(
+                    user.command("Lease/LeaseRevoke", &LeaseRevokeRequest { id }).await,
+                    DENIED,
+                );
+            }
+            assert_eq!(lease(user, 1).await.keys, ["shown"]);
+            assert_refused(
+                user.command(
+                    "Lease/LeaseTimeToLive",
+                    &LeaseTimeToLiveRequest { id: 2, keys: true },
+                )
+                .await,
+                DENIED,
+            );
+            let promotion = AuthUserGrantRoleRequest { user: USER.into(), role: "root".into() };
+            assert_refused(user.command("Auth/UserGrantRole", &promotion).await, DENIED);
+            for method in [
+                "Auth/AuthDisable",
+                "Auth/UserList",
+                "Cluster/MemberRemove",
+                "KV/Compact",
+                "Lease/LeaseLeases",
+                "Maintenance/Snapshot",
+            ] {
+                assert_refused(user.command(method, &()).await, DENIED);
+            }
+        });
+    });
+}
