@@ -10,22 +10,41 @@ use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest,
     HashKvResponse, SnapshotResponse, StatusResponse,
 };
-use raftwire_mvcc::messages::{RangeRequest, Request};
+use raftwire_mvcc::messages::{RangeRequest, Request, WatchCreateRequest, WatchResponse};
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub(super) async fn compact(client: &mut Client) -> Result<(), Status> {
-    // This read must fail, because its revision is compacted.
-    let revision = client.cluster.ledger().compacted - 1;
-    let old = RangeRequest {
-        key: any_key(client.cluster),
-        revision: revision.max(0),
-        ..Default::default()
-    };
-    let _ = Client::new(client.cluster).send(Request::Range(old)).await;
+    let _ = timeout(
+        ms(1000),
+        check_compacted(&mut Client::at(client.cluster, client.cluster.any_host().number)),
+    )
+    .await;
     let revision = client.cluster.ledger().history.revision() - one_of(&[0, 3, 50]);
     compact_at(client, revision.max(1), one_in(2)).await
+}
+
+/// Checks that a member refuses to read and to watch the newest revision that is compacted.
+async fn check_compacted(client: &mut Client) -> Result<(), Status> {
+    let (key, revision) = (any_key(client.cluster), (client.cluster.ledger().compacted - 1).max(0));
+    let read =
+        client.send(Request::Range(RangeRequest { key, revision, ..Default::default() })).await;
+    // The ledger has checked the read. Only its refusal shows that this member has applied the compaction.
+    if read.is_err_and(|it| it.code() == Code::OutOfRange) {
+        let all = WatchCreateRequest {
+            key: "\0".into(),
+            range_end: "\0".into(),
+            start_revision: revision,
+            ..Default::default()
+        };
+        let first = client.connect().await?.watch(all).await?.next::<WatchResponse>().await?;
+        assert!(
+            first.is_none_or(|it| it.compact_revision > revision),
+            "a watch begins at the compacted revision {revision}"
+        );
+    }
+    Ok(())
 }
 
 pub(crate) async fn compact_at(

@@ -40,7 +40,7 @@ pub(crate) struct Host {
     pub(crate) number: u8,
     pub(crate) drive: Drive,
     plan: &'static Plan,
-    pub(crate) command_line: RefCell<String>,
+    command_line: RefCell<String>,
     clock_rate: f64,
     pub(crate) clock_error: Cell<i64>,
     life: RefCell<Option<Life>>,
@@ -193,6 +193,11 @@ impl Host {
         if !is_harmed(self.number) {
             Log::read(&self.drive.disk(), Path::new(LOG_DIR)).check_committed();
         }
+    }
+
+    /// Adds a flag for all later starts of the member.
+    pub(crate) fn add_flag(&self, flag: &str) {
+        self.command_line.borrow_mut().extend([" ", flag]);
     }
 
     pub(crate) fn process(&self) -> Option<Process> {

@@ -110,7 +110,7 @@ impl Ledger {
         }
         count(if has_written { "writes" } else { "reads" });
         self.check_at(revision, move |history| {
-            let (expected, changes) = execute(history, before, &request).expect("a put has kept a key that did not exist");
+            let (expected, changes) = execute(history, before, &request).expect("a request has used a missing key or a future revision");
             let recorded = if has_written { history.changes(revision) } else { &[] };
             assert!(changes == recorded, "revision {revision} has {:?}, but its request makes {:?}", brief(recorded), brief(&changes));
             assert!(response == expected, "a wrong answer at revision {revision}: {request:?} got {response:?}, not {expected:?}");

@@ -10,7 +10,7 @@ use raftwire_mvcc::messages::{
     TxnRequest, TxnResponse,
 };
 
-/// Returns the response and the changes of a request that runs after `revision`. `None` means "key not found".
+/// Returns the response and the changes of a request that runs after `revision`. `None` means that it must fail.
 pub(super) fn execute(
     history: &History,
     revision: i64,
@@ -33,6 +33,7 @@ fn encode(pair: &KeyValue) -> Bytes {
 impl Run<'_> {
     fn request(&mut self, request: &Request) -> Option<Response> {
         Some(match request {
+            Request::Range(range) if range.revision > self.revision => return None,
             Request::Range(range) => Response::Range(self.range(range)),
             Request::Put(put) => Response::Put(self.put(put)?),
             Request::DeleteRange(delete) => Response::DeleteRange(self.delete(delete)),
@@ -52,7 +53,6 @@ impl Run<'_> {
     }
 
     fn range(&self, range: &RangeRequest) -> RangeResponse {
-        assert!(range.revision <= self.revision, "a range has read a future revision");
         let mut pairs = match range.revision {
             0 => self.pairs(&range.key, &range.range_end),
             old => self.history.pairs(old, &range.key, &range.range_end),

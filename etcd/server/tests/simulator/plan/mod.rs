@@ -30,6 +30,8 @@ pub(crate) struct Plan {
     pub(crate) checks_quorum: bool,
     pub(crate) has_users: bool,
     pub(crate) has_v2: bool,
+    /// Whether the cluster may have a version before 3.7.
+    pub(crate) has_old_version: bool,
     pub(crate) latency: Duration,
     pub(crate) window_bytes: usize,
     pub(crate) sync_time: Duration,
@@ -110,6 +112,7 @@ impl Plan {
         // A follower never catches up if more than this is written during each of its snapshots.
         plan.catch_up_bytes = plan.catch_up_bytes.max(64 * plan.value_bytes_max as u64);
         plan.has_v2 &= !plan.has_users;
+        plan.has_old_version = plan.has_v2;
         plan.flags += &format!(" --enable-v2={}", plan.has_v2);
         plan
     }
@@ -127,6 +130,7 @@ impl Plan {
             checks_quorum: true,
             has_users: false,
             has_v2: false,
+            has_old_version: false,
             latency: Duration::from_micros(300),
             window_bytes: 256 << 10,
             sync_time: ms(1),

@@ -95,7 +95,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
 pub(crate) async fn start_alone(cluster: &'static Cluster, host: &Host, disk: FaultDisk) {
     note(host.number, "ADMIN", "forces a new cluster");
     host.drive.0.with(|it| it.disk = disk);
-    host.command_line.borrow_mut().push_str(" --force-new-cluster");
+    host.add_flag("--force-new-cluster");
     let read_all = retry(async || Client::at(cluster, host.number).read("\0", "\0").await.ok());
     within(ms(20_000), "to start alone", read_all).await;
 }

@@ -1,23 +1,21 @@
 //! Begins each fault at its time, and ends it. Faults overlap, except for losses of files.
 
-use super::outages::{cut, keep_down, split, swap};
+use super::outages::{AMBUSH_TIME_MAX, crash_at, cut, keep_down, split, swap};
 use super::{losses, operator, sequences};
 use crate::cluster::logs::{ELECTED, LEADER};
 use crate::cluster::{Cluster, Host, within};
 use crate::machine::drive::Trap;
 use crate::machine::scheduler::{Interruptions, now};
-use crate::machine::{ms, network, one_in, one_of, up_to};
+use crate::machine::{ms, network, one_of, up_to};
 use crate::plan::{Aim, Fault, Kind};
 use crate::timeline::{count, note};
 use futures_util::future::join_all;
 use std::time::Duration;
-use tokio::sync::{Mutex, RwLock, oneshot};
+use tokio::sync::{Mutex, RwLock};
 use tokio::time::{sleep, timeout};
 
 /// How long a change of members may take, while other faults come and go.
 const CHANGE_TIME_MAX: Duration = ms(180_000);
-/// How long a fault waits for an election, or for its operation of the disk.
-const AMBUSH_TIME_MAX: Duration = ms(6000);
 
 /// Leaves out the faults with a bit in `skipped`.
 pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: u64) {
@@ -105,20 +103,7 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
             host.stop(ms(10_000)).await;
             sleep(span).await;
         }
-        Kind::CrashAt(area, operations) => {
-            let (halt, halted) = oneshot::channel();
-            drive.with(|it| it.trap = Some((area, operations, Trap::Halt(halt))));
-            if timeout(AMBUSH_TIME_MAX, halted).await == Ok(Ok(())) {
-                let keeps_power = one_in(3);
-                note(
-                    number,
-                    "FAULT",
-                    if keeps_power { "is killed there" } else { "loses power there" },
-                );
-                keep_down(host, if keeps_power { Host::kill } else { Host::lose_power }, span)
-                    .await;
-            }
-        }
+        Kind::CrashAt(area, operations) => crash_at(host, area, operations, span).await,
         Kind::Pause => {
             host.process().inspect(|it| it.pause(span));
             sleep(span).await;

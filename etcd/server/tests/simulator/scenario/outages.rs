@@ -1,14 +1,35 @@
 //! Takes a host, a link or a disk away for a while.
 
 use crate::cluster::Host;
-use crate::machine::network;
+use crate::machine::drive::{Area, Trap};
+use crate::machine::{ms, network, one_in};
+use crate::timeline::note;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+/// How long a fault waits for an election, or for its operation of the disk.
+pub(super) const AMBUSH_TIME_MAX: Duration = ms(6000);
 
 pub(crate) async fn keep_down(host: &Host, end: fn(&Host), span: Duration) {
     let _held = host.hold();
     end(host);
     sleep(span).await;
+}
+
+/// Lets some `operations` of the disk succeed, and crashes the member before the next one. It stays down for `span`.
+pub(crate) async fn crash_at(host: &Host, area: Area, operations: u32, span: Duration) {
+    let (halt, halted) = oneshot::channel();
+    host.drive.0.with(|it| it.trap = Some((area, operations, Trap::Halt(halt))));
+    if timeout(AMBUSH_TIME_MAX, halted).await == Ok(Ok(())) {
+        let keeps_power = one_in(3);
+        note(
+            host.number,
+            "FAULT",
+            if keeps_power { "is killed there" } else { "loses power there" },
+        );
+        keep_down(host, if keeps_power { Host::kill } else { Host::lose_power }, span).await;
+    }
 }
 
 /// Gives a setting a faulty value for a while.

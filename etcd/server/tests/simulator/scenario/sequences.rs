@@ -1,7 +1,7 @@
 //! Faults with several steps. Each step waits for an event, such as an election, which random timing would miss.
 
 use super::operator::{await_service, move_leader};
-use super::outages::{cut, keep_down, split, swap};
+use super::outages::{crash_at, cut, keep_down, split, swap};
 use crate::clients::keys::put_many;
 use crate::cluster::logs::{ELECTED, LEADER, SENDING};
 use crate::cluster::{Client, Cluster, Host};
@@ -90,7 +90,7 @@ pub(super) async fn lag(cluster: &'static Cluster, host: &Host, others: &[u8], s
 }
 
 async fn hinder_snapshot(cluster: &Cluster, host: &Host, span: Duration) {
-    match fastrand::u8(..5) {
+    match fastrand::u8(..6) {
         0 => {
             note(host.number, "FAULT", "has no room for a snapshot");
             let set = |full| host.drive.0.with(|it| it.full = full);
@@ -100,6 +100,10 @@ async fn hinder_snapshot(cluster: &Cluster, host: &Host, span: Duration) {
             sleep(up_to(12 * (cluster.plan.latency + cluster.plan.sync_time))).await;
             note(host.number, "FAULT", "crashes during a snapshot");
             keep_down(host, if one_in(2) { Host::kill } else { Host::lose_power }, span).await;
+        }
+        2 => {
+            note(host.number, "FAULT", "will crash while it installs a snapshot");
+            crash_at(host, Area::Names, fastrand::u32(..10), span).await;
         }
         _ => {}
     }

@@ -205,7 +205,7 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
             within(ms(10_000), "to refuse the log", await_line(1, "The log has lost entries"))
                 .await;
 
-            host.command_line.borrow_mut().push_str(" --force-new-cluster");
+            host.add_flag("--force-new-cluster");
             // The lost revisions do not count any more.
             cluster.ledger().seen = 0;
             await_health(cluster).await;

@@ -6,12 +6,13 @@ use crate::clients::maintenance::compact_at;
 use crate::clients::users::add_user;
 use crate::cluster::logs::SENDING;
 use crate::cluster::{Client, Cluster, Host, ROOT, http, peer_url, retry, within};
+use crate::machine::drive::Area;
 use crate::machine::{ms, network};
 use crate::plan::Plan;
 use crate::runner::Case;
 use crate::scenario::operator::{await_health, await_service, list, move_leader};
-use crate::scenario::outages::split;
-use crate::scenario::with_cluster;
+use crate::scenario::outages::{crash_at, split};
+use crate::scenario::{with_cluster, with_judges};
 use futures_util::future::join_all;
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::DeleteRangeRequest;
@@ -29,6 +30,7 @@ enum Source {
 
 const SOURCES: [Source; 5] =
     [Source::Log, Source::Database, Source::CleanStop, Source::Snapshot, Source::SnapshotOnDisk];
+const MANY_SNAPSHOTS: &str = "--snapshot-count=10 --snapshot-catchup-entries=5";
 const SEEDS: u64 = SOURCES.len() as u64;
 
 fn run(case: Case, flags: &str, script: impl AsyncFnOnce(&'static Cluster, Source)) {
@@ -36,36 +38,44 @@ fn run(case: Case, flags: &str, script: impl AsyncFnOnce(&'static Cluster, Sourc
     let plan = Plan::quiet(3).with_flags(flags).with_flags(match source {
         Source::Log | Source::CleanStop => "",
         Source::Database => "--backend-batch-interval=100ms",
-        Source::Snapshot | Source::SnapshotOnDisk => {
-            "--snapshot-count=10 --snapshot-catchup-entries=5"
-        }
+        Source::Snapshot | Source::SnapshotOnDisk => MANY_SNAPSHOTS,
     });
     with_cluster(plan, async |cluster| script(cluster, source).await);
+}
+
+/// Cuts a follower off during a change. Returns its host as soon as the leader begins to send it a snapshot.
+async fn fall_behind(
+    cluster: &'static Cluster,
+    change: impl AsyncFnOnce(&mut Client),
+) -> &'static Host {
+    let (leader, followers) = roles(cluster);
+    let (behind, others) = (followers[0], [leader.number, followers[1].number]);
+    split(&[behind.number], &others, async {
+        change(&mut Client::at(cluster, leader.number)).await;
+        // A new leader keeps no entries for a member that has never answered it.
+        move_leader(cluster, others[1]).await.unwrap();
+        for _ in 0..30 {
+            await_service(cluster, leader).await;
+            sleep(ms(100)).await;
+        }
+        network::with(|it| it.reset_with(behind.number, &others));
+    })
+    .await;
+    within(ms(10_000), "for a snapshot", SENDING.notified()).await;
+    behind
 }
 
 impl Source {
     /// Makes a change, and forces members to recover it from this source. One of them leads afterwards.
     async fn recover(self, cluster: &'static Cluster, change: impl AsyncFnOnce(&mut Client)) {
-        let (leader, followers) = roles(cluster);
-        let (mut client, behind) = (Client::at(cluster, leader.number), followers[0]);
-        if matches!(self, Self::Snapshot | Self::SnapshotOnDisk) {
-            let others = [leader.number, followers[1].number];
-            split(&[behind.number], &others, async {
-                change(&mut client).await;
-                // A new leader keeps no entries for a member that has never answered it.
-                move_leader(cluster, others[1]).await.unwrap();
-                for _ in 0..30 {
-                    await_service(cluster, leader).await;
-                    sleep(ms(100)).await;
-                }
-                network::with(|it| it.reset_with(behind.number, &others));
-            })
-            .await;
-            within(ms(10_000), "for a snapshot", SENDING.notified()).await;
+        let next_leader = if matches!(self, Self::Snapshot | Self::SnapshotOnDisk) {
+            let behind = fall_behind(cluster, change).await;
             await_health(cluster).await;
+            behind
         } else {
-            change(&mut client).await;
-        }
+            change(&mut Client::at(cluster, cluster.any_host().number)).await;
+            cluster.any_host()
+        };
         match self {
             Self::Log | Self::SnapshotOnDisk => {
                 cluster.hosts().into_iter().for_each(Host::lose_power)
@@ -83,7 +93,7 @@ impl Source {
         within(
             ms(10_000),
             "to move the leader",
-            retry(async || move_leader(cluster, behind.number).await),
+            retry(async || move_leader(cluster, next_leader.number).await),
         )
         .await;
         await_health(cluster).await;
@@ -291,6 +301,19 @@ fn a_key_of_v2_is_recovered_and_expires() {
                     ask(client, "GET", "quorum=true", expected).await;
                 }
             }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_may_crash_at_each_step_of_installing_a_snapshot() {
+    /// A snapshot creates, renames and removes files, and syncs their folder, in at most this many operations.
+    const STEPS: u64 = 10;
+    run_seeds(2 * STEPS, |case| {
+        with_judges(Plan::quiet(3).with_flags(MANY_SNAPSHOTS), async |cluster| {
+            let behind = fall_behind(cluster, async |client| write(client).await.unwrap()).await;
+            crash_at(behind, Area::Names, (case.seed % STEPS) as u32, ms(100)).await;
         });
     });
 }

@@ -7,7 +7,7 @@ use crate::cluster::{Client, Host, retry, until, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
 use crate::scenario::ending::start_alone;
-use crate::scenario::operator::{await_health, move_leader};
+use crate::scenario::operator::{await_health, list, move_leader};
 use crate::scenario::outages::keep_down;
 use crate::scenario::{with_cluster, with_judges};
 use raftwire_etcd::messages::*;
@@ -19,7 +19,7 @@ use tokio::time::sleep;
 fn a_downgrade_ends_although_its_leader_loses_power() {
     run_seeds(4, |_| {
         let clients = Mix { keys: 2, watches: 1, leases: 1, ..Mix::default() };
-        with_judges(Plan { clients, ..Plan::quiet(3) }, async |cluster| {
+        with_judges(Plan { clients, has_old_version: true, ..Plan::quiet(3) }, async |cluster| {
             for version in ["3.6.0", "3.5.0"] {
                 let request = DowngradeRequest {
                     action: DowngradeAction::Enable.into(),
@@ -139,5 +139,22 @@ fn a_quiet_watch_gets_its_progress_periodically_and_on_request() {
                 }
             },
         );
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_publishes_new_client_addresses_after_a_restart() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (host, url) = (cluster.any_host(), "http://127.0.2.1:2379");
+            host.add_flag(&format!("--advertise-client-urls={url}"));
+            host.kill();
+            await_health(cluster).await;
+            for client in &mut clients(cluster) {
+                let members = list(client, true).await.unwrap();
+                assert!(members.iter().any(|it| it.client_urls == [url]), "{members:?}");
+            }
+        });
     });
 }
