@@ -40,9 +40,10 @@ async fn check_compacted(client: &mut Client) -> Result<(), Status> {
         };
         let first = client.connect().await?.watch(all).await?.next::<WatchResponse>().await?;
         assert!(
-            first.is_none_or(|it| it.compact_revision > revision),
+            first.is_some_and(|it| it.compact_revision > revision),
             "a watch begins at the compacted revision {revision}"
         );
+        count("watches that began too early");
     }
     Ok(())
 }

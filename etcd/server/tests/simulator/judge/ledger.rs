@@ -13,7 +13,7 @@ use super::model::execute;
 use crate::machine::scheduler::now;
 use crate::timeline::count;
 use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{PutRequest, Request, Response};
+use raftwire_mvcc::messages::{PutRequest, Request, RequestOp, Response};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -21,14 +21,8 @@ use std::time::Duration;
 pub(crate) const QUEUES: &str = "queue";
 
 /// A request that fails with such an error has no effect.
-const REFUSALS: [&str; 6] = [
-    "not found",
-    "permission denied",
-    "invalid auth token",
-    "space exceeded",
-    "has been compacted",
-    "future revision",
-];
+const REFUSALS: [&str; 4] =
+    ["not found", "permission denied", "invalid auth token", "space exceeded"];
 
 type Check = Box<dyn FnOnce(&History)>;
 
@@ -99,11 +93,8 @@ impl Ledger {
             !has_written || self.acknowledged.insert(revision),
             "two writes have the revision {revision}"
         );
-        if let Request::Range(range) = &request {
-            assert!(
-                !(1..compacted).contains(&range.revision),
-                "the compaction at {compacted} is forgotten"
-            );
+        for old in revisions_read(&request, Some(&response)) {
+            assert!(!(1..compacted).contains(&old), "the compaction at {compacted} is forgotten");
         }
         if let Request::Put(put) = &request {
             self.leases.saw_alive(put.lease, time);
@@ -120,19 +111,14 @@ impl Ledger {
     /// Notes a request that ended with this error.
     pub(crate) fn failed(&mut self, begun: Begun, error: &str) {
         assert!(!error.contains("duplicate key"), "a valid request is refused: {begun:?}");
+        let mut revisions = revisions_read(&begun.request, None).into_iter();
         match &begun.request {
-            Request::Range(range) if error.ends_with("has been compacted") => {
-                assert!(
-                    (1..self.compacting).contains(&range.revision),
-                    "nobody has compacted {range:?}"
-                );
-            }
-            Request::Range(range) if error.ends_with("future revision") => {
-                assert!(
-                    range.revision > begun.seen,
-                    "revision {} was known: {range:?}",
-                    begun.seen
-                );
+            _ if error.ends_with("has been compacted") => assert!(
+                revisions.any(|it| (1..self.compacting).contains(&it)),
+                "nobody has compacted {begun:?}"
+            ),
+            _ if error.ends_with("future revision") => {
+                assert!(revisions.any(|it| it > begun.seen), "the revision was known: {begun:?}")
             }
             Request::Range(_) => {}
             Request::Put(put) if error.ends_with("lease not found") => {
@@ -196,6 +182,28 @@ impl Ledger {
                     &Request::Put(PutRequest { key, value, lease, ..Default::default() }),
                     revision,
                 ))
+    }
+}
+
+/// Returns the revisions that the ranges of a request name. With a `response`, only the branches that ran count.
+fn revisions_read(request: &Request, response: Option<&Response>) -> Vec<i64> {
+    let of = |operation: &RequestOp, response| {
+        revisions_read(operation.request.as_ref().unwrap(), response)
+    };
+    match (request, response) {
+        (Request::Range(range), _) => vec![range.revision],
+        (Request::Txn(txn), Some(Response::Txn(done))) => {
+            let branch = if done.succeeded { &txn.success } else { &txn.failure };
+            branch
+                .iter()
+                .zip(&done.responses)
+                .flat_map(|(it, done)| of(it, done.response.as_ref()))
+                .collect()
+        }
+        (Request::Txn(txn), _) => {
+            txn.success.iter().chain(&txn.failure).flat_map(|it| of(it, None)).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

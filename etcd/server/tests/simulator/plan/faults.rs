@@ -68,6 +68,7 @@ pub(crate) enum Kind {
 pub(crate) enum Loss {
     SectorOfLog,
     SectorsOfDatabase,
+    /// If the member has no snapshot yet, a sector of its database is damaged.
     SectorOfSnapshot,
     /// The database, or one segment or snapshot, is removed or cut short.
     File,

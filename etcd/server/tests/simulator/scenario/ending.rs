@@ -1,6 +1,6 @@
 //! The checks after the last fault: the cluster serves, all leases end, and all members have the same files.
 
-use super::operator::{await_health, list, move_leader};
+use super::operator::{await_health, list, move_leader, stop_all};
 use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::logs::PURGED;
@@ -8,7 +8,6 @@ use crate::cluster::{Client, Cluster, DATABASE, Host, peer_url, retry, within};
 use crate::judge::files::{self, Records};
 use crate::machine::ms;
 use crate::timeline::{count, note};
-use futures_util::future::join_all;
 use raftwire_etcd::messages::LeaseLeasesResponse;
 use raftwire_mvcc::messages::{PutRequest, Request};
 use raftwire_testkit::FaultDisk;
@@ -62,33 +61,38 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     sleep(ms(1000)).await;
     let survivor = cluster.any_host();
     let crashed = survivor.drive.disk().crashed_copy();
-    // The members finish the compaction meanwhile.
+    let (mut held, records) = stop_and_compare(cluster).await;
+    let last = files::compare(&records, &mut cluster.ledger());
+    assert_eq!(last, cluster.ledger().seen, "the databases lack the last writes");
+    assert_eq!(files::changes(&records).len(), pairs.len(), "a compaction is not finished");
+    held.remove(&survivor.number);
+    start_alone(cluster, survivor, crashed).await;
+}
+
+/// Stops all members, and checks that their databases are equal. Returns the guards that keep them down, and the records.
+pub(crate) async fn stop_and_compare(
+    cluster: &'static Cluster,
+) -> (BTreeMap<u8, impl Sized>, Records) {
+    // Each member must finish its compaction within this time.
     sleep(ms(3000)).await;
     let hosts = cluster.hosts();
-    let mut held: BTreeMap<_, _> = hosts.iter().map(|host| (host.number, host.hold())).collect();
+    let held = hosts.iter().map(|host| (host.number, host.hold())).collect();
     hosts.iter().for_each(|host| host.must_end_well.set(true));
-    let stopped = join_all(hosts.iter().map(|host| host.stop(ms(6000)))).await;
-    assert!(stopped.iter().all(|it| *it), "a member does not stop");
-    let databases: Vec<_> = hosts.iter().map(|host| check_files(cluster, host)).collect();
-    for (host, records) in hosts.iter().zip(&databases) {
-        for id in records.keys().chain(databases[0].keys()) {
+    stop_all(cluster).await;
+    let first = check_files(cluster, hosts[0]);
+    for host in &hosts[1..] {
+        let records = check_files(cluster, host);
+        for id in records.keys().chain(first.keys()) {
             assert_eq!(
                 records.get(id),
-                databases[0].get(id),
+                first.get(id),
                 "m{} and m{} differ in {id:?}",
                 host.number,
                 hosts[0].number
             );
         }
-        assert_eq!(
-            files::changes(records).len(),
-            pairs.len(),
-            "m{} has not finished a compaction",
-            host.number
-        );
     }
-    held.remove(&survivor.number);
-    start_alone(cluster, survivor, crashed).await;
+    (held, first)
 }
 
 /// Starts one member with `--force-new-cluster`, from the disk that a loss of power has left. It must have all writes.
@@ -159,13 +163,6 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
     host.check_log();
     let disk = host.drive.disk();
     let mut records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
-    let last = files::compare(&records, &mut cluster.ledger());
-    assert_eq!(
-        last,
-        cluster.ledger().seen,
-        "the database of m{} lacks the last writes",
-        host.number
-    );
     // A member may have seen an election while the others stopped.
     records
         .retain(|(bucket, key), _| bucket != "meta" || key != "consistent_index" && key != "term");

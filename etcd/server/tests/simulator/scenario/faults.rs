@@ -6,7 +6,7 @@ use crate::cluster::logs::{ELECTED, LEADER};
 use crate::cluster::{Cluster, Host, within};
 use crate::machine::drive::Trap;
 use crate::machine::scheduler::{Interruptions, now};
-use crate::machine::{ms, network, one_of, up_to};
+use crate::machine::{ms, network, one_in, one_of, up_to};
 use crate::plan::{Aim, Fault, Kind};
 use crate::timeline::{count, note};
 use futures_util::future::join_all;
@@ -103,7 +103,9 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
             host.stop(ms(10_000)).await;
             sleep(span).await;
         }
-        Kind::CrashAt(area, operations) => crash_at(host, area, operations, span).await,
+        Kind::CrashAt(area, operations) => {
+            crash_at(host, (area, operations), one_in(3), span).await
+        }
         Kind::Pause => {
             host.process().inspect(|it| it.pause(span));
             sleep(span).await;

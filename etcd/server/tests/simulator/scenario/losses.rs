@@ -72,13 +72,18 @@ fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
                 .unwrap_or_else(|| DATABASE.into());
             let used =
                 disk.contents(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap_or(0);
-            let length = one_of(&[None, None, Some(0), Some(fastrand::u64(..=used as u64))]);
-            note(
-                host.number,
-                "FAULT",
-                format_args!("the length of {} is now {length:?}", path.display()),
-            );
-            length.map_or_else(|| disk.remove(&path), |it| disk.open(&path)?.truncate(it)).unwrap();
+            if one_in(2) {
+                note(host.number, "FAULT", format_args!("{} is removed", path.display()));
+                disk.remove(&path).unwrap();
+            } else {
+                let length = one_of(&[0, fastrand::u64(..=used as u64)]);
+                note(
+                    host.number,
+                    "FAULT",
+                    format_args!("{} is cut to {length} bytes", path.display()),
+                );
+                disk.open(&path).unwrap().truncate(length).unwrap();
+            }
         }
         Loss::SectorsOfDatabase => {
             for _ in 0..fastrand::u8(1..20) {

@@ -40,6 +40,12 @@ pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
     .await;
 }
 
+/// Stops all members at once. Each host then restarts its member, unless it is held.
+pub(crate) async fn stop_all(cluster: &Cluster) {
+    let stopped = join_all(cluster.hosts().iter().map(|host| host.stop(ms(6000)))).await;
+    assert!(stopped.iter().all(|it| *it), "a member does not stop");
+}
+
 pub(crate) async fn list(client: &mut Client, linearizable: bool) -> Option<Vec<ClusterMember>> {
     let listed = client
         .call::<MembersResponse>("Cluster/MemberList", &MemberListRequest { linearizable })

@@ -2,8 +2,8 @@
 
 use crate::cluster::Host;
 use crate::machine::drive::{Area, Trap};
-use crate::machine::{ms, network, one_in};
-use crate::timeline::note;
+use crate::machine::{ms, network};
+use crate::timeline::{count, note};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -18,11 +18,16 @@ pub(crate) async fn keep_down(host: &Host, end: fn(&Host), span: Duration) {
 }
 
 /// Lets some `operations` of the disk succeed, and crashes the member before the next one. It stays down for `span`.
-pub(crate) async fn crash_at(host: &Host, area: Area, operations: u32, span: Duration) {
+pub(crate) async fn crash_at(
+    host: &Host,
+    (area, operations): (Area, u32),
+    keeps_power: bool,
+    span: Duration,
+) {
     let (halt, halted) = oneshot::channel();
     host.drive.0.with(|it| it.trap = Some((area, operations, Trap::Halt(halt))));
     if timeout(AMBUSH_TIME_MAX, halted).await == Ok(Ok(())) {
-        let keeps_power = one_in(3);
+        count("crashes at an operation of the disk");
         note(
             host.number,
             "FAULT",

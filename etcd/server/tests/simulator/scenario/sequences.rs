@@ -103,7 +103,7 @@ async fn hinder_snapshot(cluster: &Cluster, host: &Host, span: Duration) {
         }
         2 => {
             note(host.number, "FAULT", "will crash while it installs a snapshot");
-            crash_at(host, Area::Names, fastrand::u32(..10), span).await;
+            crash_at(host, (Area::Names, fastrand::u32(..10)), one_in(2), span).await;
         }
         _ => {}
     }

@@ -1,7 +1,7 @@
 //! Calls that several scripts make. Those without a `Result` must succeed.
 
 use crate::clients::keys::{self, any_key};
-use crate::cluster::{Client, Cluster, Host};
+use crate::cluster::{Client, Cluster, Host, peer_url};
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request};
@@ -35,7 +35,7 @@ pub(super) async fn is_compacted(client: &mut Client, revision: i64) -> bool {
         .is_err()
 }
 
-pub(super) async fn order(client: &mut Client, method: &str, request: impl Message) {
+pub(super) async fn must_succeed(client: &mut Client, method: &str, request: impl Message) {
     client.command(method, &request).await.expect(method);
 }
 
@@ -47,7 +47,7 @@ pub(super) fn assert_refused<T>(answer: Result<T, impl Debug>, text: &str) {
 }
 
 pub(super) async fn grant(client: &mut Client, id: i64, ttl: i64) {
-    order(client, "Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await;
+    must_succeed(client, "Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await;
 }
 
 /// Returns the new time to live, in seconds.
@@ -73,4 +73,14 @@ pub(super) async fn alarm(
 
 pub(super) async fn alarms(client: &mut Client) -> Vec<AlarmMember> {
     alarm(client, AlarmAction::Get, AlarmMember::default()).await
+}
+
+pub(super) async fn add_member(
+    client: &mut Client,
+    host: u8,
+    is_learner: bool,
+) -> Result<MemberIdRequest, Status> {
+    let request = MemberAddRequest { peer_urls: vec![peer_url(host)], is_learner };
+    let added: MemberAddResponse = client.call("Cluster/MemberAdd", &request).await?;
+    Ok(MemberIdRequest { id: added.member.unwrap().id })
 }

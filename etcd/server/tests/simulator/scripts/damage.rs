@@ -1,4 +1,4 @@
-//! One member has a wrong value in its database, or a hole in its log. It must stop serving, and the others must go on.
+//! One member has a wrong value in its database, or a hole in its log. It must stop serving, while healthy members go on.
 
 use super::calls::{exists, put, status};
 use super::{roles, run_seeds};

@@ -7,7 +7,7 @@ use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, up_to};
 use crate::plan::Plan;
-use crate::scenario::operator::{await_health, move_leader};
+use crate::scenario::operator::{await_health, move_leader, stop_all};
 use crate::scenario::with_cluster;
 use futures_util::future::join_all;
 use prost::Message;
@@ -26,7 +26,7 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
                 if id % 3 == 0 {
                     // The end of an earlier lease with the same id must not count.
                     grant(client, id, 2).await;
-                    order(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
+                    must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
                 }
                 grant(client, id, 4).await;
                 put(client, &key, id).await.unwrap();
@@ -82,6 +82,8 @@ fn a_lease_survives_a_leader_whose_log_hangs() {
                 renew(old, 1).await.unwrap_err();
             });
             assert_eq!(renew(old, 1).await.unwrap(), 3);
+            // A late revocation by the old leader would be in the log before this write.
+            write(old).await.unwrap();
             assert!(exists(old, "leased").await);
         });
     });
@@ -103,7 +105,7 @@ fn a_checkpoint_survives_a_change_of_the_leader_unless_the_lease_was_renewed() {
                 renew(client, 2).await.unwrap();
                 match case.seed % 3 {
                     0 => move_leader(cluster, roles(cluster).1[0].number).await.unwrap(),
-                    1 => drop(join_all(cluster.hosts().iter().map(|it| it.stop(ms(10_000)))).await),
+                    1 => stop_all(cluster).await,
                     _ => cluster.hosts().into_iter().for_each(Host::lose_power),
                 }
                 await_health(cluster).await;
@@ -153,10 +155,10 @@ fn an_election_passes_over_candidates_that_have_left() {
 
             let [first, canceled, expired, second, third] = calls.try_into().unwrap();
             canceled.abort();
-            order(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id: 3 }).await;
+            must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id: 3 }).await;
             queue_has(3).await;
             let leader = first.await.unwrap().unwrap();
-            order(
+            must_succeed(
                 client,
                 "v3electionpb.Election/Proclaim",
                 ProclaimRequest { leader: leader.clone(), value: "new".into() },
@@ -166,11 +168,11 @@ fn an_election_passes_over_candidates_that_have_left() {
             move_leader(cluster, roles(cluster).1[0].number).await.unwrap();
             assert!(!second.is_finished());
 
-            order(client, "v3electionpb.Election/Resign", ResignRequest { leader }).await;
+            must_succeed(client, "v3electionpb.Election/Resign", ResignRequest { leader }).await;
             second.await.unwrap().unwrap();
             assert_refused(expired.await.unwrap(), "not leader");
             assert!(observed().await == "2" && !third.is_finished());
-            order(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id: 2 }).await;
+            must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id: 2 }).await;
             third.await.unwrap().unwrap();
             assert_eq!(observed().await, "1");
         });

@@ -113,8 +113,8 @@ fn the_changes_that_wait_for_a_hung_database_are_limited() {
 #[ignore = "it is slow without optimisation"]
 fn all_connections_share_one_limit_for_their_requests() {
     run_seeds(1, |_| {
-        // Each of the 8 connections may hold 8 MiB without a reservation. Alone, each could also reserve 64 MiB.
-        run(1, 256 + 8 * 8 + 16, async |cluster| {
+        // Allows 256 MiB of reserved buffers and 16 MiB of pending proposals. Alone, each connection could reserve 64 MiB.
+        run(1, 256 + 16, async |cluster| {
             let host = cluster.any_host();
             host.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(3000))));
             join_all((0..8).map(|_| flood(cluster, host, 1, 64, false))).await;

@@ -2,31 +2,29 @@
 
 use super::calls::*;
 use super::{clients, roles, run_seeds};
-use crate::cluster::{Client, Cluster, Host, peer_url, retry, until, within};
+use crate::cluster::{Client, Cluster, Host, retry, until, within};
 use crate::machine::ms;
 use crate::plan::Plan;
+use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::{cut, split};
 use crate::scenario::{with_cluster, with_judges};
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, RangeResponse, WatchResponse};
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
 const SEEDS: u64 = 4;
 
-async fn add(client: &mut Client, host: u8, is_learner: bool) -> Result<MemberIdRequest, Status> {
-    let request = MemberAddRequest { peer_urls: vec![peer_url(host)], is_learner };
-    let added: MemberAddResponse = client.call("Cluster/MemberAdd", &request).await?;
-    Ok(MemberIdRequest { id: added.member.unwrap().id })
-}
-
 /// Adds and starts a learner. The cluster refuses that until its members have been connected for 5 s.
 async fn start_learner(cluster: &'static Cluster) -> (&'static Host, MemberIdRequest) {
     let client = &mut Client::at(cluster, 1);
-    let id =
-        within(ms(10_000), "to add a learner", retry(async || add(client, 4, true).await.ok()))
-            .await;
+    let id = within(
+        ms(10_000),
+        "to add a learner",
+        retry(async || add_member(client, 4, true).await.ok()),
+    )
+    .await;
     let learner = cluster.add_host(&[1, 2, 3, 4], "existing");
     until(ms(10_000), "for the learner to serve", async || {
         read_locally(cluster, learner).await.is_ok()
@@ -51,6 +49,7 @@ fn an_isolated_follower_raises_the_term_only_without_pre_vote() {
                 let (leader, followers) = roles(cluster);
                 let term = status(cluster, leader).await.raft_term;
                 split(&[followers[0].number], &[1, 2, 3], async {
+                    // In half of the runs, the log of the follower falls behind, so that it cannot win.
                     if case.seed % 4 < 2 {
                         write(&mut Client::at(cluster, leader.number)).await.unwrap();
                     }
@@ -66,7 +65,7 @@ fn an_isolated_follower_raises_the_term_only_without_pre_vote() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_leader_that_reaches_only_a_learner_answers_nothing() {
+fn a_leader_that_reaches_only_a_learner_acknowledges_nothing() {
     run_seeds(SEEDS, |case| {
         let checks_quorum = case.seed % 2 == 0;
         with_cluster(Plan { checks_quorum, ..Plan::quiet(3) }, async |cluster| {
@@ -80,18 +79,20 @@ fn a_leader_that_reaches_only_a_learner_answers_nothing() {
                 async {
                     for _ in 0..2 {
                         let [writer, reader] = &mut [old.clone(), old.clone()];
-                        let answers = tokio::join!(put(writer, "lost", 0), reader.read("key", ""));
+                        let answers =
+                            tokio::join!(put(writer, "unanswered", 0), reader.read("key", ""));
                         assert!(matches!(answers, (Err(_), Err(_))), "{answers:?}");
                         put(&mut Client::at(cluster, followers[0].number), "key", 0).await.unwrap();
                     }
                     renew(&mut old, 1).await.unwrap_err();
                     assert_eq!(read_locally(cluster, leader).await.unwrap().count, 0);
-                    assert_eq!(status(cluster, leader).await.is_leader(), !checks_quorum);
+                    assert_eq!(status(cluster, leader).await.leader == 0, checks_quorum);
                 },
             )
             .await;
             within(ms(20_000), "to follow", await_service(cluster, leader)).await;
             assert!(exists(&mut old, "key").await);
+            stop_and_compare(cluster).await;
         });
     });
 }
@@ -107,8 +108,11 @@ fn a_client_that_requires_a_leader_learns_that_there_is_none() {
             let mut watch = strict.watch_key("key").await;
             // The watch must outlive several checks for a leader.
             sleep(ms(5000)).await;
-            put(&mut Client::new(cluster), "key", 0).await.unwrap();
-            watch.next::<()>().await.unwrap().unwrap();
+            strict
+                .call::<()>("KV/Put", &PutRequest { key: "key".into(), ..Default::default() })
+                .await
+                .unwrap();
+            assert_eq!(watch.next::<WatchResponse>().await.unwrap().unwrap().events.len(), 1);
             cut(&[1, 2, 3], &[host.number], async {
                 let range =
                     RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
@@ -138,12 +142,12 @@ fn only_a_learner_that_has_caught_up_is_promoted() {
             let (client, (_, voter)) = (&mut Client::at(cluster, 1), start_learner(cluster).await);
             sleep(ms(6000)).await;
             assert_refused(
-                add(client, 5, true).await,
+                add_member(client, 5, true).await,
                 "etcdserver: too many learner members in cluster",
             );
             let promoted: MembersResponse = client.call(PROMOTE, &voter).await.unwrap();
             assert!(promoted.members.iter().all(|member| !member.is_learner));
-            let absent = add(client, 5, true).await.unwrap();
+            let absent = add_member(client, 5, true).await.unwrap();
             await_health(cluster).await;
             for client in &mut clients(cluster) {
                 for (id, text) in [
@@ -182,7 +186,7 @@ fn a_change_of_members_that_would_end_the_quorum_is_refused() {
                 client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await,
                 "unhealthy",
             );
-            assert_refused(add(client, 4, false).await, "unhealthy");
+            assert_refused(add_member(client, 4, false).await, "unhealthy");
             write(client).await.unwrap();
         });
     });
@@ -197,7 +201,7 @@ fn a_new_voter_is_not_proposed_again_without_the_old_leader() {
             let client =
                 &mut Client { patience: ms(10_000), ..Client::at(cluster, followers[0].number) };
             leader.process().unwrap().pause(ms(60_000));
-            assert_refused(add(client, 4, false).await, "previous leader failure");
+            assert_refused(add_member(client, 4, false).await, "previous leader failure");
             // With a fourth voter, two members would be no quorum.
             write(client).await.unwrap();
         });

@@ -1,6 +1,6 @@
 //! The quota of the database, its alarm, and backups that keep pages in use.
 
-use super::calls::{alarms, assert_refused, order, status};
+use super::calls::{alarms, assert_refused, must_succeed, status};
 use super::{clients, run_seeds};
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::grpc::Responses;
@@ -8,6 +8,7 @@ use crate::cluster::logs::await_line;
 use crate::cluster::{Client, Cluster, http, retry, until, within};
 use crate::machine::ms;
 use crate::plan::Plan;
+use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::await_health;
 use crate::scenario::with_cluster;
 use raftwire_etcd::messages::{LeaseGrantRequest, StatusResponse};
@@ -43,7 +44,7 @@ async fn compact(client: &mut Client) {
 async fn fill(client: &mut Client, keys: Range<usize>, bytes: usize) {
     for keys in Vec::from_iter(keys).chunks((MIB / bytes).max(1)) {
         for key in keys {
-            order(client, "KV/Put", pair(*key, bytes)).await;
+            must_succeed(client, "KV/Put", pair(*key, bytes)).await;
         }
         compact(client).await;
     }
@@ -51,7 +52,7 @@ async fn fill(client: &mut Client, keys: Range<usize>, bytes: usize) {
 
 async fn free(client: &mut Client, keys: impl Iterator<Item = usize>) {
     for key in keys {
-        order(
+        must_succeed(
             client,
             "KV/DeleteRange",
             DeleteRangeRequest { key: pair(key, 0).key, ..Default::default() },
@@ -114,7 +115,7 @@ fn a_full_database_stops_all_members_until_there_is_room_and_the_alarm_is_disarm
                     client.command("Lease/LeaseGrant", &LeaseGrantRequest { id: 1, ttl: 5 }).await,
                     FULL,
                 );
-                order(client, "Maintenance/Defragment", ()).await;
+                must_succeed(client, "Maintenance/Defragment", ()).await;
             }
             for (path, text) in [
                 ("/health", "ALARM NOSPACE"),
@@ -126,6 +127,7 @@ fn a_full_database_stops_all_members_until_there_is_room_and_the_alarm_is_disarm
             for client in &mut clients(cluster) {
                 write(client, 100_000).await.unwrap();
             }
+            stop_and_compare(cluster).await;
         });
     });
 }
@@ -143,7 +145,7 @@ fn defragmenting_names_a_stalled_backup_and_succeeds_after_it() {
                 "cannot shrink, because a backup for 127.0.1.0:",
             );
             finish(backup).await.unwrap();
-            order(client, "Maintenance/Defragment", ()).await;
+            must_succeed(client, "Maintenance/Defragment", ()).await;
             assert!(file_mib(cluster).await < 2);
         });
     });
@@ -183,7 +185,7 @@ fn a_stalled_backup_of_a_nearly_full_database_raises_no_alarm() {
                 fill(client, key..key + 1, MIB / 2).await;
             }
             await_line(1, "ended a slow copy").await;
-            await_line(1, "a backup for 127.0.1.0:").await;
+            await_line(1, "reader=\"a backup for 127.0.1.0:").await;
             assert_eq!(alarms(client).await, []);
         });
     });

@@ -10,10 +10,11 @@ use crate::machine::drive::Area;
 use crate::machine::{ms, network};
 use crate::plan::Plan;
 use crate::runner::Case;
-use crate::scenario::operator::{await_health, await_service, list, move_leader};
+use crate::scenario::ending::stop_and_compare;
+use crate::scenario::operator::{await_health, await_service, list, move_leader, stop_all};
 use crate::scenario::outages::{crash_at, split};
 use crate::scenario::{with_cluster, with_judges};
-use futures_util::future::join_all;
+use crate::timeline::Counts;
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::DeleteRangeRequest;
 use tokio::time::sleep;
@@ -40,7 +41,10 @@ fn run(case: Case, flags: &str, script: impl AsyncFnOnce(&'static Cluster, Sourc
         Source::Database => "--backend-batch-interval=100ms",
         Source::Snapshot | Source::SnapshotOnDisk => MANY_SNAPSHOTS,
     });
-    with_cluster(plan, async |cluster| script(cluster, source).await);
+    with_cluster(plan, async |cluster| {
+        script(cluster, source).await;
+        stop_and_compare(cluster).await;
+    });
 }
 
 /// Cuts a follower off during a change. Returns its host as soon as the leader begins to send it a snapshot.
@@ -84,9 +88,7 @@ impl Source {
                 sleep(ms(1000)).await;
                 cluster.hosts().into_iter().for_each(Host::lose_power);
             }
-            Self::CleanStop => {
-                drop(join_all(cluster.hosts().iter().map(|it| it.stop(ms(10_000)))).await)
-            }
+            Self::CleanStop => stop_all(cluster).await,
             Self::Snapshot => {}
         }
         await_health(cluster).await;
@@ -110,13 +112,14 @@ fn alarms_and_compactions_are_recovered() {
             let raise = async |client: &mut Client| {
                 put(client, "key", 0).await.unwrap();
                 // After the compaction, no key has the newest revision.
-                order(
+                must_succeed(
                     client,
                     "KV/DeleteRange",
                     DeleteRangeRequest { key: "key".into(), ..Default::default() },
                 )
                 .await;
-                compact_at(client, 3, true).await.unwrap();
+                // A physical compaction commits the database, so the member would not need its log.
+                compact_at(client, 3, !matches!(source, Source::Log)).await.unwrap();
                 alarm(client, AlarmAction::Activate, one).await;
                 alarm(client, AlarmAction::Activate, two).await;
                 alarm(client, AlarmAction::Deactivate, one).await;
@@ -156,7 +159,7 @@ fn leases_and_their_keys_are_recovered() {
             source.recover(cluster, create).await;
             let change = async |client: &mut Client| {
                 for id in [2, 3] {
-                    order(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
+                    must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
                 }
                 grant(client, 2, 15).await;
                 put(client, "moved", 2).await.unwrap();
@@ -182,8 +185,12 @@ fn leases_and_their_keys_are_recovered() {
                     "exists",
                 );
             }
-            order(&mut Client::new(cluster), "Lease/LeaseRevoke", LeaseRevokeRequest { id: 1 })
-                .await;
+            must_succeed(
+                &mut Client::new(cluster),
+                "Lease/LeaseRevoke",
+                LeaseRevokeRequest { id: 1 },
+            )
+            .await;
             // A new leader adds one election timeout to the 15 s of the second lease.
             sleep(ms(17_000)).await;
             for client in &mut clients(cluster) {
@@ -205,7 +212,7 @@ fn users_and_the_switch_of_the_authentication_are_recovered() {
                 for name in [ROOT, "old"] {
                     add_user(client, name).await.unwrap();
                 }
-                order(client, "Auth/AuthEnable", ()).await;
+                must_succeed(client, "Auth/AuthEnable", ()).await;
                 cluster.needs_login.set(true);
             };
             source.recover(cluster, enable).await;
@@ -215,11 +222,19 @@ fn users_and_the_switch_of_the_authentication_are_recovered() {
                 assert_refused(client.read("none", "").await, "user name is empty");
             }
             let disable = async |client: &mut Client| {
-                order(client, "Auth/UserDelete", AuthUserDeleteRequest { name: "old".into() })
-                    .await;
-                order(client, "Auth/RoleDelete", AuthRoleDeleteRequest { role: "old".into() })
-                    .await;
-                order(client, "Auth/AuthDisable", ()).await;
+                must_succeed(
+                    client,
+                    "Auth/UserDelete",
+                    AuthUserDeleteRequest { name: "old".into() },
+                )
+                .await;
+                must_succeed(
+                    client,
+                    "Auth/RoleDelete",
+                    AuthRoleDeleteRequest { role: "old".into() },
+                )
+                .await;
+                must_succeed(client, "Auth/AuthDisable", ()).await;
                 cluster.needs_login.set(false);
             };
             source.recover(cluster, disable).await;
@@ -247,15 +262,8 @@ fn a_learner_its_new_address_and_its_removal_are_recovered() {
         run(case, "--strict-reconfig-check=false", async |cluster, source| {
             let mut id = 0;
             let add = async |client: &mut Client| {
-                let request = MemberAddRequest { peer_urls: vec![peer_url(8)], is_learner: true };
-                id = client
-                    .call::<MemberAddResponse>("Cluster/MemberAdd", &request)
-                    .await
-                    .unwrap()
-                    .member
-                    .unwrap()
-                    .id;
-                order(
+                id = add_member(client, 8, true).await.unwrap().id;
+                must_succeed(
                     client,
                     "Cluster/MemberUpdate",
                     MemberUpdateRequest { id, peer_urls: vec![peer_url(9)] },
@@ -270,7 +278,7 @@ fn a_learner_its_new_address_and_its_removal_are_recovered() {
             }
             source
                 .recover(cluster, async |it| {
-                    order(it, "Cluster/MemberRemove", MemberIdRequest { id }).await
+                    must_succeed(it, "Cluster/MemberRemove", MemberIdRequest { id }).await
                 })
                 .await;
             for client in &mut clients(cluster) {
@@ -308,12 +316,16 @@ fn a_key_of_v2_is_recovered_and_expires() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_member_may_crash_at_each_step_of_installing_a_snapshot() {
-    /// A snapshot creates, renames and removes files, and syncs their folder, in at most this many operations.
-    const STEPS: u64 = 10;
-    run_seeds(2 * STEPS, |case| {
+    /// An installation needs fewer operations on the names of files than this.
+    const STEPS: u64 = 12;
+    let runs = run_seeds(2 * STEPS, |case| {
         with_judges(Plan::quiet(3).with_flags(MANY_SNAPSHOTS), async |cluster| {
             let behind = fall_behind(cluster, async |client| write(client).await.unwrap()).await;
-            crash_at(behind, Area::Names, (case.seed % STEPS) as u32, ms(100)).await;
+            let (step, keeps_power) = (case.seed / 2 % STEPS, case.seed % 2 == 0);
+            crash_at(behind, (Area::Names, step as u32), keeps_power, ms(100)).await;
         });
     });
+    let has_crashed = |counts: &Counts| counts.contains_key("crashes at an operation of the disk");
+    assert!(has_crashed(&runs[0]), "no crash has happened");
+    assert!(!runs.iter().all(has_crashed), "raise STEPS");
 }

@@ -69,40 +69,42 @@ fn a_forced_start_keeps_a_write_from_half_a_second_before_a_loss_of_power() {
 fn the_automatic_compaction_keeps_its_retention_across_a_change_of_the_leader() {
     run_seeds(3, |case| {
         // In both modes, the retention has 10 writes, and a compaction is due after each 10.
-        let (flags, pause, writes) = match case.seed % 2 {
-            0 => ("--auto-compaction-retention=10s", ms(1000), 50),
-            _ => ("--auto-compaction-mode=revision --auto-compaction-retention=10", ms(30_000), 25),
+        let (flags, pause, has_users) = match case.seed % 3 {
+            0 => ("--auto-compaction-retention=10s", ms(1000), false),
+            1 => ("--auto-compaction-retention=10s", ms(1000), true),
+            _ => (
+                "--auto-compaction-mode=revision --auto-compaction-retention=10",
+                ms(30_000),
+                false,
+            ),
         };
-        with_cluster(
-            Plan { has_users: case.seed % 4 == 2, ..Plan::quiet(2).with_flags(flags) },
-            async |cluster| {
-                for revision in (2..).take(writes) {
-                    write(&mut Client::new(cluster)).await.unwrap();
-                    for client in &mut clients(cluster) {
-                        assert!(
-                            revision <= 9 || !is_compacted(client, revision - 9).await,
-                            "too much is compacted"
-                        );
-                        assert!(
-                            revision <= 22 || is_compacted(client, revision - 22).await,
-                            "too little is compacted"
-                        );
-                    }
-                    if revision == 15 {
-                        move_leader(cluster, roles(cluster).1[0].number).await.unwrap();
-                    }
-                    sleep(pause).await;
+        with_cluster(Plan { has_users, ..Plan::quiet(2).with_flags(flags) }, async |cluster| {
+            for revision in 2..45 {
+                write(&mut Client::new(cluster)).await.unwrap();
+                for client in &mut clients(cluster) {
+                    assert!(
+                        revision <= 9 || !is_compacted(client, revision - 9).await,
+                        "too much is compacted"
+                    );
+                    assert!(
+                        revision <= 22 || is_compacted(client, revision - 22).await,
+                        "too little is compacted"
+                    );
                 }
-                for host in [1, 2] {
-                    within(
-                        ms(5000),
-                        "to end a compaction",
-                        await_line(host, "finished scheduled compaction"),
-                    )
-                    .await;
+                if revision == 25 {
+                    move_leader(cluster, roles(cluster).1[0].number).await.unwrap();
                 }
-            },
-        );
+                sleep(pause).await;
+            }
+            for host in [1, 2] {
+                within(
+                    ms(5000),
+                    "to end a compaction",
+                    await_line(host, "finished scheduled compaction"),
+                )
+                .await;
+            }
+        });
     });
 }
 

@@ -29,7 +29,7 @@ fn run(flags: &str, script: impl AsyncFnOnce(&mut Client, &mut Client)) {
 async fn permit(root: &mut Client, key: &'static str, right: PermissionType) {
     let perm =
         Some(KeyPermission { perm_type: right.into(), key: key.into(), ..Default::default() });
-    order(
+    must_succeed(
         root,
         "Auth/RoleGrantPermission",
         AuthRoleGrantPermissionRequest { name: USER.into(), perm },
@@ -54,22 +54,23 @@ fn a_token_lives_only_while_it_is_used() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_token_does_not_return_with_the_authentication_or_with_the_name_of_its_user() {
+fn an_old_token_stays_invalid_if_its_user_is_added_again_or_logins_are_enabled_again() {
     run_seeds(2, |_| {
         run("", async |root, user| {
-            order(root, "Auth/UserDelete", AuthUserDeleteRequest { name: USER.into() }).await;
-            order(root, "Auth/RoleDelete", AuthRoleDeleteRequest { role: USER.into() }).await;
+            must_succeed(root, "Auth/UserDelete", AuthUserDeleteRequest { name: USER.into() })
+                .await;
+            must_succeed(root, "Auth/RoleDelete", AuthRoleDeleteRequest { role: USER.into() })
+                .await;
             add_user(root, USER).await.unwrap();
             permit(root, "own", PermissionType::Read).await;
-            user.read("own", "").await.unwrap_err();
+            assert_refused(user.read("own", "").await, INVALID);
             // After the error, the client logs in again.
-            user.connection = None;
             user.read("own", "").await.unwrap();
 
-            order(root, "Auth/AuthDisable", ()).await;
+            must_succeed(root, "Auth/AuthDisable", ()).await;
             root.connection.as_mut().unwrap().token = None;
-            order(root, "Auth/AuthEnable", ()).await;
-            user.read("own", "").await.unwrap_err();
+            must_succeed(root, "Auth/AuthEnable", ()).await;
+            assert_refused(user.read("own", "").await, INVALID);
         });
     });
 }
