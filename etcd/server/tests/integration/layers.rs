@@ -1,4 +1,4 @@
-//! The source of the server keeps to the layers that `lib.rs` describes.
+//! The source of the server keeps to the layers that `lib.rs` describes, and does not bypass the simulator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,13 @@ fn files(path: &Path) -> Vec<PathBuf> {
     fs::read_dir(path).unwrap().flat_map(|entry| files(&entry.unwrap().path())).collect()
 }
 
+/// Returns the lines of a file, without its comments and its tests.
+fn lines(file: &Path) -> Vec<String> {
+    let text = fs::read_to_string(file).unwrap();
+    let lines = text.lines().map(str::trim).take_while(|line| !line.ends_with("mod tests {"));
+    lines.filter(|line| !line.starts_with("//")).map(Into::into).collect()
+}
+
 /// Returns each line of code outside of tests, with its layer and its file.
 fn code() -> Vec<(usize, PathBuf, String)> {
     let (source, mut code) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
@@ -31,10 +38,7 @@ fn code() -> Vec<(usize, PathBuf, String)> {
         }
         let layer = layers().iter().position(|it| *it == top.trim_end_matches(".rs"));
         let layer = layer.unwrap_or_else(|| panic!("lib.rs does not list {top}"));
-        let text = fs::read_to_string(&file).unwrap();
-        let lines = text.lines().map(str::trim).take_while(|line| !line.ends_with("mod tests {"));
-        let lines = lines.filter(|line| !line.starts_with("//"));
-        code.extend(lines.map(|line| (layer, file.clone(), line.to_owned())));
+        code.extend(lines(&file).into_iter().map(|line| (layer, file.clone(), line)));
     }
     assert!(code.len() > 5000);
     code
@@ -81,4 +85,77 @@ fn the_state_has_no_clock_and_no_member_has_global_state() {
             file.display()
         );
     }
+}
+
+/// The simulator cannot replace the files, sockets and clocks that these words stand for.
+const DIRECT_CALLS: &[&str] = &[
+    "std::fs",
+    "fs::",
+    ".exists()",
+    ").is_dir()",
+    ".is_file()",
+    ".canonicalize()",
+    "symlink_metadata",
+    "to_socket_addrs",
+    "OsDisk",
+    "tokio::net",
+    "TcpStream",
+    "TcpListener",
+    "unix::net",
+    "UdpSocket",
+    "socket2",
+    "rustix::time",
+];
+
+/// The files and folders that may make direct calls. Each entry is the start of a path.
+const NOT_SIMULATED: &[&str] = &[
+    // The real disk and the real ports.
+    "bolt/src/file.rs",
+    "storage/src/disk/",
+    "server/src/world.rs",
+    "server/src/bootstrap/ports/",
+    // Public functions that take a real listener.
+    "consensus/src/node/mod.rs",
+    "server/src/api/mod.rs",
+    "server/src/client/accept.rs",
+    "server/src/member/server.rs",
+    // Settings, discovery, and the command `check`.
+    "server/src/config/",
+    "server/src/fuzzing.rs",
+    "server/src/bootstrap/founders/",
+    "server/src/bootstrap/check",
+    // Logs, metrics and notifications.
+    "consensus/src/trace.rs",
+    "server/src/metrics/",
+    "server/src/bootstrap/log/",
+    "server/src/bootstrap/systemd.rs",
+    // Checks of the directory, the defragmentation at the start, and three small marker files.
+    "server/src/bootstrap/data_dir.rs",
+    "server/src/bootstrap/folders.rs",
+    "server/src/bootstrap/format_0.rs",
+    "server/src/bootstrap/defrag.rs",
+    "server/src/bootstrap/stop_mark.rs",
+    "server/src/member/patch.rs",
+    "server/src/member/release.rs",
+];
+
+#[test]
+fn only_the_listed_files_bypass_the_simulator() {
+    let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap(), Vec::new());
+    for name in ["raft", "storage", "bolt", "mvcc", "consensus", "http2", "v2", "server"] {
+        for file in files(&root.join(name).join("src")) {
+            let path = file.strip_prefix(root).unwrap().to_str().unwrap();
+            let is_direct = |line: &String| DIRECT_CALLS.iter().any(|it| line.contains(it));
+            if let Some(line) =
+                lines(&file).into_iter().find(is_direct).filter(|_| !path.contains("/tests"))
+            {
+                let entry = NOT_SIMULATED.iter().find(|it| path.starts_with(*it));
+                found
+                    .push(entry.unwrap_or_else(|| {
+                        panic!("{path} must use its `World` or `Disk`: {line}")
+                    }));
+            }
+        }
+    }
+    assert_eq!(NOT_SIMULATED.iter().find(|it| !found.contains(it)), None, "remove this entry");
 }
