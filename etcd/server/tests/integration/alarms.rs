@@ -1,6 +1,6 @@
-//! Alarms, and the recovery from a full database.
+//! Alarms and defragmentation. The simulator tests the quota.
 
-mod held_pages;
+mod failed_snapshots;
 
 use crate::support::cluster::{Cluster, Options};
 use crate::support::process::wait;
@@ -40,35 +40,6 @@ fn alarm(cluster: &Cluster, action: AlarmAction, about: AlarmMember) -> Vec<Alar
 
 fn get(cluster: &Cluster, path: &str) -> String {
     cluster.process(1).unwrap().http_get(path)
-}
-
-#[test]
-fn a_full_database_stops_all_members_until_there_is_room_and_the_alarm_is_disarmed() {
-    let cluster = Cluster::start(Options::new().flag("quota-backend-bytes", 1 << 20));
-    let full = until("the quota refuses", || put(&cluster, 2, 200_000).err());
-    assert_eq!(full, "etcdserver: mvcc: database space exceeded");
-    let list = || alarm(&cluster, AlarmAction::Get, AlarmMember::default());
-    until("the alarm is raised", || (!list().is_empty()).then_some(()));
-    cluster.kill(1);
-    cluster.start_member(1);
-
-    let revision = delete(&cluster).unwrap().header.unwrap().revision;
-    let compaction = CompactionRequest { revision, physical: true };
-    // A repeated request finds the revision compacted.
-    let _ = call::<()>(&cluster, 1, "/etcdserverpb.KV/Compact", &compaction);
-    for number in 1..=3 {
-        assert_eq!(put(&cluster, number, 1), Err(full.clone()));
-        call::<()>(&cluster, number, "/etcdserverpb.Maintenance/Defragment", &DefragmentRequest {})
-            .unwrap();
-    }
-    assert!(get(&cluster, "/health").contains("ALARM NOSPACE"));
-    assert!(
-        get(&cluster, "/health?exclude=NOSPACE&serializable=true").contains(r#""health":"true""#)
-    );
-
-    list().into_iter().for_each(|it| drop(alarm(&cluster, AlarmAction::Deactivate, it)));
-    (1..=3).for_each(|number| put(&cluster, number, 100_000).unwrap());
-    cluster.assert_equal();
 }
 
 #[test]

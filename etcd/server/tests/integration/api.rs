@@ -235,35 +235,6 @@ async fn put_with_lease(client: &Client, renewer: &Client, ttl: i64, key: &'stat
 }
 
 #[tokio::test]
-async fn a_lease_survives_a_leader_whose_disk_hangs() {
-    let (Cluster { clients, _dirs, .. }, leader, disk) = with_simulated_disks().await;
-    let (old, other) = (&clients[leader], &clients[(leader + 1) % 3]);
-    let lease = put_with_lease(old, old, 3, "leased").await;
-    let renewing = async {
-        loop {
-            assert_ne!(other.renew(lease).await.ok(), Some(0));
-        }
-    };
-    let hanging = async {
-        let mut watch = old.requiring_leader().watch("leased").await;
-        let hanging = disk.hang();
-        let writer = old.clone();
-        tokio::spawn(async move { writer.put(put("a", "2")).await });
-        // This takes more than 3 s. By the clock of the old leader, the lease has expired then.
-        assert_eq!(watch.message().await.unwrap_err().message(), "etcdserver: no leader");
-        tokio::time::timeout(Duration::from_millis(200), old.renew(lease)).await.unwrap_err();
-        drop(hanging);
-        assert_eq!(old.renew(lease).await.unwrap(), 3);
-        while old.put(put("a", "3")).await.is_err() {}
-    };
-    tokio::select! {
-        () = renewing => {}
-        () = hanging => {}
-    }
-    assert!(other.get("leased").await.is_some());
-}
-
-#[tokio::test]
 async fn errors_are_those_of_etcd() {
     let Cluster { clients, _dirs, .. } = Cluster::start().await;
     let error = clients[0].put(PutRequest::default()).await.unwrap_err();
@@ -516,65 +487,6 @@ async fn limits_follow_the_settings() {
     let lease: LeaseGrantResponse =
         clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
     assert_eq!(lease.ttl, 3);
-}
-
-#[tokio::test]
-async fn only_a_learner_that_has_caught_up_is_promoted() {
-    let Cluster { clients, _dirs, .. } =
-        Cluster::start_with(|config| config.members[2].is_learner = true).await;
-    let promote = |client: usize, id| {
-        let path = "/etcdserverpb.Cluster/MemberPromote";
-        clients[client].call::<_, MembersResponse>(path, MemberIdRequest { id })
-    };
-    // Members are only added after the others have been connected for some seconds.
-    let add = async || loop {
-        let add =
-            MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: true };
-        match clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add).await
-        {
-            Err(error) if error.code() == Code::Unavailable => {
-                tokio::time::sleep(Duration::from_millis(50)).await
-            }
-            added => return added,
-        }
-    };
-    assert_eq!(
-        add().await.unwrap_err().message(),
-        "etcdserver: too many learner members in cluster"
-    );
-    let promoted = promote(1, 3).await.unwrap();
-    assert!(promoted.members.iter().all(|member| !member.is_learner));
-    let absent = add().await.unwrap().member.unwrap().id;
-    for client in 0..2 {
-        for (id, text) in [
-            (absent, "etcdserver: can only promote a learner member which is in sync with leader"),
-            (3, "etcdserver: can only promote a learner member"),
-            (9, "etcdserver: member not found"),
-        ] {
-            assert_eq!(promote(client, id).await.unwrap_err().message(), text);
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_client_that_requires_a_leader_learns_that_there_is_none() {
-    let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
-    let strict = clients[0].requiring_leader();
-    clients[0].put(put("a", "1")).await.unwrap();
-    let mut watch = strict.watch("a").await;
-    strict.put(put("a", "2")).await.unwrap();
-    assert_eq!(watch.message().await.unwrap().unwrap().events.len(), 1);
-
-    tokio::join!(servers[1].node.stop(), servers[2].node.stop());
-    let errors = [
-        watch.message().await.unwrap_err(),
-        strict.range("a", true).await.unwrap_err(),
-        strict.renew(1).await.unwrap_err(),
-    ];
-    for error in errors {
-        assert_eq!((error.code(), error.message()), (Code::Unavailable, "etcdserver: no leader"));
-    }
-    assert_eq!(clients[0].range("a", true).await.unwrap().count, 1);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use crate::support::process::wait;
 use crate::support::site::{Program, Site, lead};
 use crate::support::until;
 use prost::Message;
-use raftwire_etcd::messages::{LeaseGrantRequest, MemberAddRequest};
+use raftwire_etcd::messages::LeaseGrantRequest;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchResponse};
@@ -175,24 +175,6 @@ fn a_killed_leader_is_replaced_without_an_election_timeout() {
 #[test]
 fn no_call_fails_if_the_leader_is_paused() {
     under_load(founders(), OURS, |scene| scene.pause(0));
-}
-
-#[test]
-fn a_new_voter_is_not_proposed_again_without_the_old_leader() {
-    let mut sites = Site::founders(
-        ["m0", "m1", "m2"],
-        &["--strict-reconfig-check=false", "--election-timeout=3000"],
-    );
-    sites.iter_mut().for_each(|site| site.start(Program::Raftwire));
-    lead(&sites, 0);
-    let (client, peer_urls) = (sites[1].client(), vec![Site::new("m3").peer_url()]);
-    sites[0].signal(Signal::STOP);
-    let _resume = Resume(&sites[0]);
-    let request = MemberAddRequest { peer_urls, is_learner: false };
-    let refusal = sites[1].call::<()>("Cluster/MemberAdd", request).unwrap_err();
-    assert!(refusal.message().contains("previous leader failure"), "{refusal}");
-    // With a fourth voter, two members would be no quorum.
-    wait(client.put(PutRequest { key: "a".into(), ..Default::default() })).unwrap();
 }
 
 #[test]

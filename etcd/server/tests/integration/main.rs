@@ -33,6 +33,5 @@ mod scale;
 mod starts;
 mod stolen_ids;
 mod support;
-mod upkeep;
 mod v2;
 mod versions;

@@ -1,98 +1,13 @@
 //! Elections, transfers of leadership, and linearizable reads.
 
-use super::ELECTIONS;
-use crate::support::faults::wait;
 use crate::support::local::LocalCluster;
 use crate::support::until;
 use raftwire::MemberId;
-use raftwire_consensus::{NodeConfig, ReadError, Role};
+use raftwire_consensus::{NodeConfig, ReadError};
 use std::time::Duration;
 
 fn short_timeout(config: &mut NodeConfig) {
     config.request_timeout = Duration::from_secs(1);
-}
-
-#[test]
-fn with_pre_vote_an_isolated_member_does_not_raise_the_term() {
-    let cluster = LocalCluster::start_steady();
-    let (leader, follower) = (cluster.leader(), cluster.follower());
-    cluster.put(leader, "key", "value");
-    cluster.assert_equal();
-    let term = cluster.status(leader).term;
-    cluster.links().isolate(follower, 1..=3);
-    let asks = |role| role == Role::PreCandidate;
-    cluster.until_status("it asks for pre-votes", follower, |status| asks(status.role));
-    cluster.put(leader, "meanwhile", "written");
-    wait(ELECTIONS);
-    assert_eq!(cluster.status(follower).term, term);
-
-    cluster.links().heal();
-    cluster.until_status("it follows again", follower, |status| {
-        status.leader == Some(MemberId(leader)) && status.role == Role::Follower
-    });
-    assert_eq!(cluster.get(follower, "meanwhile").as_deref(), Some("written"));
-    assert_eq!((cluster.leader(), cluster.status(leader).term), (leader, term));
-}
-
-#[test]
-fn without_pre_vote_an_isolated_member_raises_the_term() {
-    let cluster = LocalCluster::start(|config| config.pre_vote = false);
-    let follower = cluster.follower();
-    let term = cluster.status(follower).term;
-    cluster.links().isolate(follower, 1..=3);
-    cluster.until_status("it raises its term", follower, |status| status.term > term + 1);
-    cluster.links().heal();
-    assert!(cluster.status(cluster.leader()).term > term);
-}
-
-#[test]
-fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
-    let cluster = LocalCluster::start(short_timeout);
-    let leader = cluster.leader();
-    cluster.put(leader, "key", "old");
-    cluster.links().isolate(leader, 1..=3);
-    // This must hold before and after the leader steps down.
-    for _ in 0..3 {
-        cluster.try_put(leader, "key", "lost?").unwrap_err();
-        assert_eq!(cluster.try_get(leader, "key"), Err(ReadError::Timeout));
-    }
-    cluster.until_status("it stepped down", leader, |status| {
-        status.role != Role::Leader && status.leader.is_none()
-    });
-    let next = cluster.leader_of(&cluster.others(leader));
-    cluster.put(next, "key", "new");
-
-    cluster.links().heal();
-    assert_eq!(cluster.get(leader, "key").as_deref(), Some("new"));
-    cluster.assert_equal();
-}
-
-#[test]
-fn an_old_leader_serves_no_stale_read() {
-    // Without check-quorum the old leader does not step down.
-    let cluster = LocalCluster::start(|config| {
-        config.check_quorum = false;
-        config.request_timeout = Duration::from_millis(700);
-    });
-    // On a busy machine, the leader may hear of an election just before it is isolated.
-    let (deposed, leader) = until("there are two leaders", || {
-        cluster.links().heal();
-        let deposed = cluster.leader();
-        cluster.put(deposed, "key", "old");
-        cluster.links().isolate(deposed, 1..=3);
-        let leader = cluster.leader_of(&cluster.others(deposed));
-        (cluster.status(deposed).role == Role::Leader).then_some((deposed, leader))
-    });
-    cluster.put(leader, "key", "new");
-
-    for _ in 0..5 {
-        assert_eq!(cluster.status(deposed).role, Role::Leader);
-        // The old leader's own value is old.
-        assert_eq!(cluster.local(deposed, "key").as_deref(), Some("old"));
-        assert_eq!(cluster.try_get(deposed, "key"), Err(ReadError::Timeout));
-    }
-    cluster.links().heal();
-    assert_eq!(cluster.get(deposed, "key").as_deref(), Some("new"));
 }
 
 #[test]

@@ -322,7 +322,7 @@ fn a_member_may_crash_at_each_step_of_installing_a_snapshot() {
         with_judges(Plan::quiet(3).with_flags(MANY_SNAPSHOTS), async |cluster| {
             let behind = fall_behind(cluster, async |client| write(client).await.unwrap()).await;
             let (step, keeps_power) = (case.seed / 2 % STEPS, case.seed % 2 == 0);
-            crash_at(behind, (Area::Names, step as u32), keeps_power, ms(100)).await;
+            crash_at(behind, (Area::Names, step.try_into().unwrap()), keeps_power, ms(100)).await;
         });
     });
     let has_crashed = |counts: &Counts| counts.contains_key("crashes at an operation of the disk");
