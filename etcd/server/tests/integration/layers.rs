@@ -87,7 +87,7 @@ fn the_state_has_no_clock_and_no_member_has_global_state() {
     }
 }
 
-/// The simulator cannot replace the files, sockets and clocks that these words stand for.
+/// Source patterns that indicate a direct use of files, sockets or raw clocks, which the simulator cannot intercept.
 const DIRECT_CALLS: &[&str] = &[
     "std::fs",
     "fs::",

@@ -130,7 +130,7 @@ fn range(cluster: &Cluster, keys: u32) -> RangeRequest {
         key,
         range_end,
         limit: one_of(&[0, 0, 1, 3]),
-        // Before etcd 3.7, a transaction takes effect even if it fails because of this revision.
+        // Before 3.7, etcd applies the writes of a transaction whose range has an invalid revision. The model does not.
         revision: if cluster.plan.has_old_version { 0 } else { rare_revision() },
         sort_order: if is_sorted {
             one_of(&[SortOrder::Ascend, SortOrder::Descend]).into()

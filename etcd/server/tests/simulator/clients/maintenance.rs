@@ -30,7 +30,7 @@ async fn check_compacted(client: &mut Client) -> Result<(), Status> {
     let (key, revision) = (any_key(client.cluster), (client.cluster.ledger().compacted - 1).max(0));
     let read =
         client.send(Request::Range(RangeRequest { key, revision, ..Default::default() })).await;
-    // The ledger has checked the read. Only its refusal shows that this member has applied the compaction.
+    // Check the watch only after a refused read, which proves that this member has applied the compaction.
     if read.is_err_and(|it| it.code() == Code::OutOfRange) {
         let all = WatchCreateRequest {
             key: "\0".into(),

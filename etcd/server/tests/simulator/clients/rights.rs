@@ -19,7 +19,7 @@ const KEYS: u32 = 4;
 struct Role {
     name: String,
     is_granted: bool,
-    /// No two of them begin at the same key, because etcd's rule for replacing one would then depend on their order.
+    /// Each permission has a different start key. With equal start keys, etcd's result would depend on their order.
     permissions: Vec<KeyPermission>,
 }
 
@@ -36,7 +36,7 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     while cluster.pause(3).await {
         model.0[fastrand::usize(..2)].change(root, &name).await?;
         for _ in 0..4 {
-            // A failed check panics. Any other error leaves the model valid.
+            // A wrong answer panics. Errors such as timeouts are ignored, because these requests change no role.
             let _ = model.check(&mut user).await;
         }
     }
@@ -148,7 +148,7 @@ impl User {
     fn has(&self, right: PermissionType, begin: &[u8], end: &[u8]) -> bool {
         let mut permissions = self.permissions();
         permissions.retain(|it| [right, ReadWrite].contains(&it.perm_type()));
-        // The key with the suffix stands for all possible keys between two numbers.
+        // Also test keys such as `k001+`, which lie between two numbered keys. They reveal gaps between permissions.
         (0..=KEYS)
             .flat_map(|number| [key(number).to_vec(), [&key(number), &b"+"[..]].concat()])
             .filter(|key| is_within(key, begin, end))

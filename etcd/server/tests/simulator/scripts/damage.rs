@@ -206,7 +206,7 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
                 .await;
 
             host.add_flag("--force-new-cluster");
-            // The lost revisions do not count any more.
+            // A forced start drops the writes after the hole, so let the linearizability check accept lower revisions.
             cluster.ledger().seen = 0;
             await_health(cluster).await;
             let client = &mut Client::new(cluster);

@@ -24,7 +24,7 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
             let live = async |id: i64| {
                 let (client, key) = (&mut Client::new(cluster), id.to_string());
                 if id % 3 == 0 {
-                    // The end of an earlier lease with the same id must not count.
+                    // Reuse the id of a revoked lease. The new lease must not inherit its expiry time.
                     grant(client, id, 2).await;
                     must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
                 }
@@ -48,7 +48,7 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
             // A long lease must not delay the shorter ones. The renewal waits until the leader has started its clock for leases.
             grant(&mut Client::new(cluster), 1000, 600).await;
             renew(&mut Client::new(cluster), 1000).await.unwrap();
-            // The leader revokes at most 100 leases at once.
+            // Use more leases than the 100 that the leader revokes in one batch.
             join_all((1..250).map(live)).await;
         });
     });
@@ -129,7 +129,7 @@ fn an_election_passes_over_candidates_that_have_left() {
                     async || Client::new(cluster).read("e/", "e0").await.unwrap().count == count;
                 until(ms(1000), "for the queue to change", has_count).await;
             };
-            // The keys are named after the leases, so their order is the opposite of that in the queue.
+            // A candidate's key contains its lease id. Descending ids check that the queue is ordered by age, not by key.
             for lease in (1..=5).rev() {
                 grant(client, lease, 60).await;
                 let request =

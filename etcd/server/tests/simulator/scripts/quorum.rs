@@ -1,4 +1,4 @@
-//! What a member may do without a quorum, and who counts for one.
+//! What a member may do without a quorum, and which members count towards a quorum.
 
 use super::calls::*;
 use super::{clients, roles, run_seeds};
@@ -106,7 +106,7 @@ fn a_client_that_requires_a_leader_learns_that_there_is_none() {
             let strict =
                 Client::at(cluster, host.number).connect().await.unwrap().requiring_leader();
             let mut watch = strict.watch_key("key").await;
-            // The watch must outlive several checks for a leader.
+            // The member checks for a leader once a second. The watch must stay open while there is one.
             sleep(ms(5000)).await;
             strict
                 .call::<()>("KV/Put", &PutRequest { key: "key".into(), ..Default::default() })

@@ -19,7 +19,7 @@ use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::DeleteRangeRequest;
 use tokio::time::sleep;
 
-/// Where a member finds a change again.
+/// The source from which a member must restore its state.
 #[derive(Clone, Copy)]
 enum Source {
     Log,
@@ -111,7 +111,7 @@ fn alarms_and_compactions_are_recovered() {
                 [1, 2].map(|member_id| AlarmMember { member_id, alarm: AlarmType::NoSpace.into() });
             let raise = async |client: &mut Client| {
                 put(client, "key", 0).await.unwrap();
-                // After the compaction, no key has the newest revision.
+                // Delete the only key, so that the member must restore its revision without any live key.
                 must_succeed(
                     client,
                     "KV/DeleteRange",
@@ -316,7 +316,7 @@ fn a_key_of_v2_is_recovered_and_expires() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_member_may_crash_at_each_step_of_installing_a_snapshot() {
-    /// An installation needs fewer operations on the names of files than this.
+    /// An upper bound for the directory operations (create, rename, remove, sync) that install a snapshot.
     const STEPS: u64 = 12;
     let runs = run_seeds(2 * STEPS, |case| {
         with_judges(Plan::quiet(3).with_flags(MANY_SNAPSHOTS), async |cluster| {

@@ -68,7 +68,7 @@ fn a_forced_start_keeps_a_write_from_half_a_second_before_a_loss_of_power() {
 #[ignore = "it is slow without optimisation"]
 fn the_automatic_compaction_keeps_its_retention_across_a_change_of_the_leader() {
     run_seeds(3, |case| {
-        // In both modes, the retention has 10 writes, and a compaction is due after each 10.
+        // With these pauses, both modes keep the last 10 writes and compact once every 10 writes.
         let (flags, pause, has_users) = match case.seed % 3 {
             0 => ("--auto-compaction-retention=10s", ms(1000), false),
             1 => ("--auto-compaction-retention=10s", ms(1000), true),
