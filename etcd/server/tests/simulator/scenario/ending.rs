@@ -148,8 +148,10 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
         .collect();
     let indexes =
         |end| names.iter().filter_map(move |name| Some(name.strip_suffix(end)?.split_once('-')?.1));
+    // After a conflict in the log, a segment may begin at a lower index than the one before it. Like etcd, the member
+    // removes no segment after the first one that begins at or after its snapshot.
     let unneeded_segments =
-        indexes(".wal").filter(|first| Some(*first) < indexes(".snap").min()).count();
+        indexes(".wal").take_while(|first| Some(*first) < indexes(".snap").min()).count();
     let is_bounded = indexes(".snap").count() <= 2 * kept + 1
         && unneeded_segments <= kept + 1
         && names.len() - indexes(".snap").count() - indexes(".wal").count() <= 5;
