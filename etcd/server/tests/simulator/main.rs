@@ -56,7 +56,7 @@ fn seeds() {
             search::run(&runner, first, Duration::from_secs(seconds.unwrap_or(60)))
         }
     };
-    assert!(has_passed, "the simulator has found a fault");
+    assert!(has_passed, "the simulator has found a bug");
 }
 
 #[test]

@@ -80,7 +80,9 @@ pub(crate) fn run(runner: &Runner, first: u64, span: Duration) -> bool {
         return true;
     };
     println!("looking for the fewest faults with which seed {} fails", case.seed);
-    let (case, outcome) = shrink(runner, case, Plan::of(case.seed).faults.len(), outcome);
+    let faults = Plan::of(case.seed).faults.len();
+    let (case, outcome) = shrink(runner, case, faults, outcome);
+    println!("it still fails without {} of its {faults} faults", case.skipped.count_ones());
     print_short_timeline(&outcome);
     println!(
         "For the whole timeline, set only RAFTWIRE_SEED={} RAFTWIRE_SKIP={}",

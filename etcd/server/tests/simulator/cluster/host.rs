@@ -185,7 +185,7 @@ impl Host {
                 .iter()
                 .any(|begin| text.starts_with(begin)),
         };
-        assert!(has_reason, "m{} has ended without a reason: {text}", self.number);
+        assert!(has_reason, "m{} has ended unexpectedly: {text}", self.number);
     }
 
     /// Compares the committed entries in this host's log with those of all other logs.

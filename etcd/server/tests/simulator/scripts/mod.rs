@@ -40,7 +40,9 @@ fn run_seeds(count: u64, body: fn(Case)) -> Vec<Counts> {
         );
         outcome.counts
     };
-    (0..count * variable("RAFTWIRE_TIMES").unwrap_or(1)).map(run).collect()
+    let times = variable("RAFTWIRE_TIMES").unwrap_or(1);
+    assert!(times > 0, "RAFTWIRE_TIMES must be at least 1");
+    (0..count * times).map(run).collect()
 }
 
 /// Returns the host of the leader, and those of the followers in a random order.
