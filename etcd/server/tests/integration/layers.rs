@@ -109,27 +109,27 @@ const DIRECT_CALLS: &[&str] = &[
 
 /// The files and folders that may make direct calls. Each entry is the start of a path.
 const NOT_SIMULATED: &[&str] = &[
-    // The real disk and the real ports.
+    // These files implement the real disk and the real network ports.
     "bolt/src/file.rs",
     "storage/src/disk/",
     "server/src/world.rs",
     "server/src/bootstrap/ports/",
-    // Public functions that take a real listener.
+    // These files have public functions that take a real TCP listener.
     "consensus/src/node/mod.rs",
     "server/src/api/mod.rs",
     "server/src/client/accept.rs",
     "server/src/member/server.rs",
-    // Settings, discovery, and the command `check`.
+    // These files read the settings, discover other members, or implement `raftwire-etcd check`.
     "server/src/config/",
     "server/src/fuzzing.rs",
     "server/src/bootstrap/founders/",
     "server/src/bootstrap/check",
-    // Logs, metrics and notifications.
+    // These files write logs, collect metrics, or notify systemd.
     "consensus/src/trace.rs",
     "server/src/metrics/",
     "server/src/bootstrap/log/",
     "server/src/bootstrap/systemd.rs",
-    // Checks of the directory, the defragmentation at the start, and three small marker files.
+    // These files check the data directory, defragment it at startup, or keep small marker files in it.
     "server/src/bootstrap/data_dir.rs",
     "server/src/bootstrap/folders.rs",
     "server/src/bootstrap/format_0.rs",

@@ -42,7 +42,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     Ok(())
 }
 
-/// Checks a lock that the client has just got. `asked_at` is a revision from before its call.
+/// Checks that the client really owns the lock. `asked_at` is a store revision from before the lock request.
 async fn hold(client: &mut Client, lease: i64, asked_at: i64) -> Result<(), Status> {
     let (begin, end) = (format!("{QUEUES}/"), format!("{QUEUES}0"));
     let found = client.read(&begin, &end).await?;

@@ -128,7 +128,7 @@ impl User {
         Ok(())
     }
 
-    /// A range that ends before its first key is empty. etcd allows only some of them, and only with the right to that key.
+    /// Reads a range whose end is not after its start key. It may succeed only if the user can read the start key.
     async fn check_backward_range(&self, user: &mut Client) -> Result<(), Status> {
         let first = fastrand::u32(..KEYS);
         let range = RangeRequest {

@@ -57,7 +57,7 @@ impl Connection {
         Self { requires_leader: true, ..self }
     }
 
-    /// Waits until the member has created a watch. Returns the responses after that.
+    /// Creates a watch, and waits for the confirmation. Returns the stream of its later responses.
     pub(crate) async fn watch(&self, create: WatchCreateRequest) -> Result<Responses, Status> {
         let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
         let mut responses = self.stream("Watch/Watch", &request).await?;

@@ -185,7 +185,7 @@ impl Ledger {
     }
 }
 
-/// Returns the revisions that the ranges of a request name. With a `response`, only the branches that ran count.
+/// Returns the revision of each range read in a request. With a `response`, it skips the branches that did not run.
 fn revisions_read(request: &Request, response: Option<&Response>) -> Vec<i64> {
     let of = |operation: &RequestOp, response| {
         revisions_read(operation.request.as_ref().unwrap(), response)

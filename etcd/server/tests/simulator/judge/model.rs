@@ -85,7 +85,7 @@ impl Run<'_> {
         }
         for pair in pairs.iter_mut().filter(|_| range.keys_only) {
             pair.value.clear();
-            // Unless it needs the values, etcd takes the pairs from its index, which has no leases.
+            // etcd omits the lease ids from a keys-only response, unless the request sorts by value.
             if range.sort_target() != SortTarget::Value {
                 pair.lease = 0;
             }

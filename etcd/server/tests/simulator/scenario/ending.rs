@@ -69,7 +69,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     start_alone(cluster, survivor, crashed).await;
 }
 
-/// Stops all members, and checks that their databases are equal. Returns the guards that keep them down, and the records.
+/// Stops all members, and checks that their databases are equal. Returns guards that prevent a restart, and the records.
 pub(crate) async fn stop_and_compare(
     cluster: &'static Cluster,
 ) -> (BTreeMap<u8, impl Sized>, Records) {
@@ -148,8 +148,8 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
         .collect();
     let indexes =
         |end| names.iter().filter_map(move |name| Some(name.strip_suffix(end)?.split_once('-')?.1));
-    // After a conflict in the log, a segment may begin at a lower index than the one before it. Like etcd, the member
-    // removes no segment after the first one that begins at or after its snapshot.
+    // Like etcd, the member deletes log files in order, and stops at the first file that starts at or after the snapshot.
+    // Later files can start at lower indexes, if a new leader has overwritten entries. They are allowed to stay.
     let unneeded_segments =
         indexes(".wal").take_while(|first| Some(*first) < indexes(".snap").min()).count();
     let is_bounded = indexes(".snap").count() <= 2 * kept + 1

@@ -57,7 +57,7 @@ fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
     count("losses of files");
     HARMED.with(|hosts| hosts.insert(host.number));
     let disk = host.drive.disk();
-    // Returns the newest file with this ending, or sometimes the one before it.
+    // Returns the newest file with the given suffix, or sometimes the second newest.
     let recent = |end: &str| {
         let paths = disk.files().into_iter().filter(|path| path.to_string_lossy().ends_with(end));
         paths.rev().take(1 + usize::from(one_in(4))).last()

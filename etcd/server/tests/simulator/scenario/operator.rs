@@ -40,7 +40,7 @@ pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
     .await;
 }
 
-/// Stops all members at once. Each host then restarts its member, unless it is held.
+/// Stops all members at once. Each host then restarts its member, unless `Host::hold` prevents that.
 pub(crate) async fn stop_all(cluster: &Cluster) {
     note(0, "ADMIN", "stops all members");
     let stopped = join_all(cluster.hosts().iter().map(|host| host.stop(ms(6000)))).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// How long a fault waits for an election, or for its operation of the disk.
+/// How long a fault waits for the election or the disk operation that triggers it.
 pub(super) const AMBUSH_TIME_MAX: Duration = ms(6000);
 
 pub(crate) async fn keep_down(host: &Host, end: fn(&Host), span: Duration) {
@@ -17,7 +17,7 @@ pub(crate) async fn keep_down(host: &Host, end: fn(&Host), span: Duration) {
     sleep(span).await;
 }
 
-/// Lets some `operations` of the disk succeed, and crashes the member before the next one. It stays down for `span`.
+/// Crashes the member after the given number of disk operations, and keeps it down for `span`.
 pub(crate) async fn crash_at(
     host: &Host,
     (area, operations): (Area, u32),

@@ -1,4 +1,4 @@
-//! Calls that several scripts make. Those without a `Result` must succeed.
+//! Client requests that the scripts share. A helper that returns no `Result` panics if its request fails.
 
 use crate::clients::keys::{self, any_key};
 use crate::cluster::{Client, Cluster, Host, peer_url};

@@ -1,4 +1,4 @@
-//! When leases end, and who gets a lock next.
+//! Tests the expiry times of leases, and the order in which candidates win an election.
 
 use super::calls::*;
 use super::{roles, run_seeds};
@@ -45,7 +45,7 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
                     (0, -1)
                 );
             };
-            // A long lease must not delay the shorter ones. The renewal waits until the leader has started its clock for leases.
+            // Add a long lease, which must not delay the short ones. Renewing it waits until the leader has started lease timers.
             grant(&mut Client::new(cluster), 1000, 600).await;
             renew(&mut Client::new(cluster), 1000).await.unwrap();
             // Use more leases than the 100 that the leader revokes in one batch.
@@ -82,7 +82,7 @@ fn a_lease_survives_a_leader_whose_log_hangs() {
                 renew(old, 1).await.unwrap_err();
             });
             assert_eq!(renew(old, 1).await.unwrap(), 3);
-            // A late revocation by the old leader would be in the log before this write.
+            // Write first. If the old leader has wrongly proposed to revoke the lease, that entry is then applied too.
             write(old).await.unwrap();
             assert!(exists(old, "leased").await);
         });

@@ -35,7 +35,7 @@ fn run(members: u8, queues_mib: usize, script: impl AsyncFnOnce(&'static Cluster
     });
 }
 
-/// Sends `rounds` times `at_once` large puts on one connection. All must succeed.
+/// Sends `rounds` batches of `at_once` large puts on one connection. All must succeed.
 ///
 /// If `is_stored` is false, each put is in a transaction branch that never runs. The raft log grows, but the database does not.
 async fn flood(

@@ -34,13 +34,13 @@ fn pair(key: usize, bytes: usize) -> PutRequest {
     PutRequest { key: format!("k{key}").into(), value: vec![7; bytes].into(), ..Default::default() }
 }
 
-/// Drops the history, and waits until the file has that change.
+/// Compacts all old revisions, and waits until they are removed from the database file.
 async fn compact(client: &mut Client) {
     let revision = client.read("none", "").await.unwrap().header.unwrap().revision;
     compact_at(client, revision, true).await.unwrap();
 }
 
-/// Puts keys with at most 1 MiB in a commit. The quota may count the data of a running commit twice.
+/// Writes keys, and commits after each MiB. Larger commits could hit the quota, which may count their data twice.
 async fn fill(client: &mut Client, keys: Range<usize>, bytes: usize) {
     for keys in Vec::from_iter(keys).chunks((MIB / bytes).max(1)) {
         for key in keys {
@@ -165,7 +165,7 @@ fn a_stalled_backup_ends_only_when_it_would_fill_the_quota() {
             for _ in 0..2 {
                 fill(client, 0..16, MIB / 2).await;
             }
-            // The backup holds its own 8 MiB, and no page that was written later.
+            // The stalled backup may keep only the 8 MiB of pages that existed when it started.
             assert!(file_mib(cluster).await <= file_mib_max);
             assert_eq!(alarms(client).await, []);
             assert_eq!(finish(backup).await.map_err(|it| it.code()), end);
@@ -181,7 +181,7 @@ fn a_stalled_backup_of_a_nearly_full_database_raises_no_alarm() {
             fill(client, 0..58, MIB / 2).await;
             let _backup = begin_backup(cluster).await;
             for key in 0..12 {
-                // Each put waits for its compaction, so the data always fits.
+                // Compact after each put, so that the stored data stays below the quota.
                 fill(client, key..key + 1, MIB / 2).await;
             }
             await_line(1, "ended a slow copy").await;
@@ -197,7 +197,7 @@ fn a_file_that_grows_past_the_quota_raises_the_alarm_although_the_data_fits() {
     run_seeds(1, |_| {
         run(1, 16, async |cluster, client| {
             fill(client, 0..75, 200_000).await;
-            // The gaps are too few to shrink the file, and too small for the next values.
+            // Delete every sixth key. The file does not shrink, and the larger values below do not fit into the freed pages.
             free(client, (0..75).step_by(6)).await;
             fill(client, 100..103, 1_200_000).await;
             assert_eq!(

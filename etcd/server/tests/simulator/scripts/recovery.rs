@@ -70,7 +70,7 @@ async fn fall_behind(
 }
 
 impl Source {
-    /// Makes a change, and forces members to recover it from this source. One of them leads afterwards.
+    /// Runs `change`, and forces members to restore their state from this source. A restored member then becomes leader.
     async fn recover(self, cluster: &'static Cluster, change: impl AsyncFnOnce(&mut Client)) {
         let next_leader = if matches!(self, Self::Snapshot | Self::SnapshotOnDisk) {
             let behind = fall_behind(cluster, change).await;
@@ -118,7 +118,7 @@ fn alarms_and_compactions_are_recovered() {
                     DeleteRangeRequest { key: "key".into(), ..Default::default() },
                 )
                 .await;
-                // A physical compaction commits the database, so the member would not need its log.
+                // To test log replay, avoid a physical compaction, because that would commit the database.
                 compact_at(client, 3, !matches!(source, Source::Log)).await.unwrap();
                 alarm(client, AlarmAction::Activate, one).await;
                 alarm(client, AlarmAction::Activate, two).await;

@@ -1,4 +1,4 @@
-//! When a token ends, and what a user may do besides requests for keys.
+//! Tests when tokens become invalid, and the permission checks for leases and maintenance calls.
 
 use super::calls::*;
 use super::run_seeds;
