@@ -2,7 +2,9 @@
 //!
 //! The settings of the pool are in `buf`, and those of TLS in `tls`.
 
-use super::{Cleartext, Dial, HttpHandler, PeerUrl, SocketOptions, TransportError, Version};
+use super::{
+    Cleartext, Dial, HttpHandler, PeerUrl, Proxies, SocketOptions, TransportError, Version,
+};
 use crate::buf::Pool;
 use crate::codec;
 use crate::http::HeadLimits;
@@ -89,6 +91,10 @@ pub struct TransportConfig {
     pub cleartext: Cleartext,
     /// Connects to peers. By default over TCP or a Unix socket, with the options in `socket`.
     pub dial: Option<Arc<dyn Dial>>,
+    /// The proxies for peers that no direct dial reaches. None by default, whatever the environment says.
+    ///
+    /// The connection to a proxy is made by `dial`, with a URL that begins with `http`.
+    pub proxies: Option<Proxies>,
     /// The options of all sockets that the transport itself dials and accepts.
     pub socket: SocketOptions,
     /// The limits for HTTP heads. 16 KiB and 64 headers by default.
@@ -130,6 +136,7 @@ impl TransportConfig {
             tls: None,
             cleartext: Cleartext::Warn,
             dial: None,
+            proxies: None,
             socket: SocketOptions::default(),
             head: HeadLimits::default(),
             connections_max: 256,

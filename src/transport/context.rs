@@ -10,7 +10,8 @@ use super::peers::Peers;
 use super::send::{Pacer, SendQueue};
 use super::stats::StreamCounters;
 use super::{
-    ConnectionError, Dial, Direction, Event, MessageHandler, StreamKind, TcpDial, TransportConfig,
+    ConnectionError, Dial, Dialer, Direction, Event, MessageHandler, StreamKind, TcpDial,
+    TransportConfig,
 };
 use crate::buf::Pool;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,6 +38,8 @@ pub(crate) struct TaskContext<M> {
     pub(crate) config: Arc<TransportConfig>,
     pub(crate) identity: Identity,
     pub(crate) dial: Arc<dyn Dial>,
+    /// `dial` with its timeouts.
+    pub(crate) dialer: Dialer,
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) handler: Arc<dyn MessageHandler<M>>,
@@ -47,6 +50,8 @@ pub(crate) struct TaskContext<M> {
     ///
     /// Anyone can announce a large message and send most of it. This must not stop the streams of peers.
     pub(crate) unknown_pool: Pool,
+    /// Limits the bytes of long messages in chunked bodies: from unknown addresses, and from those of peers.
+    pub(crate) chunked_room: [Semaphore; 2],
     /// Limits how many snapshots are received at once: from unknown addresses, and from those of peers.
     pub(crate) snapshot_permits: [Arc<Semaphore>; 2],
     pub(crate) parted_snapshots: PartedSnapshots,
@@ -85,12 +90,20 @@ impl<M: 'static> TaskContext<M> {
             let dial = dial.with_tls(config.tls.clone());
             Arc::new(dial)
         });
+        let dialer = Dialer::new(dial.clone(), config.timeouts.connect);
+        #[cfg(feature = "tls-no-provider")]
+        let dialer = dialer.with_tls(config.tls.clone());
+        let unknown_pool = unknown_pool(&config.pool);
         Self {
             identity: Identity::of(&config),
             dial,
+            dialer,
+            chunked_room: [&unknown_pool, &config.pool].map(|pool| {
+                Semaphore::new((pool.config().budget_bytes / 2).min(Semaphore::MAX_PERMITS))
+            }),
             call_handlers,
             unknown_callers: Room::new(config.call_bytes_max),
-            unknown_pool: unknown_pool(&config.pool),
+            unknown_pool,
             slots: Arc::new(ConnectionSlots::new(config.connections_max)),
             snapshot_permits: [(); 2]
                 .map(|()| Arc::new(Semaphore::new(config.snapshot_limits.receiving_max))),

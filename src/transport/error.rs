@@ -66,6 +66,8 @@ pub enum ConnectionError {
     /// The peer sent bytes where the protocol allows none.
     UnexpectedBytes,
     /// The peer opened a new connection for the stream, so the old one was closed.
+    ///
+    /// A stream through a [proxy](super::Proxies) also ends so, once direct dials work.
     Replaced,
     /// The stream cannot carry the next message, so this member ended it.
     ///

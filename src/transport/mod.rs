@@ -122,6 +122,7 @@ mod error;
 mod event;
 mod explain;
 mod failures;
+mod first;
 mod group_router;
 mod histogram;
 mod http_handler;
@@ -139,6 +140,7 @@ mod peer_status;
 mod peers;
 mod probe;
 mod progress;
+mod proxy;
 mod receive;
 mod remotes;
 mod send;
@@ -176,6 +178,9 @@ pub use message_handler::MessageHandler;
 #[cfg(feature = "prometheus")]
 pub use metrics::Metrics;
 pub use probe::ProbeStats;
+pub use proxy::Proxies;
+#[doc(hidden)]
+pub use proxy::{Dialer, Purpose, Via};
 pub use send::SentSnapshot;
 pub use snapshot_body::SnapshotBody;
 pub use snapshot_counters::SnapshotStats;

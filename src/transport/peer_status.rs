@@ -3,6 +3,7 @@
 //! etcd has one flag for all connections of a peer, and clears it whenever one of them fails. So the flag flaps
 //! while the other connections work. Here a peer stays active as long as any of them works.
 
+use super::proxy::Unreached;
 use super::{ConnectionError, Direction};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -82,10 +83,11 @@ impl PeerStatus {
 }
 
 /// Returns how long the peer has not answered, if that is the error.
-const fn silence(error: &ConnectionError) -> Option<Duration> {
-    use ConnectionError::{DialTimeout, ReadTimeout, WriteTimeout};
+fn silence(error: &ConnectionError) -> Option<Duration> {
+    use ConnectionError::{Dial, DialTimeout, ReadTimeout, WriteTimeout};
     match error {
         DialTimeout(timeout) | ReadTimeout(timeout) | WriteTimeout(timeout) => Some(*timeout),
+        Dial(cause) => cause.get_ref()?.downcast_ref::<Unreached>()?.silence,
         _ => None,
     }
 }

@@ -137,6 +137,7 @@ impl<M: TransportMessage> Prober<M> {
         // The peer may close the old connection at the same moment. Then a new one decides.
         if let Some((to, client)) = self.connection.take()
             && to == *url
+            && !client.is_outdated()
             && let Ok(measurement) = self.request(url, client).await
         {
             return Ok(measurement);

@@ -4,14 +4,14 @@
 //! standard library. See `docs/simulation.md`.
 
 use futures_util::future::{BoxFuture, select};
-use raftwire::transport::{BoxSocket, Dial, Listener, SocketOptions};
+use raftwire::transport::{BoxSocket, Dial, Listener, Proxies, SocketOptions};
 use raftwire_consensus::{NodeConfig, StartOptions};
 use raftwire_storage::disk::{Disk, OsDisk};
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The environment of one member. By default, each method uses the operating system.
@@ -23,6 +23,12 @@ pub trait World: Send + Sync + Debug {
 
     /// Returns a simulated dialer for connections to other members. `None` means real TCP and TLS.
     fn dial(&self, _options: SocketOptions) -> Option<Arc<dyn Dial>> {
+        None
+    }
+
+    /// Returns the proxies for members that no direct dial reaches. A simulated network has none.
+    #[doc(hidden)]
+    fn proxies(&self) -> Option<Proxies> {
         None
     }
 
@@ -58,7 +64,13 @@ pub trait Accept: Send + Sync + Debug {
 #[derive(Debug)]
 pub(crate) struct OsWorld;
 
-impl World for OsWorld {}
+impl World for OsWorld {
+    fn proxies(&self) -> Option<Proxies> {
+        // The transport and all clients share what they learn about the way to each member.
+        static PROXIES: LazyLock<Proxies> = LazyLock::new(Proxies::from_env);
+        Some(PROXIES.clone())
+    }
+}
 
 /// A real or a simulated listener.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::message_request::MessageReceiver;
 use super::posted::{CODEC_LIMITS, Origin, explain_undecodable};
 use super::response::{HttpResponse, write_calls_head};
-use super::route::Endpoint;
+use super::route::{Endpoint, without_host};
 use super::snapshot_parts;
 use super::snapshot_request::{self, Incoming};
 use crate::MemberId;
@@ -342,7 +342,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let mut receiver = self.messages.take().unwrap_or_else(|| {
             MessageReceiver::new(context.config.codec.clone(), context.pool_for(self.is_peer))
         });
-        let received = receiver.receive(self.body(&mut request.body)).await;
+        let room = &context.chunked_room[usize::from(self.is_peer)];
+        let received = receiver.receive(self.body(&mut request.body), room).await;
         let response = match received {
             Ok(message) => {
                 self.messages = Some(receiver);
@@ -438,7 +439,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let mut body = self.body(&mut request.body);
         match timeout(within, body.read_all(HttpRequest::BODY_BYTES_MAX)).await {
             Ok(Ok(Some(body))) => {
-                let head = request.head.clone();
+                let mut head = request.head.clone();
+                head.target = without_host(&head.target).to_owned();
                 let answer = handler.answer(HttpRequest { head, body, from: self.from });
                 let answer = timeout(answer_timeout, answer).await;
                 answer.unwrap_or_else(|_| HttpResponse::error(503, "request timed out"))

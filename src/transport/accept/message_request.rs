@@ -6,38 +6,69 @@ use crate::codec::{CodecConfig, message};
 use crate::raftpb::RaftMessage;
 use crate::transport::ConnectionError;
 use crate::transport::context::MEMORY_RETRY;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-/// How long a message in a chunked body may be. etcd always sends a `Content-Length`.
-const CHUNKED_BYTES_MAX: usize = 1 << 20;
+/// How much of a chunked body needs no shared room. Members send a `Content-Length`, but a proxy may remove it.
+const CHUNKED_BYTES_FREE: usize = 1 << 20;
 
 /// Receives the messages of one connection. Their payloads share the blocks of one buffer.
 pub(super) struct MessageReceiver<M: RaftMessage> {
     buffer: ReceiveBuffer,
     decoder: message::Decoder<M>,
+    bytes_max: u64,
 }
 
 impl<M: RaftMessage> MessageReceiver<M> {
     pub(super) fn new(codec: CodecConfig, pool: Pool) -> Self {
-        Self { buffer: ReceiveBuffer::new(pool), decoder: message::Decoder::new(codec) }
+        let bytes_max = codec.limits.message_bytes_max;
+        Self { buffer: ReceiveBuffer::new(pool), decoder: message::Decoder::new(codec), bytes_max }
     }
 
     /// Reads a message from a body that contains nothing else. After an error, use another receiver.
     ///
-    /// With its length in front, the body is a frame of the `message` stream.
-    pub(super) async fn receive(&mut self, mut body: BodyReader<'_>) -> Result<M, ConnectionError> {
-        let (length, whole) = match body.body.bytes_left() {
-            Some(length) => (length, Bytes::new()),
-            None => {
-                let whole = body.read_all(CHUNKED_BYTES_MAX).await?;
-                let whole = whole.ok_or(ConnectionError::UnexpectedBytes)?;
-                (whole.len() as u64, whole)
-            }
+    /// With its length in front, the body is a frame of the `message` stream. A chunked body has its length only at its
+    /// end. Until then it takes a permit from `room` for each byte.
+    pub(super) async fn receive(
+        &mut self,
+        mut body: BodyReader<'_>,
+        room: &Semaphore,
+    ) -> Result<M, ConnectionError> {
+        let mut frame = BytesMut::zeroed(size_of::<u64>());
+        let (length, _held) = match body.body.bytes_left() {
+            Some(length) => (length, None),
+            None => self.collect(&mut body, &mut frame, room).await?,
         };
-        let mut piece = BytesMut::from(&length.to_be_bytes()[..]);
-        piece.extend_from_slice(&whole);
-        self.receive_frame(&mut piece, &mut body).await
+        frame[..size_of::<u64>()].copy_from_slice(&length.to_be_bytes());
+        self.receive_frame(&mut frame, &mut body).await
+    }
+
+    /// Appends a chunked body to `frame`. Returns its length, and the room that it holds.
+    async fn collect<'a>(
+        &mut self,
+        body: &mut BodyReader<'_>,
+        frame: &mut BytesMut,
+        room: &'a Semaphore,
+    ) -> Result<(u64, Option<SemaphorePermit<'a>>), ConnectionError> {
+        let (mut length, mut held) = (0, None::<SemaphorePermit<'_>>);
+        // Above the limit, the decoder refuses the length.
+        while length as u64 <= self.bytes_max
+            && let Some(piece) = body.next().await?
+        {
+            length += piece.len();
+            if length > CHUNKED_BYTES_FREE {
+                let bytes = u32::try_from(piece.len()).unwrap_or(u32::MAX);
+                let more =
+                    room.try_acquire_many(bytes).or(Err(ConnectionError::UnexpectedBytes))?;
+                match &mut held {
+                    Some(held) => held.merge(more),
+                    None => held = Some(more),
+                }
+            }
+            frame.extend_from_slice(&piece);
+        }
+        Ok((length as u64, held))
     }
 
     /// Reads a length and a message: first from `piece`, and then from `body`. The bytes after them stay in

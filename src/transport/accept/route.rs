@@ -194,11 +194,16 @@ fn check_dialect(request: &RequestHead, identity: &Identity) -> Result<(), HttpR
 
 /// Returns the path of a request target, which may be a whole URL.
 fn path_of(target: &str) -> &str {
-    let target = match target.split_once("://") {
+    let target = without_host(target);
+    target.split_once('?').map_or(target, |(path, _)| path)
+}
+
+/// Returns the path and the query of a request target. A proxy may pass on the whole URL.
+pub(super) fn without_host(target: &str) -> &str {
+    match target.split_once("://") {
         Some((_, rest)) if !target.starts_with('/') => rest.find('/').map_or("/", |at| &rest[at..]),
         _ => target,
-    };
-    target.split_once('?').map_or(target, |(path, _)| path)
+    }
 }
 
 /// Returns a redirect to the clean path if `path` is not clean, as Go's `ServeMux` does.

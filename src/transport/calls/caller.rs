@@ -6,6 +6,7 @@ use super::handlers::{ERROR_BYTES_MAX, Handler, answer, outcome};
 use super::inbox::{Inbox, Received};
 use super::link::{Link, check_length};
 use super::{Call, CallError, CallErrorKind};
+use crate::transport::Purpose;
 use crate::transport::client::{HttpClient, calls_request, check_calls_response};
 use crate::transport::context::TaskContext;
 use crate::transport::peer::Peer;
@@ -203,7 +204,7 @@ impl LinkTask {
         url: &PeerUrl,
     ) -> Result<ConnectionError, CallErrorKind> {
         let (Self { link, peer }, config) = (self, &context.config);
-        let mut client = HttpClient::dial(context, peer, url).await?;
+        let mut client = HttpClient::dial_for(Purpose::Upgrade, context, peer, url).await?;
         let request = calls_request(&context.identity, peer.id, url, config.call_bytes_max);
         let response = client.get(&request, &config.head, config.timeouts.head).await?;
         let text = match response.status {

@@ -2,10 +2,13 @@
 
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
 use crate::transport::context::TaskContext;
+use crate::transport::identity::CLUSTER_ID;
 use crate::transport::peer::Peer;
+use crate::transport::snapshot_part::SNAPSHOT;
 use crate::transport::socket::write_all;
-use crate::transport::{BoxSocket, ConnectionError, PeerUrl};
+use crate::transport::{BoxSocket, ConnectionError, PeerUrl, Purpose, Via};
 use bytes::{Buf, BytesMut};
+use std::borrow::Cow;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
@@ -24,31 +27,66 @@ pub(crate) struct HttpClient {
     pub(crate) socket: BoxSocket,
     /// Bytes that were received and not parsed.
     pub(crate) received: BytesMut,
+    /// The proxy, if the connection has one.
+    pub(crate) via: Option<Via>,
 }
 
 impl HttpClient {
+    pub(crate) fn new(socket: BoxSocket, via: Option<Via>) -> Self {
+        Self { socket, received: BytesMut::with_capacity(1 << 10), via }
+    }
+
     /// Connects to `peer` at `url`.
     pub(crate) async fn dial<M: 'static>(
         context: &TaskContext<M>,
         peer: &Peer,
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
+        Self::dial_for(Purpose::Raft, context, peer, url).await
+    }
+
+    pub(crate) async fn dial_for<M: 'static>(
+        purpose: Purpose,
+        context: &TaskContext<M>,
+        peer: &Peer,
+        url: &PeerUrl,
+    ) -> Result<Self, ConnectionError> {
         context.check_dial(peer.id, url)?;
-        let within = context.config.timeouts.connect;
-        #[cfg(feature = "tls-no-provider")]
-        let within = match context.config.tls.as_ref().filter(|_| url.is_tls()) {
-            Some(tls) => within.saturating_add(tls.config().handshake_timeout),
-            None => within,
+        let dialed = match context.config.proxies.as_ref().filter(|it| it.cover(url)) {
+            Some(proxies) => {
+                let urls = peer.urls().all();
+                Box::pin(proxies.dial(&context.dialer, url, &urls, purpose)).await
+            }
+            None => {
+                let within = context.dialer.time_max(url.is_tls());
+                let dialed = timeout(within, context.dial.dial(url)).await;
+                dialed.map_err(|_| ConnectionError::DialTimeout(within))?.map(|it| (it, None))
+            }
         };
-        let socket = timeout(within, context.dial.dial(url))
-            .await
-            .map_err(|_| ConnectionError::DialTimeout(within))?
-            .map_err(ConnectionError::Dial)?;
+        let (socket, via) = dialed.map_err(ConnectionError::Dial)?;
         context.check_dialed(peer.id, url, &socket)?;
-        if let Some(address) = (*socket).carrier().and_then(|socket| socket.peer_addr().ok()) {
+        // Anyone may use the proxy, so its address must not count as that of the peer.
+        if via.is_none()
+            && let Some(address) = (*socket).carrier().and_then(|socket| socket.peer_addr().ok())
+        {
             peer.urls().reached(address.ip());
         }
-        Ok(Self { socket, received: BytesMut::with_capacity(1 << 10) })
+        Ok(Self::new(socket, via))
+    }
+
+    /// Returns the proxy if it reads the requests on this connection.
+    pub(crate) fn forwarder(&self) -> Option<&Via> {
+        self.via.as_ref().filter(|via| via.forwards())
+    }
+
+    /// Whether the connection goes through a proxy that is no longer needed.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.via.as_ref().is_some_and(Via::is_outdated)
+    }
+
+    /// Returns the head of a request as this connection needs it.
+    pub(crate) fn addressed<'a>(&self, head: &'a [u8]) -> Cow<'a, [u8]> {
+        self.forwarder().map_or(head.into(), |via| via.forwarded(head).into())
     }
 
     /// Sends a request without a body, and returns the head of the response.
@@ -58,8 +96,9 @@ impl HttpClient {
         limits: &HeadLimits,
         within: Duration,
     ) -> Result<ResponseHead, ConnectionError> {
+        let request = self.addressed(request);
         let exchange = async {
-            write_all(&mut self.socket, request).await.map_err(ConnectionError::Io)?;
+            write_all(&mut self.socket, &request).await.map_err(ConnectionError::Io)?;
             self.response(limits).await
         };
         timeout(within, exchange).await.map_err(|_| ConnectionError::DialTimeout(within))?
@@ -70,10 +109,19 @@ impl HttpClient {
         &self,
         limits: &HeadLimits,
     ) -> Result<Option<(ResponseHead, usize)>, ConnectionError> {
-        ResponseHead::parse(&self.received, limits).map_err(|error| match self.received.first() {
+        let parsed = ResponseHead::parse(&self.received, limits);
+        let parsed = parsed.map_err(|error| match self.received.first() {
             Some(&TLS_ALERT) => ConnectionError::NeedsTls,
             _ => ConnectionError::Head(error),
-        })
+        })?;
+        // A peer has one of these headers in each refusal of raft's data. A proxy's own 403 or 410 is no removal.
+        if let Some((via, (head, _))) = self.forwarder().zip(parsed.as_ref())
+            && head.status >= 300
+            && [CLUSTER_ID, SNAPSHOT].iter().all(|name| head.headers.get(name).is_none())
+        {
+            return Err(ConnectionError::Dial(via.refusal(head.status)));
+        }
+        Ok(parsed)
     }
 
     /// Reads the head of the next response.

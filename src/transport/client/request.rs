@@ -21,6 +21,9 @@ use crate::{GroupId, MemberId};
 use jiff::Timestamp;
 use std::fmt::Write;
 
+/// The first line of each [`message_head`].
+pub(crate) const MESSAGE_LINE: &[u8] = b"POST /raft HTTP/1.1\r\n";
+
 /// Returns the request for a stream from member `to`, which listens at `url`.
 pub(crate) fn stream_request(
     identity: &Identity,

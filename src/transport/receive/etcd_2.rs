@@ -6,6 +6,7 @@
 //! Source: etcd 2.2.5, `rafthttp/stream.go:291-329` (`streamReader.run`) and `377-387` (`updateMsgAppTerm`).
 
 use super::connect::{self, Connected};
+use super::upgrade::Upgrade;
 use crate::transport::context::TaskContext;
 use crate::transport::peer::Peer;
 use crate::transport::stream_codec::StreamCodec;
@@ -20,14 +21,17 @@ pub(super) async fn connect<M: 'static>(
     peer: &Peer,
     codec: StreamCodec,
     url: &PeerUrl,
+    upgrade: &mut Upgrade,
 ) -> Result<Connected, ConnectionError> {
     let accepts_2_0 = Version::UNREPORTED.is_at_least(&context.identity.version_min);
-    match connect::connect(context, peer, codec, url).await {
+    match connect::connect(context, peer, codec, url, upgrade).await {
         Err(ConnectionError::Unsupported(StreamKind::MsgApp)) if accepts_2_0 => {}
         connected => return connected,
     }
     match peer.term() {
-        Some(term) => connect::connect(context, peer, StreamCodec::MsgApp { term }, url).await,
+        Some(term) => {
+            connect::connect(context, peer, StreamCodec::MsgApp { term }, url, upgrade).await
+        }
         None => Err(ConnectionError::Unsupported(StreamKind::MsgApp)),
     }
 }

@@ -15,6 +15,7 @@ mod held_groups;
 mod held_proposals;
 mod read_threshold;
 mod reader;
+mod upgrade;
 
 pub(crate) use answers::Answers;
 pub(crate) use reader::StreamReader;

@@ -1,19 +1,22 @@
 //! The task that receives one stream from one peer. It dials, delivers messages, and reconnects.
 
-use super::connect::Connected;
 #[cfg(not(feature = "etcd-2"))]
 use super::connect::connect;
+use super::connect::{Connected, connect_duplex};
 use super::delivery::Delivery;
 #[cfg(feature = "etcd-2")]
 use super::etcd_2::{self, connect};
+use super::upgrade::Upgrade;
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::failures::{Failures, is_refusal};
+use crate::transport::first::{First, first};
 use crate::transport::peer::Peer;
 use crate::transport::send::{Carriage, Encoder, StreamWriter};
 use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
 use rustc_hash::FxBuildHasher;
 use std::future::poll_fn;
 use std::hash::BuildHasher;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -36,13 +39,14 @@ impl<M: TransportMessage> StreamReader<M> {
         // The address of the last stream, until the peer is reported as gone.
         let mut last_url = None;
         let codec = self.context.identity.codec(self.kind);
+        let mut upgrade = Upgrade::default();
         let seed = (self.context.config.id, self.peer.id, self.kind);
         let mut jitter = fastrand::Rng::with_seed(FxBuildHasher.hash_one(seed));
         loop {
             let url = self.peer.urls().current();
             let connected = match &url {
                 Some(url) => {
-                    let connecting = connect(&self.context, &self.peer, codec, url);
+                    let connecting = connect(&self.context, &self.peer, codec, url, &mut upgrade);
                     self.peer.while_at(url, connecting).await.and_then(|connected| connected)
                 }
                 None => Err(ConnectionError::NoUrl),
@@ -51,14 +55,16 @@ impl<M: TransportMessage> StreamReader<M> {
                 Ok(stream) => {
                     failures = Failures::default();
                     let start = Instant::now();
-                    self.deliver(stream, url.as_slice()).await;
+                    let is_direct = stream.via.is_none();
+                    self.deliver_and_upgrade(stream, url.as_slice(), &mut upgrade).await;
                     if self.peer.is_closed() {
                         return;
                     }
                     if start.elapsed() >= redial.wait_max || self.peer.has_left(url.as_slice()) {
                         wait = Duration::ZERO;
                     }
-                    last_url = url;
+                    // Refused direct dials are normal for a peer behind a proxy.
+                    last_url = url.filter(|_| is_direct);
                 }
                 Err(ConnectionError::Moved) => wait = Duration::ZERO,
                 Err(error) => {
@@ -89,6 +95,24 @@ impl<M: TransportMessage> StreamReader<M> {
         }
     }
 
+    /// Delivers the messages of a stream, and those of the duplex stream that may replace it.
+    async fn deliver_and_upgrade(
+        &self,
+        mut stream: Connected,
+        at: &[PeerUrl],
+        upgrade: &mut Upgrade,
+    ) {
+        if let (true, [url]) = (stream.may_upgrade, at) {
+            let codec = stream.codec;
+            let open_duplex = || connect_duplex(&self.context, &self.peer, codec, url);
+            match Box::pin(upgrade.retry_during(self.deliver(stream, at), open_duplex)).await {
+                Some(duplex) => stream = duplex,
+                None => return,
+            }
+        }
+        self.deliver(stream, at).await;
+    }
+
     /// Delivers the messages of an open stream until it ends, or the peer leaves the address `at`.
     async fn deliver(&self, stream: Connected, at: &[PeerUrl]) {
         let Self { context, peer, kind } = self;
@@ -98,7 +122,15 @@ impl<M: TransportMessage> StreamReader<M> {
         let mut open = OpenStream::new(context, peer, *kind, Direction::Incoming, connection);
         #[cfg(feature = "etcd-2")]
         let codec = stream.codec;
-        let delivery = self.read(stream);
+        let via = stream.via.clone();
+        let delivery = async {
+            let reading = pin!(self.read(stream));
+            let Some(via) = via else { return reading.await };
+            match first(reading, via.outdated(&context.dialer, || peer.urls().all())).await {
+                First::Left(error) => error,
+                First::Right(()) => ConnectionError::Replaced,
+            }
+        };
         #[cfg(feature = "etcd-2")]
         let delivery = etcd_2::deliver(peer, codec, delivery);
         let moved = |peer: &Peer| peer.has_left(at).then_some(ConnectionError::Moved);
@@ -112,7 +144,7 @@ impl<M: TransportMessage> StreamReader<M> {
     /// Reads a stream. On a duplex connection it also writes the answers.
     async fn read(&self, stream: Connected) -> ConnectionError {
         let Self { context, peer, .. } = self;
-        let Connected { codec, mut socket, body, received, is_duplex } = stream;
+        let Connected { codec, mut socket, body, received, is_duplex, .. } = stream;
         let config = &context.config;
         let mut delivery = Delivery::new(context, peer, codec, body, config.pool.clone(), received);
         if !is_duplex {

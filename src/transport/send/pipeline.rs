@@ -16,7 +16,7 @@ use super::batch::BatchFormat;
 use super::encoder::{Encoder, RequestEncoder};
 use super::queue::{Next, SendQueue, TakenBatch};
 use super::writer::poll_write;
-use crate::transport::client::{HttpClient, check_post_response, message_head};
+use crate::transport::client::{HttpClient, MESSAGE_LINE, check_post_response, message_head};
 use crate::transport::context::TaskContext;
 use crate::transport::failures::Failures;
 use crate::transport::peer::Peer;
@@ -28,7 +28,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
@@ -207,7 +207,7 @@ impl<M: TransportMessage> Attached<M> {
             Next::End => Poll::Ready(false),
             Next::Wait => {
                 // The peer closes a connection that is not used. Nothing else can arrive now.
-                if let Some((HttpClient { socket, received }, _)) = &mut self.client
+                if let Some((HttpClient { socket, received, .. }, _)) = &mut self.client
                     && pin!(socket.read_buf(received)).poll(cx).is_ready()
                 {
                     self.client = None;
@@ -224,11 +224,19 @@ impl<M: TransportMessage> Attached<M> {
             return Ok(None);
         };
         let mut client = match self.client.take() {
-            Some((client, used)) if used.elapsed() < REUSE_MAX => client,
+            Some((client, used)) if used.elapsed() < REUSE_MAX && !client.is_outdated() => client,
             _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,
         };
         let config = &self.context.config;
         let counters = &self.peer.pipeline_counters;
+        // The request was encoded before its way was known. A proxy needs another first line.
+        if let Some(via) = client.forwarder() {
+            let start = via.forwarded(MESSAGE_LINE);
+            batch.buffer().advance(MESSAGE_LINE.len());
+            let written = timeout(config.timeouts.head, client.socket.write_all(&start)).await;
+            let written = written.map_err(|_| ConnectionError::WriteTimeout(config.timeouts.head));
+            written?.map_err(ConnectionError::Io)?;
+        }
         let mut progress = ProgressTimeout::new(config.timeouts.head);
         let response = poll_fn(|cx| {
             if let Poll::Ready(timeout) = progress.poll_expired(cx) {

@@ -246,3 +246,66 @@ async fn the_end_of_a_burst_wakes_the_writer_of_answers() {
     settle().await;
     assert_eq!(leader.recorder.messages(), [answer(1)]);
 }
+
+/// A proxy that gives `answer` to as many upgrades as `failures` says, and then closes. With `None` it hangs.
+#[derive(Clone)]
+struct NoUpgrades {
+    network: Network,
+    answer: Option<&'static str>,
+    failures: Arc<Mutex<usize>>,
+}
+
+impl Dial for NoUpgrades {
+    fn dial(&self, url: &PeerUrl) -> DialFuture {
+        let (this, peer, (near, mut far)) =
+            (self.clone(), self.network.dial(url), duplex(64 << 10));
+        tokio::spawn(async move {
+            let mut peer = peer.await.ok()?;
+            let head = read_head(&mut far).await;
+            if head.contains(UPGRADE) && *this.failures.lock().unwrap() > 0 {
+                *this.failures.lock().unwrap() -= 1;
+                let Some(answer) = this.answer else { return std::future::pending().await };
+                return far.write_all(answer.as_bytes()).await.ok();
+            }
+            // The upgrade then comes first on a new connection.
+            let head = head.replace("probing HTTP/1.1", "probing HTTP/1.1\r\nConnection: close");
+            peer.write_all(head.as_bytes()).await.ok()?;
+            tokio::io::copy_bidirectional(&mut far, &mut peer).await.ok().map(drop)
+        });
+        Box::pin(async { Ok(Box::new(near) as BoxSocket) })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_upgrade_gives_a_stream_without_duplex_until_an_upgrade_works() {
+    let answers =
+        ["", "HTTP/1.1 400 No\r\n\r\n", "HTTP/1.1 502 No\r\n\r\n", "HTTP/1.1 101 No\r\n\r\n", "?"];
+    for answer in answers.map(Some).into_iter().chain([None]) {
+        // One failure may be a restart of the peer.
+        for failures in [1, 100] {
+            let network = Network::default();
+            let leader = Member::with_peer_and(|config| config.is_duplex = true);
+            network.set(&url("one"), Endpoint::Member(leader.transport.clone()));
+            let proxy = NoUpgrades { network, answer, failures: Arc::new(Mutex::new(failures)) };
+            let mut config = default_config(2);
+            (config.is_duplex, config.dial) = (true, Some(Arc::new(proxy.clone()) as _));
+            let follower = Member::of(config);
+            follower.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+            sleep(ms(if answer.is_some() { 1 } else { 5001 })).await;
+            for index in 0..300 {
+                leader.send_all(&[append(index, &[10])]);
+                sleep(ms(203)).await;
+            }
+            assert_eq!(follower.recorder.messages().len(), 300);
+            assert_eq!(leader.peer(2).pipeline.written_messages, 0);
+            assert_eq!(leader.peer(2).stream(StreamKind::MsgApp).written_messages, 300);
+            follower.send_all(&[self::answer(1)]);
+            settle().await;
+            let is_duplex = follower.peer(1).pipeline.written_messages == 0;
+            assert_eq!(is_duplex, failures == 1, "{answer:?}");
+            assert_eq!(follower.recorder.events("ended").len(), usize::from(is_duplex));
+            assert_eq!(follower.recorder.events("gone"), [""; 0]);
+            assert!(failures - *proxy.failures.lock().unwrap() <= 3);
+        }
+    }
+}

@@ -12,6 +12,7 @@ mod config;
 mod delivery;
 mod dialing;
 mod duplex;
+mod environment_proxy;
 mod etcd_2;
 mod faults;
 mod full_disk;

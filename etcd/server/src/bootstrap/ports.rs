@@ -119,9 +119,14 @@ pub(super) fn check(
         findings.check_peer_urls(config, tls)?;
     }
     match findings.faults.is_empty() {
-        true => Ok([protection.warnings, findings.warnings].concat()),
+        true => Ok([protection.warnings, findings.warnings, proxy_warnings(config)].concat()),
         false => Err(PortsError::Certificates(findings.faults)),
     }
+}
+
+/// Returns a line for each proxy in the environment that the member cannot use.
+fn proxy_warnings(config: &Config) -> Vec<String> {
+    config.world.proxies().iter().flat_map(|it| it.warnings()).map(str::to_owned).collect()
 }
 
 /// Answers for a member that waits for the other founders. It is alive, and not ready.
@@ -179,6 +184,7 @@ impl Ports {
         for warning in protection.warnings.iter().chain(&dates.faults).chain(&dates.warnings) {
             warn!("{warning}");
         }
+        proxy_warnings(config).iter().for_each(|warning| warn!("{warning}"));
         let (mut binder, mut waiting) = (Binder::new(config.ports.socket_reuse_port), Vec::new());
         for plan in &plans {
             let Plan { url, serves, has_both, .. } = *plan;
@@ -243,6 +249,7 @@ impl Ports {
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
             transport.dial = self.world.dial(transport.socket);
+            transport.proxies = self.world.proxies();
             transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
             // A faulty leader must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.

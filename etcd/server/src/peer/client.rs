@@ -1,5 +1,6 @@
 //! Sends HTTP requests to other members.
 
+use super::protocol::{CLUSTER_ID, KEEP_ALIVE, PROMOTE, TIME_TO_LIVE};
 use crate::member::Member;
 use crate::world::World;
 use bytes::Bytes;
@@ -8,12 +9,13 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Request, Response, header};
 use hyper_util::rt::TokioIo;
 use raftwire::tls::Tls;
-use raftwire::transport::{BoxSocket, Dial, PeerUrl, SocketOptions, TcpDial};
+use raftwire::transport::{
+    BoxSocket, Dialer, PeerUrl, Proxies, Purpose, SocketOptions, TcpDial, Via,
+};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 use tracing::{debug, warn};
 
 /// The maximum size of a response, as in etcd. The keys of a lease may be many.
@@ -26,14 +28,18 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 /// slow keeps its connections, because its kernel acknowledges.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-type Connection = SendRequest<Full<Bytes>>;
+#[derive(Debug)]
+struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    /// The proxy, if the connection has one.
+    via: Option<Via>,
+}
 
 /// An HTTP client that keeps its connections open.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerClient {
-    dial: Arc<dyn Dial>,
-    /// How long a TLS handshake may take, after the connection is made.
-    handshake_time: Duration,
+    dialer: Dialer,
+    proxies: Option<Proxies>,
     /// The last error of TLS that was logged.
     logged: Arc<Mutex<String>>,
     idle: Arc<Mutex<Vec<(PeerUrl, Connection)>>>,
@@ -47,11 +53,10 @@ impl PeerClient {
     pub(crate) fn new(world: &dyn World, tls: Option<Tls>) -> Self {
         let mut options = SocketOptions::default();
         (options.user_timeout, options.keepalive) = (Some(SILENCE_MAX), Some(SILENCE_MAX / 2));
-        let handshake_time =
-            tls.as_ref().map_or(Duration::ZERO, |it| it.config().handshake_timeout);
-        let tcp = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls);
+        let tcp = TcpDial::new(options, CONNECT_TIME_MAX).with_tls(tls.clone());
         let dial = world.dial(options).unwrap_or_else(|| Arc::new(tcp));
-        Self { dial, handshake_time, logged: Arc::default(), idle: Arc::default() }
+        let dialer = Dialer::new(dial, CONNECT_TIME_MAX).with_tls(tls);
+        Self { dialer, proxies: world.proxies(), logged: Arc::default(), idle: Arc::default() }
     }
 
     /// Returns the first response from one of the addresses of a member.
@@ -67,7 +72,7 @@ impl PeerClient {
             return Some(response);
         }
         for url in urls {
-            if let Ok(connection) = self.connect(url).await
+            if let Ok(connection) = self.connect(url, urls).await
                 && let Ok(response) = self.send(url, connection, request).await
             {
                 return Some(response);
@@ -79,12 +84,13 @@ impl PeerClient {
     /// Gets a path from one address. The error says why there is no response.
     pub(crate) async fn get(&self, url: &PeerUrl, path: &str) -> io::Result<Response<Bytes>> {
         let request = Request::get(path).body(Bytes::new()).map_err(io::Error::other)?;
-        if let Some((_, connection)) = self.take_idle(std::slice::from_ref(url))
+        let urls = std::slice::from_ref(url);
+        if let Some((_, connection)) = self.take_idle(urls)
             && let Ok(response) = self.send(url, connection, &request).await
         {
             return Ok(response);
         }
-        self.send(url, self.connect(url).await?, &request).await
+        self.send(url, self.connect(url, urls).await?, &request).await
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(PeerUrl, Connection)>> {
@@ -93,17 +99,24 @@ impl PeerClient {
 
     fn take_idle(&self, urls: &[PeerUrl]) -> Option<(PeerUrl, Connection)> {
         let mut idle = self.idle();
-        idle.retain(|(_, connection)| !connection.is_closed());
+        idle.retain(|(_, it)| {
+            !it.sender.is_closed() && !it.via.as_ref().is_some_and(Via::is_outdated)
+        });
         let position = idle.iter().rposition(|(url, _)| urls.contains(url))?;
         Some(idle.remove(position))
     }
 
-    async fn open_socket(&self, url: &PeerUrl) -> io::Result<BoxSocket> {
-        let handshake_time = if url.is_tls() { self.handshake_time } else { Duration::ZERO };
-        let error = match timeout(CONNECT_TIME_MAX + handshake_time, self.dial.dial(url)).await? {
-            Ok(socket) => return Ok(socket),
-            Err(error) => error,
+    /// Connects to `url`, which is one of the `urls` of a member.
+    async fn open_socket(
+        &self,
+        url: &PeerUrl,
+        urls: &[PeerUrl],
+    ) -> io::Result<(BoxSocket, Option<Via>)> {
+        let dialed = match &self.proxies {
+            Some(proxies) => proxies.dial(&self.dialer, url, urls, Purpose::Question).await,
+            None => self.dialer.direct(url).await.map(|socket| (socket, None)),
         };
+        let Err(error) = dialed else { return dialed };
         // A member may be down. But a fault of TLS does not go away by itself.
         let is_tls =
             matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Unsupported);
@@ -119,24 +132,25 @@ impl PeerClient {
     }
 
     /// Opens a connection. If the caller gives up during a slow handshake, its next attempt finds the connection idle.
-    async fn connect(&self, url: &PeerUrl) -> io::Result<Connection> {
+    async fn connect(&self, url: &PeerUrl, urls: &[PeerUrl]) -> io::Result<Connection> {
         if !url.is_tls() {
-            return self.connect_now(url).await;
+            return self.connect_now(url, urls).await;
         }
         let (this, url, (sender, receiver)) = (self.clone(), url.clone(), oneshot::channel());
+        let urls = urls.to_vec();
         tokio::spawn(async move {
-            if let Err(Ok(connection)) = sender.send(this.connect_now(&url).await) {
+            if let Err(Ok(connection)) = sender.send(this.connect_now(&url, &urls).await) {
                 this.idle().push((url, connection));
             }
         });
         receiver.await.map_err(io::Error::other)?
     }
 
-    async fn connect_now(&self, url: &PeerUrl) -> io::Result<Connection> {
-        let socket = TokioIo::new(self.open_socket(url).await?);
-        let (connection, task) = http1::handshake(socket).await.map_err(with_cause)?;
+    async fn connect_now(&self, url: &PeerUrl, urls: &[PeerUrl]) -> io::Result<Connection> {
+        let (socket, via) = self.open_socket(url, urls).await?;
+        let (sender, task) = http1::handshake(TokioIo::new(socket)).await.map_err(with_cause)?;
         tokio::spawn(task);
-        Ok(connection)
+        Ok(Connection { sender, via })
     }
 
     async fn send(
@@ -145,16 +159,49 @@ impl PeerClient {
         mut connection: Connection,
         request: &Request<Bytes>,
     ) -> io::Result<Response<Bytes>> {
+        let path = request.uri().path();
         let mut request = request.clone().map(Full::new);
         let host = url.authority().parse().map_err(io::Error::other)?;
         request.headers_mut().insert(header::HOST, host);
-        connection.ready().await.map_err(with_cause)?;
-        let (head, body) = connection.send_request(request).await.map_err(with_cause)?.into_parts();
+        let Connection { sender, via } = &mut connection;
+        let forwarder = via.as_ref().filter(|via| via.forwards());
+        if let Some(via) = forwarder {
+            address_to_proxy(&mut request, url, via)?;
+        }
+        sender.ready().await.map_err(with_cause)?;
+        let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-        let body = body.map_err(io::Error::other)?;
+        let response = Response::from_parts(head, body.map_err(io::Error::other)?.to_bytes());
+        if let Some(via) = forwarder.filter(|_| is_from_proxy(path, &response)) {
+            return Err(via.refusal(response.status().as_u16()));
+        }
         self.idle().push((url.clone(), connection));
-        Ok(Response::from_parts(head, body.to_bytes()))
+        Ok(response)
     }
+}
+
+/// Makes a request fit for a proxy that reads it.
+fn address_to_proxy<B>(request: &mut Request<B>, url: &PeerUrl, via: &Via) -> io::Result<()> {
+    *request.uri_mut() = format!("{url}{}", request.uri()).parse().map_err(io::Error::other)?;
+    if let Some(login) = via.authorization() {
+        let login = login.parse().map_err(io::Error::other)?;
+        request.headers_mut().insert(header::PROXY_AUTHORIZATION, login);
+    }
+    Ok(())
+}
+
+/// Whether a proxy has made this response itself, and not the member.
+///
+/// A 404 matters most. From a member it says that a lease or a learner does not exist.
+fn is_from_proxy(path: &str, response: &Response<Bytes>) -> bool {
+    let text = response.body().trim_ascii_end();
+    !response.headers().contains_key(CLUSTER_ID)
+        && match response.status().as_u16() {
+            404 if [KEEP_ALIVE, TIME_TO_LIVE].contains(&path) => text != b"lease not found",
+            404 => text != b"404 page not found" || path.starts_with(PROMOTE),
+            503 => text != b"the member is starting",
+            status => matches!(status, 403 | 407 | 410 | 502 | 504),
+        }
 }
 
 /// hyper's text lacks the cause, such as an alert of TLS.
@@ -172,7 +219,20 @@ mod tests {
     use raftwire_testkit::authority::Authority;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
-    use tokio::time::sleep;
+    use tokio::time::{sleep, timeout};
+
+    #[test]
+    fn the_404_of_a_proxy_does_not_end_a_lease() {
+        let is_proxy = |path, text: &'static str| {
+            is_from_proxy(path, &Response::builder().status(404).body(text.into()).unwrap())
+        };
+        for path in [KEEP_ALIVE, TIME_TO_LIVE] {
+            assert!(is_proxy(path, "") && is_proxy(path, "404 page not found\n"));
+            assert!(!is_proxy(path, "lease not found\n"));
+        }
+        assert!(is_proxy("/members/promote/7", "404 page not found\n"));
+        assert!(!is_proxy("/raftwire/leases", "404 page not found\n"));
+    }
 
     #[tokio::test]
     async fn a_caller_that_repeats_short_attempts_gets_through_a_slow_handshake() {

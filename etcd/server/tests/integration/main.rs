@@ -26,6 +26,7 @@ mod partitions;
 mod peer_port;
 mod ports;
 mod program;
+mod proxies;
 mod refusals;
 mod released;
 mod runbooks;

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// How many parts may be unanswered. Together they have 8 MiB, which fills 1 Gbit/s at a round trip of 60 ms.
 const WINDOW_PARTS: usize = 32;
 
-/// Announces a snapshot. Returns the connection, or `None` if the peer does not know parts.
+/// Announces a snapshot. Returns the connection, or `None` if parts cannot be sent.
 pub(super) async fn open<M: TransportMessage>(
     target: &Target<'_, M>,
     id: u64,
@@ -32,6 +32,10 @@ pub(super) async fn open<M: TransportMessage>(
     let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
     let request = part_head(&context.identity, PartKind::Open, head, 0, (peer.id, group), url);
     let mut client = HttpClient::dial(context, peer, url).await?;
+    // Parts need many unanswered requests on one connection, which few proxies allow.
+    if client.forwarder().is_some() {
+        return Ok(None);
+    }
     let response = client.get(&request, &config.head, config.timeouts.head).await?;
     if response.headers.get(SNAPSHOT).is_none() {
         return Ok(None);
@@ -186,6 +190,7 @@ impl<M: TransportMessage> Sender<'_, M> {
         let Part { head, bytes } = &self.unanswered[position];
         let kind = if bytes.is_empty() { PartKind::End } else { PartKind::Part };
         let head = part_head(&context.identity, kind, *head, bytes.len(), (peer.id, group), url);
+        let head = client.addressed(&head);
         context.pacer.admit(bytes.len()).await;
         let within = context.config.timeouts.write;
         let stalled = |_| ConnectionError::WriteTimeout(within);

@@ -62,7 +62,7 @@ pub(super) async fn send<M: TransportMessage>(
     let uses_threads = config.snapshot_limits.uses_threads;
     let mut request = RequestWriter { client, progress, pacer: &context.pacer, uses_threads };
     let head = snapshot_head(&context.identity, (peer.id, group), url);
-    let written = request.write_all(head, envelope, body).await;
+    let written = request.write_all(&head, envelope, body).await;
     // The peer may refuse the request early, and then closes the connection.
     let within = match &written {
         Ok(_) => config.timeouts.snapshot,
@@ -93,11 +93,11 @@ impl RequestWriter<'_> {
     /// Returns the length of the database.
     async fn write_all(
         &mut self,
-        head: Vec<u8>,
+        head: &[u8],
         mut envelope: WriteQueue,
         body: SnapshotBody,
     ) -> Result<u64, ConnectionError> {
-        let mut start = head;
+        let mut start = self.client.addressed(head).into_owned();
         start.extend(format!("{:x}\r\n", envelope.len()).into_bytes());
         self.write(&mut &start[..]).await?;
         while !envelope.is_empty() {
@@ -209,7 +209,7 @@ impl RequestWriter<'_> {
         if let Poll::Ready(timeout) = self.progress.poll_expired(cx) {
             return Poll::Ready(ConnectionError::WriteTimeout(timeout));
         }
-        let HttpClient { socket, received } = &mut self.client;
+        let HttpClient { socket, received, .. } = &mut self.client;
         pin!(socket.read_buf(received)).poll(cx).map(|read| match read {
             Ok(0) => ConnectionError::HeadTruncated,
             Ok(_) => ConnectionError::UnexpectedBytes,

@@ -1,5 +1,6 @@
 //! What most tests need: members, clients, messages, and a decoder for what a member wrote.
 
+pub(crate) mod http_proxy;
 pub(crate) mod line;
 mod network;
 mod recorder;

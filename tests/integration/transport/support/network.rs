@@ -1,5 +1,6 @@
 //! A network in memory. The test decides what each address leads to.
 
+use super::http_proxy::HttpProxy;
 use raftwire::raftpb::Message;
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport};
 use std::collections::HashMap;
@@ -30,6 +31,7 @@ pub(crate) enum Endpoint {
     /// The server sends the response in two parts, split at this byte, and keeps the connection open.
     RespondsInTwo(Vec<u8>, usize),
     Member(Transport<Message>),
+    Proxy(HttpProxy),
 }
 
 #[derive(Default)]
@@ -119,6 +121,10 @@ impl Network {
                     let _ = far.write_all(&response[cut..]).await;
                     std::future::pending::<()>().await;
                 });
+                Box::new(near)
+            }
+            Endpoint::Proxy(proxy) => {
+                tokio::spawn(proxy.serve(Box::new(far)));
                 Box::new(near)
             }
             Endpoint::Member(transport) => {

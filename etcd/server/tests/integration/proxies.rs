@@ -1,0 +1,179 @@
+//! Members with `HTTP_PROXY` or `HTTPS_PROXY`.
+
+#![cfg(target_os = "linux")]
+
+#[path = "../../../../tests/integration/transport/support/http_proxy.rs"]
+mod http_proxy;
+
+use crate::support::process::wait;
+use crate::support::site::{Program, Site, lead};
+use crate::support::until;
+use http_proxy::{HttpProxy, LOGIN, Mode};
+use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
+use raftwire_etcd::messages::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, MemberAddRequest, MemberIdRequest,
+};
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_testkit::authority::Authority;
+use rustix::process::Signal;
+use std::net::SocketAddr;
+use tokio::net::{TcpListener, TcpStream};
+
+/// Where members listen that only the proxy reaches.
+const HIDDEN: &str = "127.0.0.2";
+
+/// The proxy's network, in which each host is [`HIDDEN`].
+struct Loopback;
+
+impl Dial for Loopback {
+    fn dial(&self, url: &PeerUrl) -> DialFuture {
+        let connecting = TcpStream::connect((HIDDEN, url.port()));
+        Box::pin(async {
+            let socket = connecting.await?;
+            socket.set_nodelay(true).map(|()| Box::new(socket) as BoxSocket)
+        })
+    }
+}
+
+fn start_proxy(mode: Mode) -> (HttpProxy, SocketAddr) {
+    let proxy = HttpProxy::new(Loopback, mode);
+    wait(async {
+        let (listener, serving) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), proxy.clone());
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let _ = socket.set_nodelay(true);
+                tokio::spawn(serving.clone().serve(Box::new(socket)));
+            }
+        });
+        (proxy, address)
+    })
+}
+
+/// Returns two founders and a third site, with their advertised URLs. They listen at `host`.
+///
+/// The URLs have the host `0.0.0.0`. That is no loopback address, so it may get a proxy. A direct dial leads to `127.0.0.1`.
+fn sites(
+    scheme: &str,
+    host: &str,
+    variables: &[String],
+    flags: &[String],
+) -> ([Site; 3], [String; 3]) {
+    let mut sites = ["a", "b", "c"].map(Site::new);
+    let urls = sites
+        .each_ref()
+        .map(|it| it.peer_address.replace("127.0.0.1", &format!("{scheme}://0.0.0.0")));
+    for (at, site) in sites.iter_mut().enumerate() {
+        let members = ["a", "b", "c"].iter().zip(&urls).take(at.max(1) + 1);
+        let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
+        site.flags.extend([
+            format!(
+                "--listen-peer-urls={scheme}://{}",
+                site.peer_address.replace("127.0.0.1", host)
+            ),
+            format!("--initial-advertise-peer-urls={}", urls[at]),
+            format!("--initial-cluster={}", members.join(",")),
+            format!("--initial-cluster-state={}", if at < 2 { "new" } else { "existing" }),
+        ]);
+        site.flags.extend_from_slice(flags);
+        let unset = ["env", "NO_PROXY=", "no_proxy=", "HTTP_PROXY=", "HTTPS_PROXY="];
+        site.wrapper = unset.map(Into::into).into();
+        site.wrapper.extend(variables.iter().map(Into::into));
+    }
+    (sites, urls)
+}
+
+fn put(site: &Site, bytes: usize) {
+    let (key, value) = ("key".into(), vec![7; bytes].into());
+    site.ask::<()>("KV/Put", &PutRequest { key, value, ..PutRequest::default() });
+}
+
+/// Founds a cluster, and uses each kind of request between members.
+fn works_fully(sites: &mut [Site; 3], third_url: &str, programs: [Program; 3]) {
+    for (site, program) in sites.iter_mut().zip(programs).take(2) {
+        site.flags.extend(["--snapshot-count=5".into(), "--snapshot-catchup-entries=1".into()]);
+        site.start(program);
+    }
+    lead(&sites[..2], 0);
+    let [_, follower, _] = &*sites;
+    put(follower, 1_400_000);
+    (0..12).for_each(|_| put(follower, 10));
+
+    let grant = LeaseGrantRequest { id: 0, ttl: 600 };
+    let id = follower.ask::<LeaseGrantResponse>("Lease/LeaseGrant", &grant).id;
+    for (id, is_known) in [(id, true), (id + 1, false)] {
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let lease: LeaseTimeToLiveResponse = follower.ask("Lease/LeaseTimeToLive", &request);
+        assert_eq!(lease.ttl > 0, is_known);
+        let renewed: LeaseKeepAliveResponse =
+            follower.ask("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id });
+        assert_eq!(renewed.ttl, if is_known { 600 } else { 0 });
+    }
+
+    // The new member asks for the list of members, and gets a snapshot.
+    let add = MemberAddRequest { peer_urls: vec![third_url.into()], is_learner: true };
+    follower.ask::<()>("Cluster/MemberAdd", &add);
+    (0..12).for_each(|_| put(follower, 10));
+    sites[2].start(programs[2]);
+    let id = sites[2].id();
+    sites[1].ask::<()>("Cluster/MemberPromote", &MemberIdRequest { id });
+    sites[0].end(Signal::KILL);
+    put(&sites[2], 10);
+}
+
+#[test]
+fn members_that_only_a_proxy_reaches_work_fully() {
+    let (proxy, address) = start_proxy(Mode::Closes);
+    let variables = [format!("http_proxy={LOGIN}@{address}")];
+    let (mut sites, urls) = sites("http", HIDDEN, &variables, &[]);
+    works_fully(&mut sites, &urls[2], [Program::Raftwire; 3]);
+    let requests = proxy.requests();
+    for path in ["/raft", "/raft/snapshot", "/members", "/raftwire/leases", "/leases/internal"] {
+        assert!(requests.iter().any(|it| it.ends_with(path)), "{path}");
+    }
+    let log = sites[1].log();
+    assert_eq!(log.matches("reaching a peer through a proxy").count(), 2);
+    assert!(!log.contains("ann:") && !log.contains("YW5u"));
+}
+
+#[test]
+fn tls_between_members_passes_through_a_tunnel() {
+    let ((proxy, address), authority) = (start_proxy(Mode::Forwards), Authority::new());
+    authority.issue("member", &["0.0.0.0", "127.0.0.1"]);
+    let flags = [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")]
+        .map(|(flag, file)| format!("--peer-{flag}-file={}", authority.path(file).display()));
+    let variables = [format!("HTTPS_PROXY=http://{LOGIN}@{address}")];
+    let (mut sites, urls) = sites("https", HIDDEN, &variables, &flags);
+    works_fully(&mut sites, &urls[2], [Program::Raftwire; 3]);
+    assert!(proxy.requests().iter().all(|it| it.starts_with("CONNECT 0.0.0.0:")));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS"]
+fn members_of_etcd_work_with_ours_through_a_proxy() {
+    let (etcd, ours) = (Program::Etcd("3.6"), Program::Raftwire);
+    for programs in [[etcd, ours, ours], [ours, etcd, etcd]] {
+        let (_, address) = start_proxy(Mode::Forwards);
+        let variables = [format!("HTTP_PROXY={LOGIN}@{address}")];
+        let (mut sites, urls) = sites("http", HIDDEN, &variables, &[]);
+        works_fully(&mut sites, &urls[2], programs);
+    }
+}
+
+#[test]
+fn a_useless_proxy_stops_no_cluster() {
+    let (proxy, address) = start_proxy(Mode::Hangs);
+    let variables = [format!("HTTP_PROXY={address}"), format!("HTTPS_PROXY=ftp://{LOGIN}@a")];
+    let (mut sites, _) = sites("http", "127.0.0.1", &variables, &[]);
+    sites[0].start(Program::Raftwire);
+    for mode in [Mode::Hangs, Mode::Answers(403), Mode::Answers(410)] {
+        proxy.set(mode);
+        until("the first member tries the proxy", || proxy.requests().pop());
+        sites[1].start(Program::Raftwire);
+        put(&sites[1], 10);
+        sites[1].end(Signal::KILL);
+    }
+    sites[0].end(Signal::KILL);
+    assert!(sites[0].log().contains("ignored HTTPS_PROXY: a proxy with ftp:// is not supported"));
+}

@@ -1,0 +1,54 @@
+//! Asks for duplex again while a stream without it is open.
+//!
+//! A failed upgrade has two possible causes. A proxy may not pass it on, or the peer may just have restarted. Only a later
+//! attempt tells them apart. That attempt has a connection of its own, so its failure leaves the open stream alone.
+
+use crate::transport::ConnectionError;
+use crate::transport::first::{First, first};
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The wait before the first attempt. Each further wait is four times as long.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
+
+/// How long the end of the old stream and the start of the new one may lie apart. They arrive in any order.
+const OVERLAP: Duration = Duration::from_millis(500);
+
+/// What a reader has learned about upgrades to duplex.
+#[derive(Debug, Default)]
+pub(super) struct Upgrade {
+    /// The last upgrade got no response. So the next dial has none.
+    pub(super) has_hung: bool,
+    /// The last wait before an attempt.
+    pause: Duration,
+}
+
+impl Upgrade {
+    /// Runs `delivery`, and tries `open_duplex` from time to time. Returns the stream that replaces the old one, if any.
+    pub(super) async fn retry_during<S, F: Future<Output = Result<S, ConnectionError>>>(
+        &mut self,
+        delivery: impl Future<Output = ()>,
+        open_duplex: impl Fn() -> F,
+    ) -> Option<S> {
+        let mut delivery = pin!(delivery);
+        loop {
+            // A new stream does not reset the wait. A proxy may break the old stream with each attempt.
+            let pause = (self.pause * 4).clamp(PAUSE_MIN, PAUSE_MAX);
+            timeout(pause, &mut delivery).await.err()?;
+            self.pause = pause;
+            let mut opening = pin!(open_duplex());
+            let stream = match first(&mut delivery, &mut opening).await {
+                First::Left(()) => timeout(OVERLAP, opening).await.ok()?.ok()?,
+                First::Right(Ok(stream)) => {
+                    let _ = timeout(OVERLAP, delivery).await;
+                    stream
+                }
+                First::Right(Err(_)) => continue,
+            };
+            *self = Self::default();
+            return Some(stream);
+        }
+    }
+}

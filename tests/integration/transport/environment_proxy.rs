@@ -1,0 +1,213 @@
+//! Members with `HTTP_PROXY`, which they need or do not need.
+
+use super::calls::{body, call, echo};
+use super::support::http_proxy::{HttpProxy, LOGIN, Mode};
+use super::support::*;
+use raftwire::transport::{Proxies, SnapshotBody};
+
+/// The direct network, and the one behind the proxy at `proxy:2380`.
+struct Site {
+    direct: Network,
+    behind: Network,
+    proxy: HttpProxy,
+    scheme: &'static str,
+}
+
+impl Site {
+    fn new(mode: Mode) -> Self {
+        let (direct, behind) = (Network::default(), Network::default());
+        let proxy = HttpProxy::new(behind.clone(), mode);
+        direct.set(&url("proxy"), Endpoint::Proxy(proxy.clone()));
+        Self { direct, behind, proxy, scheme: "http" }
+    }
+
+    /// Starts member 1 or 2, which the proxy reaches. `direct` says where a direct dial leads, if not to the member.
+    fn start(&self, id: u64, direct: Option<Endpoint>) -> Member {
+        let value = format!("{}://{LOGIN}@proxy:2380", self.scheme);
+        let proxies = Proxies::from_variables(|it| (it == "http_proxy").then(|| value.clone()));
+        let member = Member::with(id, &self.direct, |config| {
+            (config.proxies, config.is_duplex) = (Some(proxies), true);
+            config.snapshot_limits.uses_threads = false;
+        });
+        let (own, endpoint) = (url(&format!("m{id}")), Endpoint::Member(member.transport.clone()));
+        self.behind.set(&own, endpoint.clone());
+        self.direct.set(&own, direct.unwrap_or(endpoint));
+        member.transport.add_peer(MemberId(3 - id), &[url(&format!("m{}", 3 - id))]).unwrap();
+        member
+    }
+
+    async fn pair(&self, direct: Option<Endpoint>) -> [Member; 2] {
+        let members = [1, 2].map(|id| self.start(id, direct.clone()));
+        sleep(ms(3000)).await;
+        assert_open(&members[0], &members[1]);
+        members
+    }
+
+    #[track_caller]
+    fn assert_only_probes(&self) {
+        let requests = self.proxy.requests();
+        assert!(requests.iter().all(|it| it.ends_with("/raft/probing")), "{requests:?}");
+    }
+}
+
+#[track_caller]
+fn assert_open(one: &Member, two: &Member) {
+    let events = (one.recorder.events(""), two.recorder.events(""));
+    assert!(all_open(&one.peer(2)) && all_open(&two.peer(1)), "{events:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn everything_arrives_through_the_proxy() {
+    let kinds = [("http", Mode::Forwards), ("http", Mode::Closes), ("socks5", Mode::Forwards)];
+    for (scheme, mode) in kinds {
+        for direct in [Endpoint::Refuses, Endpoint::NeverConnects] {
+            let site = Site { scheme, ..Site::new(mode) };
+            let [one, two] = site.pair(Some(direct)).await;
+            for sent in [append(1, &[100_000]), proposal(3 << 20), proposal(100_000)] {
+                one.send_all(std::slice::from_ref(&sent));
+                // No dial waits for the direct way again.
+                settle().await;
+                assert!(two.recorder.messages() == [sent], "{:?}", one.recorder.events(""));
+            }
+            let database = body(1 << 20);
+            let reader = SnapshotBody::new(std::io::Cursor::new(database.clone()), 1 << 20);
+            one.transport.send_snapshot(&snapshot(9, 10), reader).unwrap();
+            sleep(ms(10_000)).await;
+            assert_eq!(one.recorder.snapshots(), ["written"]);
+            assert!(two.recorder.databases() == [Ok(database.to_vec())]);
+            assert!(one.peer(2).probes.round_trip.is_some());
+            assert_eq!(one.recorder.events("ended"), [""; 0]);
+            assert!(site.proxy.requests().iter().all(|it| !it.starts_with("CONNECT")));
+            echo(&two);
+            assert_eq!(call(&one, "echo", body(9)).await.unwrap().unwrap(), body(9));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proxy_changes_nothing_for_a_peer_that_restarts() {
+    let answers = [200, 403, 407, 410, 502, 503].map(Mode::Answers);
+    for mode in answers.into_iter().chain([Mode::Hangs, Mode::Forwards]).map(Some).chain([None]) {
+        let site = Site::new(mode.unwrap_or(Mode::Hangs));
+        if mode.is_none() {
+            site.direct.set(&url("proxy"), Endpoint::Refuses);
+        }
+        let one = site.start(1, None);
+        for down_ms in [30, 150, 700, 9000] {
+            for _ in 0..down_ms / 10 {
+                one.send_errors(&[control(MessageType::HEARTBEAT, 1, 2, 1)]);
+                sleep(ms(10)).await;
+            }
+            let two = site.start(2, None);
+            sleep(ms(1001)).await;
+            assert_open(&one, &two);
+            sleep(ms(1000)).await;
+            let gone = one.recorder.events("gone").len();
+            two.transport.stop().await;
+            settle().await;
+            assert_eq!(one.recorder.events("gone").len(), gone + 2, "{mode:?}");
+        }
+        assert_eq!(one.recorder.events("Removed"), [""; 0]);
+        site.assert_only_probes();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_peer_can_say_that_a_member_was_removed() {
+    let site = Site::new(Mode::Closes);
+    let [one, two] = site.pair(Some(Endpoint::Refuses)).await;
+    for status in [403, 404, 410, 502] {
+        site.proxy.set(Mode::Answers(status));
+        site.behind.cut();
+        sleep(ms(1500)).await;
+        one.send_all(&[proposal(10)]);
+        one.transport.send_snapshot(&snapshot(9, 10), SnapshotBody::new(&b"a"[..], 1)).unwrap();
+        settle().await;
+        let text = format!(
+            "directly: connection refused; through the proxy http://proxy:2380: the proxy answered with status {status}"
+        );
+        assert!(!one.recorder.events(&text).is_empty(), "{:#?}", one.recorder.events(""));
+        site.proxy.set(Mode::Closes);
+        sleep(ms(3000)).await;
+        assert_open(&one, &two);
+    }
+    assert_eq!(one.recorder.events("Removed"), [""; 0]);
+    two.transport.remove_peer(MemberId(1));
+    sleep(ms(100)).await;
+    one.send_all(&[proposal(10)]);
+    settle().await;
+    assert_eq!(one.recorder.events("failed: Removed").len(), 3, "two streams and a post");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_is_not_gone_if_its_proxy_restarts() {
+    let site = Site::new(Mode::Forwards);
+    let [one, two] = site.pair(Some(Endpoint::Refuses)).await;
+    for proxy in [Endpoint::Refuses, Endpoint::Responds(Vec::new(), Some(ms(0)))] {
+        site.direct.set(&url("proxy"), proxy);
+        site.behind.cut();
+        sleep(ms(2000)).await;
+        site.direct.set(&url("proxy"), Endpoint::Proxy(site.proxy.clone()));
+        sleep(ms(3000)).await;
+        assert_open(&one, &two);
+    }
+    assert_eq!(one.recorder.events("gone"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_to_the_proxy_and_back() {
+    for broken in [Endpoint::Refuses, Endpoint::NeverConnects] {
+        let site = Site::new(Mode::Forwards);
+        let [one, two] = site.pair(None).await;
+        assert_eq!(site.proxy.requests(), [""; 0]);
+        ["m1", "m2"].iter().for_each(|host| site.direct.set(&url(host), broken.clone()));
+        site.direct.cut();
+        sleep(ms(6000)).await;
+        assert_open(&one, &two);
+        for (host, member) in [("m1", &one), ("m2", &two)] {
+            site.direct.set(&url(host), Endpoint::Member(member.transport.clone()));
+        }
+        for _ in 0..7 {
+            one.send_all(&[proposal(100_000)]);
+            sleep(ms(1000)).await;
+        }
+        // Nothing may notice that the way through the proxy ends.
+        site.behind.blackhole();
+        let before = (site.proxy.requests(), one.recorder.events("").len());
+        one.send_all(&[proposal(100_000)]);
+        sleep(ms(20_000)).await;
+        assert_open(&one, &two);
+        assert_eq!((site.proxy.requests(), one.recorder.events("").len()), (vec![], before.1));
+        assert_eq!(two.recorder.messages().len(), 8);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prefers_another_address_to_the_proxy() {
+    let site = Site::new(Mode::Forwards);
+    let [one, two] = [site.start(1, None), site.start(2, Some(Endpoint::Refuses))];
+    site.direct.set(&url("other"), Endpoint::Member(two.transport.clone()));
+    one.transport.update_peer(MemberId(2), &[url("m2"), url("other")]).unwrap();
+    sleep(ms(2000)).await;
+    assert_open(&one, &two);
+    site.assert_only_probes();
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunked_messages_share_a_limit() {
+    let mut pool = raftwire::buf::PoolConfig::default();
+    pool.budget_bytes = 16 << 20;
+    let member = Member::with_peer_and(|config| config.pool = raftwire::buf::Pool::new(pool));
+    let head =
+        stream_request(MSGAPP, 2, 1, "HTTP/1.1").replace("GET /raft/stream/msgapp/2", "POST /raft");
+    let head = head.replace("Host", "Transfer-Encoding: chunked\r\nHost") + "ffffff\r\n";
+    let mut clients = Vec::new();
+    // Strangers share 1 MiB beyond the first one of each body.
+    for refusals in [0, 1] {
+        let mut client = member.connect();
+        client.send(&(head.clone() + &"a".repeat(1600 << 10))).await;
+        sleep(ms(1000)).await;
+        assert_eq!(member.recorder.events("refused Some(400)").len(), refusals);
+        clients.push(client);
+    }
+}
