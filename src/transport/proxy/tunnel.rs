@@ -72,7 +72,9 @@ impl Server {
         let after = |byte| start.iter().position(|it| *it == byte).map_or(start.len(), |at| at + 1);
         let (line, headers) = start.split_at(after(b'\n'));
         let (method, rest) = line.split_at(after(b' ').min(line.len()));
-        [method, url.to_string().as_bytes(), rest, self.login_header().as_bytes(), headers].concat()
+        // A cache must not answer for a peer that is down.
+        let added = self.login_header() + "Cache-Control: no-cache, no-store\r\n";
+        [method, url.to_string().as_bytes(), rest, added.as_bytes(), headers].concat()
     }
 
     fn login_header(&self) -> String {

@@ -40,7 +40,7 @@ pub(super) async fn connect<M: 'static>(
     let mut client = opener.dial().await?;
     // A proxy that reads the requests removes the upgrade.
     let mut may_upgrade = context.identity.wants_duplex(codec) && client.forwarder().is_none();
-    if may_upgrade && !std::mem::take(&mut upgrade.has_hung) {
+    if may_upgrade && !upgrade.skips_dial() {
         let offer = opener.ask_for_offer(&mut client).await?;
         may_upgrade = offer != Some(false);
         if offer == Some(true) {

@@ -110,7 +110,12 @@ impl<M: TransportMessage> StreamReader<M> {
                 None => return,
             }
         }
+        let (start, is_duplex) = (Instant::now(), stream.is_duplex);
         self.deliver(stream, at).await;
+        if is_duplex {
+            // A stream that carries nothing lasts for one read timeout.
+            upgrade.duplex_ended(start.elapsed() < self.context.config.timeouts.read * 2);
+        }
     }
 
     /// Delivers the messages of an open stream until it ends, or the peer leaves the address `at`.

@@ -16,16 +16,34 @@ const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// How long the end of the old stream and the start of the new one may lie apart. They arrive in any order.
 const OVERLAP: Duration = Duration::from_millis(500);
 
+/// After this many short duplex streams in a row, dials have no upgrade. A proxy may pass on only the response to it.
+const SHORT_STREAMS_MAX: u32 = 3;
+
 /// What a reader has learned about upgrades to duplex.
 #[derive(Debug, Default)]
 pub(super) struct Upgrade {
     /// The last upgrade got no response. So the next dial has none.
     pub(super) has_hung: bool,
+    /// How many duplex streams in a row have ended early.
+    short_streams: u32,
     /// The last wait before an attempt.
     pause: Duration,
 }
 
 impl Upgrade {
+    /// Returns whether the dial that is under way has no upgrade.
+    pub(super) fn skips_dial(&mut self) -> bool {
+        std::mem::take(&mut self.has_hung) || self.short_streams >= SHORT_STREAMS_MAX
+    }
+
+    /// Records the end of a duplex stream.
+    pub(super) fn duplex_ended(&mut self, was_short: bool) {
+        match was_short {
+            true => self.short_streams = self.short_streams.saturating_add(1),
+            false => *self = Self::default(),
+        }
+    }
+
     /// Runs `delivery`, and tries `open_duplex` from time to time. Returns the stream that replaces the old one, if any.
     pub(super) async fn retry_during<S, F: Future<Output = Result<S, ConnectionError>>>(
         &mut self,
@@ -47,7 +65,6 @@ impl Upgrade {
                 }
                 First::Right(Err(_)) => continue,
             };
-            *self = Self::default();
             return Some(stream);
         }
     }

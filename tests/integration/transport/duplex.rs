@@ -255,6 +255,21 @@ struct NoUpgrades {
     failures: Arc<Mutex<usize>>,
 }
 
+impl NoUpgrades {
+    /// Starts leader 1, and follower 2 which dials through the proxy.
+    fn start(answer: Option<&'static str>, failures: usize) -> ([Member; 2], Self) {
+        let network = Network::default();
+        let leader = Member::with_peer_and(|config| config.is_duplex = true);
+        network.set(&url("one"), Endpoint::Member(leader.transport.clone()));
+        let proxy = Self { network, answer, failures: Arc::new(Mutex::new(failures)) };
+        let mut config = default_config(2);
+        (config.is_duplex, config.dial) = (true, Some(Arc::new(proxy.clone()) as _));
+        let follower = Member::of(config);
+        follower.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+        ([leader, follower], proxy)
+    }
+}
+
 impl Dial for NoUpgrades {
     fn dial(&self, url: &PeerUrl) -> DialFuture {
         let (this, peer, (near, mut far)) =
@@ -283,14 +298,7 @@ async fn a_failed_upgrade_gives_a_stream_without_duplex_until_an_upgrade_works()
     for answer in answers.map(Some).into_iter().chain([None]) {
         // One failure may be a restart of the peer.
         for failures in [1, 100] {
-            let network = Network::default();
-            let leader = Member::with_peer_and(|config| config.is_duplex = true);
-            network.set(&url("one"), Endpoint::Member(leader.transport.clone()));
-            let proxy = NoUpgrades { network, answer, failures: Arc::new(Mutex::new(failures)) };
-            let mut config = default_config(2);
-            (config.is_duplex, config.dial) = (true, Some(Arc::new(proxy.clone()) as _));
-            let follower = Member::of(config);
-            follower.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+            let ([leader, follower], proxy) = NoUpgrades::start(answer, failures);
             sleep(ms(if answer.is_some() { 1 } else { 5001 })).await;
             for index in 0..300 {
                 leader.send_all(&[append(index, &[10])]);
@@ -308,4 +316,18 @@ async fn a_failed_upgrade_gives_a_stream_without_duplex_until_an_upgrade_works()
             assert!(failures - *proxy.failures.lock().unwrap() <= 3);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn does_without_duplex_if_a_proxy_closes_after_the_upgrade() {
+    let answer = Some(
+        "HTTP/1.1 101 Switching Protocols\r\nUpgrade: raftwire-duplex\r\nX-Server-Version: 3.6.0\r\n\r\n",
+    );
+    let ([leader, follower], proxy) = NoUpgrades::start(answer, 100);
+    sleep(ms(60_000)).await;
+    leader.send_all(&[append(1, &[10])]);
+    settle().await;
+    assert_eq!(follower.recorder.messages().len(), 1);
+    assert_eq!(leader.peer(2).pipeline.written_messages, 0);
+    assert_eq!(*proxy.failures.lock().unwrap(), 95, "three at first, and two later ones");
 }

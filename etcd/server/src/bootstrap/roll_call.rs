@@ -79,7 +79,7 @@ pub(super) async fn ask(
 ) -> Result<Answer, String> {
     let mut errors = Vec::new();
     for url in urls {
-        match timeout(time_max, ask_at(url, client)).await {
+        match timeout(time_max, ask_at(urls, url, client)).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => errors.push(format!("{url}: {error}")),
             Err(_) => errors.push(format!("{url}: no answer within {time_max:?}")),
@@ -88,8 +88,9 @@ pub(super) async fn ask(
     Err(errors.join("; "))
 }
 
-async fn ask_at(url: &PeerUrl, client: &PeerClient) -> Result<Answer, String> {
-    let response = client.get(url, "/members").await.map_err(|error| error.to_string())?;
+async fn ask_at(urls: &[PeerUrl], url: &PeerUrl, client: &PeerClient) -> Result<Answer, String> {
+    let response =
+        client.get_among(urls, url, "/members").await.map_err(|error| error.to_string())?;
     let answer = || {
         let cluster = response.headers().get(CLUSTER_ID)?.to_str().ok()?.parse().ok()?;
         Some(Answer { cluster, members: serde_json::from_slice(response.body()).ok()? })

@@ -6,7 +6,8 @@ use crate::world::World;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Request, Response, header};
+use hyper::header::{self, HeaderValue};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use raftwire::tls::Tls;
 use raftwire::transport::{
@@ -65,6 +66,23 @@ impl PeerClient {
         urls: &[PeerUrl],
         request: &Request<Bytes>,
     ) -> Option<Response<Bytes>> {
+        let response = self.ask_each(urls, request).await?;
+        if response.status() != StatusCode::LENGTH_REQUIRED {
+            return Some(response);
+        }
+        // The request for a hash is a `GET` with a body. The proxy Squid passes that on only in chunks.
+        let mut request = request.clone();
+        request
+            .headers_mut()
+            .insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+        self.ask_each(urls, &request).await
+    }
+
+    async fn ask_each(
+        &self,
+        urls: &[PeerUrl],
+        request: &Request<Bytes>,
+    ) -> Option<Response<Bytes>> {
         // The member may have closed an idle connection, so a new one gets the request again.
         if let Some((url, connection)) = self.take_idle(urls)
             && let Ok(response) = self.send(&url, connection, request).await
@@ -83,9 +101,18 @@ impl PeerClient {
 
     /// Gets a path from one address. The error says why there is no response.
     pub(crate) async fn get(&self, url: &PeerUrl, path: &str) -> io::Result<Response<Bytes>> {
+        self.get_among(std::slice::from_ref(url), url, path).await
+    }
+
+    /// Does what [`get`](Self::get) does, but takes no proxy if a direct dial reaches the member at any of its `urls`.
+    pub(crate) async fn get_among(
+        &self,
+        urls: &[PeerUrl],
+        url: &PeerUrl,
+        path: &str,
+    ) -> io::Result<Response<Bytes>> {
         let request = Request::get(path).body(Bytes::new()).map_err(io::Error::other)?;
-        let urls = std::slice::from_ref(url);
-        if let Some((_, connection)) = self.take_idle(urls)
+        if let Some((_, connection)) = self.take_idle(std::slice::from_ref(url))
             && let Ok(response) = self.send(url, connection, &request).await
         {
             return Ok(response);
@@ -183,6 +210,10 @@ impl PeerClient {
 /// Makes a request fit for a proxy that reads it.
 fn address_to_proxy<B>(request: &mut Request<B>, url: &PeerUrl, via: &Via) -> io::Result<()> {
     *request.uri_mut() = format!("{url}{}", request.uri()).parse().map_err(io::Error::other)?;
+    // A cache must not answer for a member that is down.
+    request
+        .headers_mut()
+        .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store"));
     if let Some(login) = via.authorization() {
         let login = login.parse().map_err(io::Error::other)?;
         request.headers_mut().insert(header::PROXY_AUTHORIZATION, login);

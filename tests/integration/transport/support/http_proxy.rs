@@ -119,11 +119,21 @@ impl HttpProxy {
     async fn admit(&self, head: &RequestHead) -> Result<(), u16> {
         self.state().1.push(format!("{} {}", head.method, head.target));
         let mode = self.state().0;
+        let is_etcd = head.headers.get("User-Agent").is_some_and(|it| it.starts_with(b"Go"));
         match mode {
             Mode::Hangs => std::future::pending().await,
             Mode::Answers(status) => Err(status),
             _ if head.headers.get("Proxy-Authorization") != Some(b"Basic YW5uOnBAc3M=") => Err(407),
             _ if head.target.starts_with('/') => Err(400),
+            // Squid does this.
+            _ if head.method == "GET" && head.headers.get("Content-Length").is_some() => Err(411),
+            // A real proxy might answer from its cache.
+            _ if head.method == "GET"
+                && head.headers.get("Cache-Control").is_none()
+                && !is_etcd =>
+            {
+                Err(500)
+            }
             _ => Ok(()),
         }
     }
