@@ -102,6 +102,7 @@ pub use raftwire::{ClusterId, GroupId, transport};
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
     BoxError, Error, Format, HostConfig, Method, Prost, Raw, Strict, member_of,
+    raise_glibc_thresholds,
 };
 pub use snapshots::{Chunks, Full, Snapshots};
 pub use types::{NodeAddress, RaftTypes, SnapshotData};

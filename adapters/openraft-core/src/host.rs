@@ -18,6 +18,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 /// The inside of the `Host` of each adapter, which documents the methods.
+#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Host {
     pub id: MemberId,
@@ -84,7 +85,6 @@ impl Host {
             config.cleartext = Cleartext::Refuse;
         }
         let snapshot_limits = config.snapshot_limits;
-        raise_trim_threshold();
         let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
@@ -142,11 +142,14 @@ impl Host {
     }
 }
 
-/// Makes glibc keep more free memory, so that large requests cause fewer page faults.
+/// Makes glibc keep up to 4 MiB of free memory in each arena, for the whole process.
 ///
-/// By default glibc keeps 128 KiB of free memory. Freeing a larger block raises that limit to twice the block's size
-/// (`man mallopt`). The transport reuses its buffers, so it might never free such a block.
-fn raise_trim_threshold() {
+/// Call it once at the start if commands have tens of KiB. They then cause fewer page faults. It does nothing with another
+/// allocator, or if the process has set a threshold itself.
+///
+/// By default glibc keeps 128 KiB. Freeing a larger block raises that limit to twice the block's size (`man mallopt`).
+/// This function frees such a block. The transport reuses its buffers, so it might never free one.
+pub fn raise_glibc_thresholds() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * REQUEST_BYTES)));
 }
 

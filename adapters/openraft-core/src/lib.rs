@@ -19,7 +19,6 @@ mod format;
 mod forwarder;
 #[doc(hidden)]
 mod groups;
-#[doc(hidden)]
 mod host;
 mod id;
 #[doc(hidden)]
@@ -48,6 +47,7 @@ pub use error::Error;
 #[cfg(feature = "serde")]
 pub use format::Serde;
 pub use format::{BoxError, Format, Prost, Raw, Strict};
+pub use host::raise_glibc_thresholds;
 pub use id::member_of;
 pub use method::Method;
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod allocator;
 mod bounds;
 mod cluster;
 mod scripted;

@@ -138,6 +138,8 @@ pub(super) async fn streams_open(node: &dyn Node) {
 
 /// Answers requests until there are no more.
 pub(crate) fn run() -> ExitCode {
+    // All contenders get the same allocator.
+    raftwire_openraft::raise_glibc_thresholds();
     let (driver, mut nodes) = (Driver::start(), BTreeMap::new());
     serve(|request, reply| {
         let driver = driver.as_ref().map_err(ToString::to_string)?;
