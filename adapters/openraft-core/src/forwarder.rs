@@ -1,7 +1,8 @@
 //! Sends writes and reads to the leader.
 //!
 //! The leader calls itself as any other node does. So no command enters the log that cannot be encoded and decoded. Such an
-//! entry would stop the replication for good. The limit for calls also holds on all nodes alike.
+//! entry would stop the replication for good. The format may also refuse a command that would arrive changed.
+//! The limit for calls also holds on all nodes alike.
 
 use crate::error::Error;
 use crate::format::{BoxError, Coder};
@@ -89,8 +90,7 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
     }
 
     pub async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
-        let encoded = (self.link.codec.commands.encode)(&command)
-            .map_err(|error| Error::local(format_args!("cannot encode the command: {error}")))?;
+        let encoded = self.link.codec.commands.for_leader(&command)?;
         drop(command);
         let (leader, answer) = self.ask_leader(Some(encoded), Instant::now()).await?;
         let written = self.link.codec.read_written(answer);
@@ -198,7 +198,7 @@ impl<R: Release, T: 'static> Forwarded for Forwarder<R, T> {
     fn answer(&self, command: Option<Bytes>) -> BoxFuture<'_, Result<Bytes, BoxError>> {
         let codec = &self.link.codec;
         let write =
-            command.map(|bytes| (codec.commands.decode)(bytes).map(|it| self.local.write(it)));
+            command.map(|bytes| codec.commands.at_leader(bytes).map(|it| self.local.write(it)));
         Box::pin(async move {
             let answer = match write {
                 None => match self.restart.read(&*self.local).await {

@@ -276,7 +276,8 @@ macro_rules! define_forwarder {
             ///
             /// # Errors
             ///
-            /// No leader has committed the command in time, or the leader has failed meanwhile. Or the command exceeds
+            /// No leader has committed the command in time, or the leader has failed meanwhile. Or the command fails
+            /// [`Network::check`](crate::Network::check), or exceeds
             /// [`call_bytes_max`](raftwire::transport::TransportConfig::call_bytes_max).
             /// [`may_have_run`](crate::Error::may_have_run) tells whether it may still be applied.
             pub async fn write(

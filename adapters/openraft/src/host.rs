@@ -18,6 +18,7 @@ impl Host {
     pub fn network<C: TypeConfig, D: SnapshotData>(&self, group: GroupId) -> Network<C, D> {
         let commands = Coder {
             write: None,
+            check: None,
             encode: |command: &C::D| Ok(command.as_ref().clone()),
             decode: |bytes| Ok(bytes.into()),
         };

@@ -57,6 +57,18 @@ impl<C: RaftTypes, D: SnapshotData> Network<C, D> {
         link.host.runtime.spawn(follow_addresses(link.clone(), raft));
     }
 
+    /// Checks a command for `Raft::client_write`, and returns it as the other nodes will decode it.
+    ///
+    /// Write the returned command. Then the leader applies the same as its followers, also if a field has `#[serde(skip)]`.
+    /// [`Forwarder::write`] does all this itself.
+    ///
+    /// # Errors
+    ///
+    /// The format cannot encode or decode the command. `Serde` also refuses a command that would arrive changed.
+    pub fn check(&self, command: C::D) -> Result<C::D, crate::Error> {
+        self.link().codec.commands.checked(&command)
+    }
+
     /// Returns the [`Forwarder`] of this node, whose responses have a [`Format`].
     ///
     /// Call this on all nodes, because it also lets `raft` take the writes and reads of the others.

@@ -5,7 +5,7 @@
 #[path = "../../../openraft-core/tests/shared/command.rs"]
 mod command;
 
-pub use command::Command;
+pub use command::{Command, Odd, Value};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     Entry, EntryPayload, LogId, RaftSnapshotBuilder, RaftTypeConfig, Snapshot, SnapshotMeta,

@@ -5,6 +5,7 @@ mod strict;
 #[cfg(feature = "serde")]
 mod tagged;
 
+use crate::error::Error;
 use bytes::{Bytes, BytesMut};
 pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
@@ -43,8 +44,14 @@ pub trait Format<T> {
     /// The function must not reserve extra capacity. A reallocation would make the pool's byte count wrong.
     #[doc(hidden)]
     const WRITE: Option<Write<T>> = None;
+
+    /// Fails if the value would arrive changed. Returns the bytes for the leader, and the value in them.
+    /// A format needs it only if that depends on the type's own code.
+    #[doc(hidden)]
+    const CHECK: Option<Check<T>> = None;
 }
 
+type Check<T> = fn(&T) -> Result<(Bytes, T), BoxError>;
 type Write<T> = fn(&T, &mut BytesMut) -> Result<(), BoxError>;
 
 /// The functions of a format for one type.
@@ -53,13 +60,46 @@ pub struct Coder<T> {
     pub encode: fn(&T) -> Result<Bytes, BoxError>,
     pub decode: fn(Bytes) -> Result<T, BoxError>,
     pub write: Option<Write<T>>,
+    pub check: Option<Check<T>>,
 }
 
 impl<T> Coder<T> {
     #[must_use]
     pub const fn of<F: Format<T>>() -> Self {
-        Self { encode: F::encode, decode: F::decode, write: F::WRITE }
+        Self { encode: F::encode, decode: F::decode, write: F::WRITE, check: F::CHECK }
     }
+
+    /// Returns the command as other nodes will decode it.
+    pub fn checked(&self, command: &T) -> Result<T, Error> {
+        let copy = match self.check {
+            Some(check) => check(command).map(|(_, copy)| copy),
+            None => (self.encode)(command).and_then(self.decode),
+        };
+        copy.map_err(cannot_encode)
+    }
+
+    /// Encodes a command for the leader, unless it would arrive changed.
+    pub(crate) fn for_leader(&self, command: &T) -> Result<Bytes, Error> {
+        let bytes = match self.check {
+            Some(check) => check(command).map(|(bytes, _)| bytes),
+            None => (self.encode)(command),
+        };
+        bytes.map_err(cannot_encode)
+    }
+
+    /// Decodes a command at the leader, unless the followers would get another one.
+    ///
+    /// The sender may have checked nothing, or may have another version of the type.
+    pub(crate) fn at_leader(&self, bytes: Bytes) -> Result<T, BoxError> {
+        let Some(check) = self.check else { return (self.decode)(bytes) };
+        let command = (self.decode)(bytes.clone())?;
+        // From the same bytes, the followers decode the same command.
+        if (self.encode)(&command)? == bytes { Ok(command) } else { Ok(check(&command)?.1) }
+    }
+}
+
+fn cannot_encode(error: BoxError) -> Error {
+    Error::local(format_args!("cannot encode the command: {error}"))
 }
 
 impl<T> Clone for Coder<T> {
@@ -125,9 +165,12 @@ impl<T: prost::Message + Default> Format<T> for Prost {
 
 /// The format of every type with serde's `Serialize` and `Deserialize`. It needs the feature `serde`.
 ///
-/// The format is binary, and has the names of fields and variants as JSON does. So all of serde's attributes work, and so does
-/// `serde_json::Value`. Unlike JSON, it keeps `Some(None)`, NaN and keys of any type, so that all nodes apply the same
-/// command. A `Vec<u8>` grows by less than 1 %. A value may be nested 256 levels deep.
+/// The format is binary, and has the names of fields and variants as JSON does. It carries a type that is made for `serde_json`.
+/// Unlike JSON, it also keeps `Some(None)`, NaN and keys of any type. A `Vec<u8>` grows by less than 1 %. A value may be
+/// nested 256 levels deep, and a `Some` or a newtype counts as a quarter of a level.
+///
+/// Some values change in every format, such as an untagged variant that an earlier variant also accepts. `Forwarder::write` and
+/// `Network::check` refuse such a command. `encode` does not.
 ///
 /// It drops a field that it does not know. For commands, take [`Serde::STRICT`].
 #[cfg(feature = "serde")]
@@ -136,20 +179,33 @@ pub struct Serde;
 
 #[cfg(feature = "serde")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Serde {
-    const WRITE: Option<Write<T>> = Some(|value, out| Ok(tagged::write_to(value, out)?));
+    const WRITE: Option<Write<T>> = Some(|value, out| Ok(tagged::encode_to(value, out)?));
+    const CHECK: Option<Check<T>> = Some(|value| Ok(tagged::check(value)?));
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
-        Ok(tagged::write(value)?.into())
+        Ok(tagged::encode(value)?)
     }
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
-        Ok(tagged::read(&bytes)?)
+        Ok(tagged::decode(&bytes)?)
     }
 }
 
 #[cfg(all(test, feature = "serde"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_leader_refuses_a_command_that_it_cannot_pass_on() {
+        #[derive(Debug, serde::Serialize, serde::Deserialize)]
+        enum Command {
+            #[serde(rename(serialize = "Set"))]
+            Put,
+        }
+        let bytes = Serde::encode(&"Put".to_owned()).unwrap();
+        let error = Coder::<Command>::of::<Serde>().at_leader(bytes).unwrap_err().to_string();
+        assert!(error.contains("cannot read it again: unknown variant `Set`"), "{error}");
+    }
 
     #[test]
     fn values_that_share_a_buffer_keep_their_bytes() {

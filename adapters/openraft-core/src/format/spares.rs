@@ -126,6 +126,7 @@ mod tests {
     const COPY: Coder<Bytes> = Coder {
         encode: |value| Ok(value.clone()),
         decode: Ok,
+        check: None,
         write: Some(|value, buffer| {
             let (first, second) = value.split_at(value.len() / 2);
             buffer.extend_from_slice(first);

@@ -2,7 +2,7 @@
 
 use super::{BoxError, Format, Prost, Write};
 #[cfg(feature = "serde")]
-use super::{Serde, tagged};
+use super::{Check, Serde, tagged};
 use bytes::Bytes;
 #[cfg(feature = "serde")]
 use serde::{Serialize, de::DeserializeOwned};
@@ -44,7 +44,8 @@ impl Serde {
     /// This format, but an unknown field is an error, as an unknown variant is.
     ///
     /// A value with a tagged or untagged enum, a flattened struct or a `serde_json::Value` is encoded once more, to find such
-    /// a field. Each field that it then lacks counts as unknown, also one that has arrived under an `alias`.
+    /// a field. A field that the type reads is known, also if it has an `alias` or `skip_serializing_if`.
+    /// A variant with `#[serde(other)]` still takes the place of an unknown variant.
     pub const STRICT: Strict<Self> = Strict(PhantomData);
 
     /// Encodes an entry or a state for a store. It may be nested 32 levels deeper than a command.
@@ -71,6 +72,7 @@ impl Serde {
 #[cfg(feature = "serde")]
 impl<T: Serialize + DeserializeOwned> Format<T> for Strict<Serde> {
     const WRITE: Option<Write<T>> = <Serde as Format<T>>::WRITE;
+    const CHECK: Option<Check<T>> = <Serde as Format<T>>::CHECK;
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Serde::encode(value)

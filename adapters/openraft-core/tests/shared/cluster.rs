@@ -88,6 +88,7 @@ pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) host: Host,
     pub(crate) raft: Raft,
+    pub(crate) network: Network,
     pub(crate) log: Log,
     pub(crate) store: Store<Types>,
     pub(crate) forwarder: Forwarder<Types>,
@@ -125,7 +126,7 @@ impl Node {
         let raft = raft.await.unwrap();
         network.serve(&raft);
         let forwarder = network.forwarder(&raft, Serde).with_timeout(MINUTE);
-        Self { id, host: host.clone(), raft, log, store, forwarder }
+        Self { id, host: host.clone(), raft, network, log, store, forwarder }
     }
 
     pub(crate) async fn found(&self, members: impl IntoIterator<Item = (u64, BasicNode)>) {

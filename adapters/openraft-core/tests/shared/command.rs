@@ -18,6 +18,43 @@ pub enum Command {
     },
     /// An old node lacks this variant.
     Clear,
+    /// Stores the `Debug` text of the value, at the key "shown".
+    Show(Odd),
+}
+
+/// Values that are hard for a format.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(tag = "op")]
+pub enum Odd {
+    Set {
+        value: Value,
+    },
+    Patch {
+        #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+        ttl: Option<Option<u32>>,
+    },
+    /// serde cannot read such a number in a tagged enum.
+    Wide {
+        number: u128,
+    },
+    Local {
+        #[serde(skip)]
+        is_marked: bool,
+    },
+}
+
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(untagged)]
+pub enum Value {
+    Text(String),
+    Blob(bytes::Bytes),
+    Small(u32),
+    /// A small number arrives as `Small`.
+    Large(u64),
+}
+
+fn present<'a, D: serde::Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D::Error> {
+    serde::Deserialize::deserialize(reader).map(Some)
 }
 
 impl Command {
@@ -31,6 +68,7 @@ impl Command {
                 pairs.values_mut().for_each(|value| value.push_str(suffix));
             }
             Self::Clear => pairs.clear(),
+            Self::Show(odd) => return pairs.insert("shown".into(), format!("{odd:?}")),
         }
         None
     }

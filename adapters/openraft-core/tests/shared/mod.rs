@@ -2,6 +2,7 @@
 
 mod calls;
 pub(crate) mod cluster;
+mod commands;
 mod forwarding;
 mod moves;
 mod reads;

@@ -4,7 +4,7 @@
 mod command;
 
 use bytes::Bytes;
-pub(crate) use command::Command;
+pub(crate) use command::{Command, Odd, Value};
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};

@@ -4,15 +4,30 @@
 //! JSON, MessagePack and CBOR read `Some(None)` as `None`, and those without names cannot read an untagged enum.
 //!
 //! Structs and enums have the shapes that they have in JSON. Numbers and lengths are varints.
+//!
+//! A type that is made for JSON may rely on what JSON loses. `choice` finds out whether it does.
 
+mod choice;
+mod digest;
+#[cfg(test)]
+mod drawn;
+mod outline;
 mod read;
 #[cfg(test)]
 mod tests;
+mod text_key;
+mod unknown;
+#[cfg(test)]
+mod versions;
 mod write;
 
-pub(super) use read::{read, read_strictly};
+pub(super) use choice::{check, decode, encode, encode_to};
 use serde::de::value::Error;
-pub(super) use write::{write, write_to, write_within};
+pub(super) use unknown::read_strictly;
+use write::write;
+pub(super) use write::write_within;
+
+type Result<T = (), E = Error> = std::result::Result<T, E>;
 
 /// Limits the stack of the reader. `serde_json` reads up to 128 levels, and a command may wrap such a value.
 pub(super) const DEPTH_MAX: usize = 256;
@@ -40,12 +55,34 @@ const LIST: u8 = 12;
 /// Keys and values follow in turn, then `END`.
 const MAP: u8 = 13;
 const END: u8 = 14;
+/// May precede the whole value. It stops a reader that lacks the styles, and might take the bytes for another value.
+const NEEDS_STYLE: u8 = 15;
 
-/// Counts one more level.
+/// A set of the flags below. Each flag shows one kind of value to the type as `serde_json` would show it.
+type Style = u8;
+
+const AS_WRITTEN: Style = 0;
+/// An `Option` sees no `SOME`. A type may add the outer `Some` itself, with `deserialize_with`.
+const NO_SOME_IN_OPTION: Style = 1;
+/// No other type sees `SOME`. That includes serde's buffer for tagged enums, untagged enums and flattened structs.
+const NO_SOME_ELSEWHERE: Style = 2;
+/// Bytes are a list of numbers, which a `String` does not accept.
+const BYTES_AS_LIST: Style = 4;
+/// A key is a string, unless the type asks for a number or a `bool`.
+const KEYS_AS_TEXT: Style = 8;
+/// `None` is a unit, and a number has 128 bits if the type asks for that.
+const JSON_SCALARS: Style = 16;
+
+/// The depth that a list or a map adds.
+const LEVEL: usize = 4;
+/// The depth that a `Some` or a newtype adds. JSON does not count them, so each of its 128 levels may have four.
+const WRAPPER: usize = 1;
+
+/// Adds `step` to the depth. The limit is in levels.
 #[inline]
-fn descend(depth: &mut usize, depth_max: usize) -> Result<(), Error> {
-    *depth += 1;
-    if *depth > depth_max { Err(too_deep(depth_max)) } else { Ok(()) }
+fn descend(depth: &mut usize, step: usize, depth_max: usize) -> Result {
+    *depth += step;
+    if *depth > depth_max * LEVEL { Err(too_deep(depth_max)) } else { Ok(()) }
 }
 
 #[cold]

@@ -1,83 +1,68 @@
 //! Reads a value from untrusted bytes.
 
+use super::text_key::TextKey;
 use super::*;
-use serde::de::value::StrDeserializer;
+use serde::Deserialize;
+use serde::de::value::{SeqDeserializer, StrDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _};
-use serde::de::{EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor};
-use serde::{Deserialize, Serialize};
-
-type Result<T> = std::result::Result<T, Error>;
+use serde::de::{EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 
 const TRUNCATED: &str = "the bytes end within a value";
 
-pub(in crate::format) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    Ok(read_within(bytes, DEPTH_MAX)?.0)
+/// The name of `serde_json::value::RawValue`. It writes a map, and asks for a newtype.
+pub(super) const RAW_JSON: &str = "$serde_json::private::RawValue";
+
+/// A value, and how it was read.
+pub(super) struct Reading<T> {
+    pub(super) value: T,
+    pub(super) style: Style,
+    /// Whether the type has skipped a value, or has taken one without knowing its type.
+    pub(super) may_have_dropped: bool,
+    /// Whether another style may give another value.
+    pub(super) is_doubtful: bool,
 }
 
-/// Fails if the bytes have a field that `T` does not keep.
-pub(in crate::format) fn read_strictly<T: Serialize + DeserializeOwned>(
+pub(super) fn read_as<T: DeserializeOwned>(
     bytes: &[u8],
+    style: Style,
     depth_max: usize,
-) -> Result<T> {
-    let (value, may_have_dropped) = read_within(bytes, depth_max)?;
-    if may_have_dropped {
-        // serde drops the fields of a tagged enum or a flattened struct from a buffer of its own. Only writing shows that.
-        let written = write_within(&value, depth_max)?;
-        let mut kept = keys(&written, depth_max)?.into_iter();
-        // The keys within an unknown field are missing too. They are deeper, so they come later.
-        if let Some((_, name)) =
-            keys(bytes, depth_max)?.into_iter().find(|key| !kept.any(|it| it == *key))
-        {
-            return Err(Error::custom(format_args!("unknown field `{name}`")));
-        }
-    }
-    Ok(value)
-}
-
-/// Also returns whether `T` may have dropped a field.
-fn read_within<T: DeserializeOwned>(bytes: &[u8], depth_max: usize) -> Result<(T, bool)> {
-    let attempt = |skips_some| {
-        let mut reader = Reader { bytes, depth_max, skips_some, ..Reader::default() };
-        let value = T::deserialize(&mut reader)?;
-        reader
-            .bytes
-            .is_empty()
-            .then_some((value, reader.may_have_dropped))
-            .ok_or_else(|| Error::custom("bytes follow the value"))
+) -> Result<Reading<T>> {
+    let mut reader = Reader { style, ..Reader::new(bytes, depth_max) };
+    let value = T::deserialize(&mut reader)?;
+    let Reader { bytes: [], may_have_dropped, has_some, has_non_json, .. } = reader else {
+        return Err(Error::custom("bytes follow the value"));
     };
-    attempt(false).or_else(|error| attempt(true).map_err(|_| error))
+    let is_doubtful = has_some || (may_have_dropped && has_non_json);
+    Ok(Reading { value, style, may_have_dropped, is_doubtful })
 }
-
-/// Returns all keys that are strings. They are sorted, because a `HashMap` writes its keys in any order.
-fn keys(bytes: &[u8], depth_max: usize) -> Result<Vec<Key<'_>>> {
-    let mut reader = Reader { bytes, depth_max, keys: Some(Vec::new()), ..Reader::default() };
-    IgnoredAny::deserialize(&mut reader)?;
-    let mut keys = reader.keys.unwrap_or_default();
-    keys.sort_unstable();
-    Ok(keys)
-}
-
-/// The depth and the name of a field.
-type Key<'a> = (usize, &'a str);
 
 #[derive(Default)]
-struct Reader<'a> {
-    bytes: &'a [u8],
+pub(super) struct Reader<'a> {
+    pub(super) bytes: &'a [u8],
     /// How many bytes of a run are left.
-    run: u8,
+    pub(super) run: u8,
     depth: usize,
     depth_max: usize,
-    /// Reads `Some(None)` as JSON does. A type that is made for JSON may add the outer `Some` itself, with `deserialize_with`.
-    skips_some: bool,
-    /// Whether the type has skipped a value, or has taken one without knowing its type.
+    style: Style,
     may_have_dropped: bool,
-    /// Collects the keys of all maps, if it is set.
-    keys: Option<Vec<Key<'a>>>,
+    has_some: bool,
+    /// Whether there were bytes, a `NONE` for a type that may not expect it, or a key that is not a string.
+    has_non_json: bool,
     /// The field or variant names that are expected next.
     guesses: Names,
 }
 
 impl<'a> Reader<'a> {
+    pub(super) fn new(bytes: &'a [u8], depth_max: usize) -> Self {
+        Self { bytes, depth_max, ..Self::default() }
+    }
+
+    /// Returns the next tag.
+    #[inline]
+    pub(super) fn peek(&self) -> Option<u8> {
+        if self.run > 0 { Some(RUN) } else { self.bytes.first().copied() }
+    }
+
     #[inline]
     fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
         let (head, rest) =
@@ -88,13 +73,13 @@ impl<'a> Reader<'a> {
 
     /// Takes the next tag if it is `tag`.
     #[inline]
-    fn skip(&mut self, tag: u8) -> bool {
+    pub(super) fn skip(&mut self, tag: u8) -> bool {
         let rest = self.bytes.strip_prefix(&[tag]).filter(|_| self.run == 0);
         rest.inspect(|rest| self.bytes = rest).is_some()
     }
 
     #[inline]
-    fn number(&mut self) -> Result<u128> {
+    pub(super) fn number(&mut self) -> Result<u128> {
         let mut number = 0_u64;
         for (at, byte) in self.bytes.iter().take(9).enumerate() {
             number |= u64::from(byte & 0x7f) << (7 * at);
@@ -134,7 +119,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn string(&mut self) -> Result<&'a str> {
+    pub(super) fn string(&mut self) -> Result<&'a str> {
         let bytes = self.slice()?;
         // simdutf8 gives no error details. So invalid text is checked again with the standard library.
         simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes).map_err(Error::custom))
@@ -152,18 +137,44 @@ impl<'a> Reader<'a> {
         is_name
     }
 
-    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        descend(&mut self.depth, self.depth_max)?;
+    pub(super) fn nested<T>(
+        &mut self,
+        step: usize,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        descend(&mut self.depth, step, self.depth_max)?;
         let value = read(self);
-        self.depth -= 1;
+        self.depth -= step;
         value
+    }
+
+    /// Reads the next value without a style.
+    fn as_written<T: Deserialize<'a>>(&mut self) -> Result<T> {
+        let style = std::mem::take(&mut self.style);
+        let value = T::deserialize(&mut *self);
+        self.style = style;
+        value
+    }
+
+    /// Takes the next value if JSON allows it as a key.
+    fn text_key(&mut self) -> Result<Option<TextKey<'a>>> {
+        let text = match self.peek() {
+            Some(STRING) => return Ok(Some(TextKey::new(self.as_written::<&str>()?))),
+            Some(FALSE | TRUE) => self.as_written::<bool>()?.to_string(),
+            Some(POSITIVE | RUN) => self.as_written::<u128>()?.to_string(),
+            Some(NEGATIVE) => self.as_written::<i128>()?.to_string(),
+            Some(F32) => format!("{:?}", self.as_written::<f32>()?),
+            Some(F64) => format!("{:?}", self.as_written::<f64>()?),
+            _ => return Ok(None),
+        };
+        Ok(Some(TextKey::new(text)))
     }
 
     /// Lets `read` take the items of a list or a map, and checks that it has taken all.
     fn items<T>(&mut self, len: u128, read: impl FnOnce(Items<'_, 'a>) -> Result<T>) -> Result<T> {
         // A type may reserve memory for the expected length, and each item has at least one byte.
         let len = usize::try_from(len).unwrap_or(0).min(self.bytes.len());
-        let value = self.nested(|reader| read(Items { reader, len, names: &[] }))?;
+        let value = self.nested(LEVEL, |reader| read(Items { reader, len, names: &[] }))?;
         self.skip(END).then_some(value).ok_or_else(|| Error::custom("a list or a map is too long"))
     }
 
@@ -171,10 +182,18 @@ impl<'a> Reader<'a> {
         if self.run > 0 {
             return self.deserialize_u8(visitor);
         }
+        while self.style & NO_SOME_ELSEWHERE != 0 && self.skip(SOME) {}
         match self.take::<1>()?[0] {
             UNIT => visitor.visit_unit(),
-            NONE => visitor.visit_none(),
-            SOME => self.nested(|reader| visitor.visit_some(reader)),
+            NONE if self.style & JSON_SCALARS != 0 => visitor.visit_unit(),
+            NONE => {
+                self.has_non_json = true;
+                visitor.visit_none()
+            }
+            SOME => {
+                self.has_some = true;
+                self.nested(WRAPPER, |reader| visitor.visit_some(reader))
+            }
             FALSE => visitor.visit_bool(false),
             TRUE => visitor.visit_bool(true),
             POSITIVE => {
@@ -194,7 +213,13 @@ impl<'a> Reader<'a> {
             F32 => visitor.visit_f32(f32::from_le_bytes(self.take()?)),
             F64 => visitor.visit_f64(f64::from_le_bytes(self.take()?)),
             STRING => visitor.visit_borrowed_str(self.string()?),
-            BYTES => visitor.visit_borrowed_bytes(self.slice()?),
+            BYTES if self.style & BYTES_AS_LIST != 0 => {
+                SeqDeserializer::new(self.slice()?.iter().copied()).deserialize_any(visitor)
+            }
+            BYTES => {
+                self.has_non_json = true;
+                visitor.visit_borrowed_bytes(self.slice()?)
+            }
             RUN => {
                 let [count, first] = self.take()?;
                 self.run = count.checked_sub(1).ok_or_else(|| Error::custom("a run is empty"))?;
@@ -236,16 +261,37 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
     }
 
     fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-        while self.skips_some && self.skip(SOME) {}
+        while self.style & NO_SOME_IN_OPTION != 0 && self.skip(SOME) {}
         if self.skip(NONE) || self.skip(UNIT) {
             return visitor.visit_none();
         }
-        self.skip(SOME);
-        self.nested(|reader| visitor.visit_some(reader))
+        self.has_some |= self.skip(SOME);
+        self.nested(WRAPPER, |reader| visitor.visit_some(reader))
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'a>>(self, _: &str, visitor: V) -> Result<V::Value> {
-        self.nested(|reader| visitor.visit_newtype_struct(reader))
+    fn deserialize_u128<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        if self.style & JSON_SCALARS == 0 {
+            return self.value(visitor);
+        }
+        visitor.visit_u128(self.as_written()?)
+    }
+
+    fn deserialize_i128<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        if self.style & JSON_SCALARS == 0 {
+            return self.value(visitor);
+        }
+        visitor.visit_i128(self.as_written()?)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(
+        self,
+        name: &str,
+        visitor: V,
+    ) -> Result<V::Value> {
+        if name == RAW_JSON {
+            return self.value(visitor);
+        }
+        self.nested(WRAPPER, |reader| visitor.visit_newtype_struct(reader))
     }
 
     #[inline]
@@ -300,8 +346,8 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
 
     by_tag! {
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
-        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
-        deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64()
+        deserialize_u16() deserialize_u32() deserialize_u64()
         deserialize_str() deserialize_bytes() deserialize_byte_buf()
         deserialize_unit() deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
         deserialize_tuple(usize) deserialize_tuple_struct(&str, usize)
@@ -344,13 +390,12 @@ impl<'a> MapAccess<'a> for Items<'_, 'a> {
     fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         self.reader.guesses = self.names;
         self.names = self.names.get(1..).unwrap_or_default();
-        let Reader { bytes, run, depth, .. } = *self.reader;
-        if let Some(keys) = &mut self.reader.keys {
-            let mut ahead = Reader { bytes, run, ..Reader::default() };
-            if ahead.skip(STRING) {
-                keys.push((depth, ahead.string()?));
-            }
+        if self.reader.style & KEYS_AS_TEXT != 0
+            && let Some(key) = self.reader.text_key()?
+        {
+            return seed.deserialize(key).map(Some);
         }
+        self.reader.has_non_json |= !matches!(self.reader.peek(), Some(STRING | END));
         self.next_element_seed(seed)
     }
 

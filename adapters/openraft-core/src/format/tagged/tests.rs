@@ -1,19 +1,28 @@
+use super::read::read_as;
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::{DeserializeOwned, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, HashMap};
-use std::fmt::Debug;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::fmt::{self, Debug};
 use std::net::IpAddr;
+
+/// Reads as the first release does. Unlike `decode`, it needs no `Serialize`.
+pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    let attempt = |style| read_as(bytes, style, DEPTH_MAX).map(|it| it.value);
+    attempt(AS_WRITTEN).or_else(|error| attempt(NO_SOME_IN_OPTION).map_err(|_| error))
+}
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
     let bytes = write(&value).unwrap();
-    assert_eq!(read::<T>(&bytes).unwrap(), value);
+    assert_eq!(decode::<T>(&bytes).unwrap(), value);
+    assert_eq!(super::check(&value).unwrap().1, value);
     assert_eq!(read_strictly::<T>(&bytes, DEPTH_MAX).unwrap(), value);
     for cut in 0..bytes.len() {
-        assert!(read::<T>(&bytes[..cut]).is_err(), "{value:?} cut at {cut}");
+        assert!(decode::<T>(&bytes[..cut]).is_err(), "{value:?} cut at {cut}");
     }
 }
 
@@ -82,12 +91,110 @@ fn reads_a_type_that_adds_its_outer_some() {
     [None, Some(None), Some(Some(1))].into_iter().for_each(|field| check(Patch { field }));
 }
 
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum TextOrBlob {
+    Text(String),
+    Blob(Bytes),
+}
+
+#[test]
+fn bytes_that_are_valid_text_stay_bytes() {
+    check(TextOrBlob::Blob("abc".into()));
+    // JSON carries neither of the other two.
+    check((TextOrBlob::Blob("abc".into()), Some(None::<u8>), BTreeMap::from([((1, 2), 3)])));
+}
+
+#[test]
+fn reads_a_type_that_asks_for_raw_json() {
+    /// It makes the calls of `serde_json::value::RawValue`, which needs a feature.
+    #[derive(Debug, PartialEq, Serialize)]
+    struct Raw {
+        json: String,
+    }
+    impl<'a> Deserialize<'a> for Raw {
+        fn deserialize<D: Deserializer<'a>>(reader: D) -> Result<Self, D::Error> {
+            reader.deserialize_newtype_struct(read::RAW_JSON, Self { json: String::new() })
+        }
+    }
+    impl<'a> Visitor<'a> for Raw {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a map")
+        }
+
+        fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self, M::Error> {
+            Ok(map.next_entry()?.map_or(self, |(IgnoredAny, json)| Self { json }))
+        }
+    }
+    check(Raw { json: "[1, 2]".into() });
+}
+
+#[test]
+fn carries_the_deepest_value_of_json() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Link(Box<Chain>);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Chain {
+        next: Option<Link>,
+    }
+    let json = format!("{}null{}", r#"{"next":"#.repeat(127), "}".repeat(127));
+    check(serde_json::from_str::<Chain>(&json).unwrap());
+}
+
+#[test]
+fn the_check_refuses_a_value_that_would_change() {
+    #[derive(Serialize, Deserialize)]
+    struct Get {
+        key: u8,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Delete {
+        key: u8,
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Twins {
+        Get(Get),
+        Delete(Delete),
+        Set(BTreeSet<u8>),
+        List(Vec<u8>),
+        Start,
+        Stop,
+        Unread {
+            #[serde(skip_deserializing)]
+            count: u8,
+        },
+    }
+    fn is_refused(value: impl Serialize + DeserializeOwned) -> bool {
+        super::check(&value).is_err_and(|it| it.to_string().contains("as another value"))
+    }
+    assert!(is_refused(Twins::Stop) && !is_refused(Twins::Start));
+    assert!(is_refused([Twins::Delete(Delete { key: 1 })]));
+    assert!(is_refused([Twins::List(vec![2, 1])]));
+    assert!(is_refused([Twins::Unread { count: 1 }]));
+    assert!(!is_refused([Twins::Get(Get { key: 1 }), Twins::Unread { count: 0 }]));
+}
+
+#[test]
+fn the_check_accepts_an_equal_value_of_another_form() {
+    #[derive(Serialize, Deserialize)]
+    struct Salted(#[serde(serialize_with = "salt")] u64);
+    fn salt<S: serde::Serializer>(_: &u64, writer: S) -> Result<S::Ok, S::Error> {
+        writer.serialize_u64(fastrand::u64(..))
+    }
+    super::check(&Salted(0)).unwrap();
+    super::check(&Cow::Borrowed("text")).unwrap();
+    check(HashMap::<_, _>::from_iter((0..9).map(|it| (it, HashSet::<u8>::from_iter(0..it)))));
+}
+
 /// Checks that `T` reads `known`, and refuses it with one more field in the map at `path`.
 fn refuses_a_new_field<T: Serialize + DeserializeOwned + Debug>(mut known: Value, path: &str) {
     read_strictly::<T>(&write(&known).unwrap(), DEPTH_MAX).unwrap();
     known.pointer_mut(path).unwrap()["ttl"] = json!({"key": 5});
     let bytes = write(&known).unwrap();
-    read::<T>(&bytes).unwrap();
+    decode::<T>(&bytes).unwrap();
     let error = read_strictly::<T>(&bytes, DEPTH_MAX).unwrap_err();
     assert_eq!(error.to_string(), "unknown field `ttl`", "{known}");
 }
@@ -135,6 +242,15 @@ fn a_strict_reader_refuses_an_unknown_field_in_each_shape() {
     refuses_a_new_field::<Adjacent>(json!({"op": "Put", "data": put()}), "/data");
     refuses_a_new_field::<Bare>(put(), "");
     refuses_a_new_field::<Flat>(put(), "");
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Lenient {
+        #[serde(flatten, deserialize_with = "through_json")]
+        put: Put,
+    }
+    fn through_json<'a, D: Deserializer<'a>>(reader: D) -> Result<Put, D::Error> {
+        Put::deserialize(Value::deserialize(reader)?).map_err(serde::de::Error::custom)
+    }
+    refuses_a_new_field::<Lenient>(put(), "");
     let many: Value = (0..50).map(|number| (number.to_string(), put())).collect();
     refuses_a_new_field::<HashMap<String, Bare>>(many, "/7");
 }

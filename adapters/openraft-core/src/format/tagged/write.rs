@@ -4,25 +4,31 @@ use super::*;
 use bytes::BytesMut;
 use serde::ser::{self, Serialize, Serializer};
 
-type Result<T = ()> = std::result::Result<T, Error>;
-
-pub(in crate::format) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
+pub(super) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
     write_within(value, DEPTH_MAX)
 }
 
 pub(in crate::format) fn write_within(value: &impl Serialize, depth_max: usize) -> Result<Vec<u8>> {
-    let mut writer = Writer { bytes: BytesMut::with_capacity(128), run: None, depth: 0, depth_max };
-    value.serialize(&mut writer)?;
-    Ok(writer.bytes.into())
+    let mut bytes = BytesMut::with_capacity(128);
+    write_to(value, &mut bytes, AS_WRITTEN, depth_max)?;
+    Ok(bytes.into())
 }
 
 /// Appends a value to `out`, which is empty after an error.
-pub(in crate::format) fn write_to(value: &impl Serialize, out: &mut BytesMut) -> Result {
-    let mut writer =
-        Writer { bytes: std::mem::take(out), run: None, depth: 0, depth_max: DEPTH_MAX };
+///
+/// Returns whether the value has `BYTES`, `SOME`, or a key that is not a string. `NONE` does not count, because it is common,
+/// and only a hand-written visitor can lack it. The writer knows only the styles for the first two tags.
+pub(super) fn write_to(
+    value: &impl Serialize,
+    out: &mut BytesMut,
+    style: Style,
+    depth_max: usize,
+) -> Result<bool> {
+    let bytes = std::mem::take(out);
+    let mut writer = Writer { bytes, run: None, depth: 0, depth_max, style, is_doubtful: false };
     value.serialize(&mut writer)?;
     *out = writer.bytes;
-    Ok(())
+    Ok(writer.is_doubtful)
 }
 
 struct Writer {
@@ -31,6 +37,8 @@ struct Writer {
     run: Option<usize>,
     depth: usize,
     depth_max: usize,
+    style: Style,
+    is_doubtful: bool,
 }
 
 impl Writer {
@@ -84,15 +92,15 @@ impl Writer {
     /// Ends lists and maps.
     #[inline]
     fn close(&mut self, levels: usize) -> Result {
-        self.depth -= levels;
+        self.depth -= levels * LEVEL;
         (0..levels).try_for_each(|_| self.put(END, &[]))
     }
 
-    /// Writes a value that has no tag of its own, but takes a level of the reader's stack.
+    /// Writes a value that has no tag of its own, but takes room on the reader's stack.
     fn wrapped(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
-        descend(&mut self.depth, self.depth_max)?;
+        descend(&mut self.depth, WRAPPER, self.depth_max)?;
         value.serialize(&mut *self)?;
-        self.depth -= 1;
+        self.depth -= WRAPPER;
         Ok(())
     }
 }
@@ -174,6 +182,10 @@ impl Serializer for &mut Writer {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result {
+        if self.style & BYTES_AS_LIST != 0 {
+            return self.collect_seq(value);
+        }
+        self.is_doubtful = true;
         self.slice(BYTES, value)
     }
 
@@ -187,7 +199,10 @@ impl Serializer for &mut Writer {
         self.run = None;
         let start = self.bytes.len();
         self.wrapped(value)?;
-        if self.bytes.get(start).is_some_and(|tag| *tag <= SOME) {
+        if self.bytes.get(start).is_some_and(|tag| *tag <= SOME)
+            && self.style & (NO_SOME_IN_OPTION | NO_SOME_ELSEWHERE) == 0
+        {
+            self.is_doubtful = true;
             self.push(SOME);
             self.bytes[start..].rotate_right(1);
         }
@@ -223,7 +238,7 @@ impl Serializer for &mut Writer {
 
     #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Self> {
-        descend(&mut self.depth, self.depth_max)?;
+        descend(&mut self.depth, LEVEL, self.depth_max)?;
         self.number(LIST, len.unwrap_or(0) as u128)?;
         Ok(self)
     }
@@ -242,7 +257,7 @@ impl Serializer for &mut Writer {
 
     #[inline]
     fn serialize_map(self, _: Option<usize>) -> Result<Self> {
-        descend(&mut self.depth, self.depth_max)?;
+        descend(&mut self.depth, LEVEL, self.depth_max)?;
         self.put(MAP, &[])?;
         Ok(self)
     }
@@ -258,20 +273,41 @@ impl Serializer for &mut Writer {
     }
 }
 
+impl ser::SerializeMap for &mut Writer {
+    type Ok = ();
+    type Error = Error;
+
+    #[inline]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
+        let start = self.bytes.len();
+        key.serialize(&mut **self)?;
+        self.is_doubtful |= self.run.is_some() || self.bytes.get(start) != Some(&STRING);
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        value.serialize(&mut **self)
+    }
+
+    #[inline]
+    fn end(self) -> Result {
+        self.close(1)
+    }
+}
+
 /// Implements a trait for the items of a list or a map, whose end closes so many levels.
 macro_rules! items {
-    ($($trait:ident { $($method:ident($($key:ident)?)),* } $levels:literal;)*) => {$(
+    ($($trait:ident { $method:ident($($key:ident)?) } $levels:literal;)*) => {$(
         impl ser::$trait for &mut Writer {
             type Ok = ();
             type Error = Error;
 
-            $(
-                #[inline(always)]
-                fn $method<T: Serialize + ?Sized>(&mut self, $($key: &str,)? value: &T) -> Result {
-                    $(self.serialize_str($key)?;)?
-                    value.serialize(&mut **self)
-                }
-            )*
+            #[inline(always)]
+            fn $method<T: Serialize + ?Sized>(&mut self, $($key: &str,)? value: &T) -> Result {
+                $(self.serialize_str($key)?;)?
+                value.serialize(&mut **self)
+            }
 
             #[inline]
             fn end(self) -> Result {
@@ -286,7 +322,6 @@ items! {
     SerializeTuple { serialize_element() } 1;
     SerializeTupleStruct { serialize_field() } 1;
     SerializeTupleVariant { serialize_field() } 2;
-    SerializeMap { serialize_key(), serialize_value() } 1;
     SerializeStruct { serialize_field(key) } 1;
     SerializeStructVariant { serialize_field(key) } 2;
 }

@@ -1,0 +1,153 @@
+//! Chooses the style in which a type reads its own bytes correctly.
+//!
+//! An untagged enum shows the need. Its variant `Text(String)` accepts the bytes of a later `Blob(Bytes)`, but not JSON's list
+//! of numbers. Only the type knows that. So the reader writes its result again, and tries other styles if something is lost.
+//! With all flags, the type sees what `serde_json` would show it.
+//!
+//! An old node knows only `AS_WRITTEN`, and `NO_SOME_IN_OPTION` after an error. It must read the same value, or none.
+
+use super::digest::digest;
+use super::outline::Outline;
+use super::read::{Reading, read_as};
+use super::write::write_to;
+use super::*;
+use bytes::{Bytes, BytesMut};
+use serde::Serialize;
+use serde::de::{DeserializeOwned, Error as _};
+use std::mem::discriminant;
+
+pub(super) struct Choice<T> {
+    pub(super) reading: Reading<T>,
+    /// Whether an old node reads the same.
+    is_old: bool,
+    /// Whether the value is known to write the same bytes again.
+    pub(super) is_exact: bool,
+}
+
+pub(in crate::format) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes> {
+    let mut bytes = BytesMut::with_capacity(128);
+    encode_to(value, &mut bytes)?;
+    Ok(bytes.freeze())
+}
+
+/// Appends a value to `out`. If the value needs a style, the writer applies it, so that old nodes read the value too.
+pub(in crate::format) fn encode_to<T: Serialize + DeserializeOwned>(
+    value: &T,
+    out: &mut BytesMut,
+) -> Result {
+    let start = out.len();
+    if !write_to(value, out, AS_WRITTEN, DEPTH_MAX)? {
+        return Ok(());
+    }
+    let Ok(Choice { reading, is_old: false, .. }) = choose::<T>(&out[start..], DEPTH_MAX) else {
+        return Ok(());
+    };
+    let mut styled = BytesMut::new();
+    let is_read = write_to(value, &mut styled, reading.style, DEPTH_MAX)
+        .and_then(|_| choose::<T>(&styled, DEPTH_MAX))
+        .is_ok_and(|it| it.is_old && digest(&it.reading.value) == digest(&reading.value));
+    if is_read {
+        out.truncate(start);
+        out.extend_from_slice(&styled);
+    } else {
+        out.extend_from_slice(&[NEEDS_STYLE]);
+        out[start..].rotate_right(1);
+    }
+    Ok(())
+}
+
+pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    Ok(choose(unmarked(bytes), DEPTH_MAX)?.reading.value)
+}
+
+/// Fails if the value would arrive changed. Returns its bytes for the leader, and the value in them.
+///
+/// An old leader refuses these bytes if they need a style. It would send them to its followers without that style.
+pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(Bytes, T)> {
+    let mut bytes = write(value)?;
+    let Choice { reading, is_old, .. } = choose::<T>(&bytes, DEPTH_MAX)
+        .map_err(|error| Error::custom(format_args!("its type cannot read it again: {error}")))?;
+    // Two untagged variants may write the same. Other enums, such as `Cow`, may change their variant and stay equal.
+    let is_twin = reading.may_have_dropped && discriminant(value) != discriminant(&reading.value);
+    let sent = digest(value)?;
+    // A type that writes something else each time, such as a nonce, cannot be compared.
+    if is_twin || (sent != digest(&reading.value)? && sent == digest(value)?) {
+        return Err(Error::custom(
+            "it would arrive as another value: look in its type for an untagged variant that an \
+             earlier one accepts, and for a field that is written but not read",
+        ));
+    }
+    if !is_old {
+        bytes.insert(0, NEEDS_STYLE);
+    }
+    Ok((bytes.into(), reading.value))
+}
+
+pub(super) fn unmarked(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(&[NEEDS_STYLE]).unwrap_or(bytes)
+}
+
+pub(super) fn choose<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    depth_max: usize,
+) -> Result<Choice<T>> {
+    let old = |reading, is_exact| Ok(Choice { reading, is_old: true, is_exact });
+    let reading = match read_as::<T>(bytes, AS_WRITTEN, depth_max) {
+        Ok(reading) if !reading.is_doubtful => return old(reading, false),
+        Ok(reading) => Ok(reading),
+        Err(error) => read_as(bytes, NO_SOME_IN_OPTION, depth_max).map_err(|_| error),
+    };
+    match reading {
+        Ok(reading) => match write_within(&reading.value, depth_max) {
+            Ok(written) if written == bytes => old(reading, true),
+            Ok(written) => search(bytes, Ok((reading, written)), depth_max),
+            // A type need not write all that it reads.
+            Err(_) => old(reading, false),
+        },
+        Err(error) => search(bytes, Err(error), depth_max),
+    }
+}
+
+/// Returns the first reading that loses the fewest doubtful values. `old` is that of an old node, with what it writes.
+///
+/// Other differences do not count. They come from the order of a `HashMap`, or from another version of the type.
+fn search<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    old: Result<(Reading<T>, Vec<u8>)>,
+    depth_max: usize,
+) -> Result<Choice<T>> {
+    let sent = match Outline::of(bytes, depth_max) {
+        Ok(outline) => outline.doubts,
+        Err(error) => return Err(old.err().unwrap_or(error)),
+    };
+    let mut best = old.and_then(|(reading, written)| {
+        let (count, _) = lost(&sent, &written, depth_max)?;
+        Ok((count, Choice { reading, is_old: true, is_exact: false }))
+    });
+    // These two flags also serve a type that asks for a number in a string, or for 128 bits. Without them it fails.
+    let after_error = if best.is_err() { KEYS_AS_TEXT | JSON_SCALARS } else { AS_WRITTEN };
+    let flags = sent.iter().fold(after_error, |flags, it| flags | it.0);
+    for style in (1..=flags).filter(|style| style & !flags == 0) {
+        if matches!(best, Ok((0, _))) {
+            break;
+        }
+        let Ok(reading) = read_as::<T>(bytes, style, depth_max) else { continue };
+        let Ok(written) = write_within(&reading.value, depth_max) else { continue };
+        let (count, kinds) = lost(&sent, &written, depth_max)?;
+        // An error is better than a style that reads a value only by changing it.
+        if best.as_ref().map_or(kinds & style == 0, |best| count < best.0) {
+            best = Ok((count, Choice { reading, is_old: false, is_exact: written == bytes }));
+        }
+    }
+    best.map(|(_, choice)| choice)
+}
+
+/// Returns how many of the doubtful values `written` lacks, and their flags.
+fn lost(sent: &[(Style, &[u8])], written: &[u8], depth_max: usize) -> Result<(usize, Style)> {
+    let mut kept = Outline::of(written, depth_max)?.doubts.into_iter().peekable();
+    let lost = sent.iter().filter(|doubt| {
+        while kept.next_if(|it| it < doubt).is_some() {}
+        kept.next_if(|it| it == *doubt).is_none()
+    });
+    Ok(lost.fold((0, 0), |(count, kinds), it| (count + 1, kinds | it.0)))
+}

@@ -1,0 +1,231 @@
+//! Compares values that need not have `PartialEq`, by a hash of what their `Serialize` does.
+//!
+//! The hash has more than the bytes have: the names of types, and the sizes of numbers. It lacks the order of lists and maps,
+//! because two equal `HashSet`s have different orders.
+
+use super::{Error, Result};
+use rustc_hash::FxBuildHasher;
+use serde::ser::{self, Serialize, Serializer};
+use std::any::type_name;
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, Hash};
+
+/// The strings that belong to a type and are not data: the names of fields and variants.
+pub(super) type Names = HashSet<String>;
+
+pub(super) fn digest(value: &impl Serialize) -> Result<u64> {
+    value.serialize(Digest { names: None, is_name: false })
+}
+
+pub(super) fn names(value: &impl Serialize) -> Result<Names> {
+    let names = RefCell::default();
+    value.serialize(Digest { names: Some(&names), is_name: false })?;
+    Ok(names.into_inner())
+}
+
+#[inline]
+pub(super) fn hash(value: impl Hash) -> u64 {
+    mix(0, FxBuildHasher.hash_one(value))
+}
+
+/// Combines two hashes. The last steps are those of SplitMix64, so that sums of results do not collide.
+#[inline]
+pub(super) const fn mix(first: u64, second: u64) -> u64 {
+    let bits = first.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ second;
+    let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}
+
+#[derive(Clone, Copy)]
+struct Digest<'a> {
+    /// Collects the names, if it is set.
+    names: Option<&'a RefCell<Names>>,
+    /// Whether the value is a name.
+    is_name: bool,
+}
+
+impl<'a> Digest<'a> {
+    #[inline]
+    fn of<T: Serialize + ?Sized>(self, value: &T) -> Result<u64> {
+        // serde passes the tag of an enum, and the fields beside a flattened one, as values of these types.
+        let is_name = self.names.is_some()
+            && (type_name::<T>() == "str" || type_name::<T>().ends_with("TaggedEnumVariant"));
+        value.serialize(Self { is_name, ..self })
+    }
+
+    #[inline]
+    fn name(self, name: &str) -> u64 {
+        if let Some(names) = self.names.filter(|names| !names.borrow().contains(name)) {
+            names.borrow_mut().insert(name.to_owned());
+        }
+        hash(name)
+    }
+
+    #[inline]
+    fn items(self, kind: impl Hash) -> Result<Items<'a>> {
+        Ok(Items { digest: self, kind: hash(kind), sum: 0, key: 0 })
+    }
+}
+
+macro_rules! scalars {
+    ($($method:ident($type:ty $(, $bits:ident)?))*) => {$(
+        #[inline]
+        fn $method(self, value: $type) -> Result<u64> {
+            Ok(hash((stringify!($type), value$(.$bits())?)))
+        }
+    )*};
+}
+
+impl<'a> Serializer for Digest<'a> {
+    type Ok = u64;
+    type Error = Error;
+    type SerializeSeq = Items<'a>;
+    type SerializeTuple = Items<'a>;
+    type SerializeTupleStruct = Items<'a>;
+    type SerializeTupleVariant = Items<'a>;
+    type SerializeMap = Items<'a>;
+    type SerializeStruct = Items<'a>;
+    type SerializeStructVariant = Items<'a>;
+
+    scalars! {
+        serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
+        serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
+        serialize_u128(u128) serialize_i128(i128) serialize_bool(bool) serialize_char(char)
+        serialize_f32(f32, to_bits) serialize_f64(f64, to_bits) serialize_bytes(&[u8])
+    }
+
+    #[inline]
+    fn serialize_str(self, value: &str) -> Result<u64> {
+        Ok(if self.is_name { self.name(value) } else { hash(value) })
+    }
+
+    fn serialize_none(self) -> Result<u64> {
+        Ok(hash(("Option", "None")))
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64> {
+        self.serialize_newtype_struct("Some", value)
+    }
+
+    fn serialize_unit(self) -> Result<u64> {
+        self.serialize_unit_struct("()")
+    }
+
+    fn serialize_unit_struct(self, name: &str) -> Result<u64> {
+        Ok(hash((name, "()")))
+    }
+
+    fn serialize_unit_variant(self, name: &str, _: u32, variant: &str) -> Result<u64> {
+        Ok(mix(hash(name), self.serialize_str(variant)?))
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Result<u64> {
+        Ok(mix(hash(name), self.of(value)?))
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        name: &str,
+        _: u32,
+        variant: &str,
+        value: &T,
+    ) -> Result<u64> {
+        Ok(mix(hash((name, self.name(variant))), self.of(value)?))
+    }
+
+    /// The type of the collection tells a list from a set, which may sort it.
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, values: I) -> Result<u64> {
+        let mut items = self.items(type_name::<I>())?;
+        for value in values {
+            items.add(0, &value)?;
+        }
+        items.finish()
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Items<'a>> {
+        self.items("[]")
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Items<'a>> {
+        self.items("(,)")
+    }
+
+    fn serialize_tuple_struct(self, name: &str, _: usize) -> Result<Items<'a>> {
+        self.items(name)
+    }
+
+    fn serialize_tuple_variant(self, name: &str, _: u32, of: &str, _: usize) -> Result<Items<'a>> {
+        self.items((name, self.name(of)))
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Items<'a>> {
+        self.items("{}")
+    }
+
+    fn serialize_struct(self, name: &str, _: usize) -> Result<Items<'a>> {
+        self.items(name)
+    }
+
+    fn serialize_struct_variant(self, name: &str, _: u32, of: &str, _: usize) -> Result<Items<'a>> {
+        self.items((name, self.name(of)))
+    }
+}
+
+struct Items<'a> {
+    digest: Digest<'a>,
+    kind: u64,
+    sum: u64,
+    /// The hash of the last key of a map.
+    key: u64,
+}
+
+impl Items<'_> {
+    #[inline]
+    fn add(&mut self, key: u64, value: &(impl Serialize + ?Sized)) -> Result {
+        self.sum = self.sum.wrapping_add(mix(key, self.digest.of(value)?));
+        Ok(())
+    }
+
+    fn finish(self) -> Result<u64> {
+        Ok(mix(self.kind, self.sum))
+    }
+}
+
+/// Implements a trait for the items of a list or a map. The expression is the key of an item. In a tuple, that is all before it.
+macro_rules! items {
+    ($($trait:ident $method:ident($items:ident $(, $name:ident)?) $key:expr, { $($more:item)? })*) => {$(
+        impl ser::$trait for Items<'_> {
+            type Ok = u64;
+            type Error = Error;
+
+            $($more)?
+
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &str,)? value: &T) -> Result {
+                let $items = &*self;
+                self.add($key, value)
+            }
+
+            fn end(self) -> Result<u64> {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+items! {
+    SerializeSeq serialize_element(_items) 0, {}
+    SerializeTuple serialize_element(items) items.sum, {}
+    SerializeTupleStruct serialize_field(items) items.sum, {}
+    SerializeTupleVariant serialize_field(items) items.sum, {}
+    SerializeStruct serialize_field(items, name) items.digest.name(name), {}
+    SerializeStructVariant serialize_field(items, name) items.digest.name(name), {}
+    SerializeMap serialize_value(items) items.key, {
+        fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
+            self.key = self.digest.of(key)?;
+            Ok(())
+        }
+    }
+}
