@@ -38,37 +38,10 @@ impl<M: RaftMessage> MessageReceiver<M> {
         let mut frame = BytesMut::zeroed(size_of::<u64>());
         let (length, _held) = match body.body.bytes_left() {
             Some(length) => (length, None),
-            None => self.collect(&mut body, &mut frame, room).await?,
+            None => collect(&mut body, &mut frame, self.bytes_max, room).await?,
         };
         frame[..size_of::<u64>()].copy_from_slice(&length.to_be_bytes());
         self.receive_frame(&mut frame, &mut body).await
-    }
-
-    /// Appends a chunked body to `frame`. Returns its length, and the room that it holds.
-    async fn collect<'a>(
-        &mut self,
-        body: &mut BodyReader<'_>,
-        frame: &mut BytesMut,
-        room: &'a Semaphore,
-    ) -> Result<(u64, Option<SemaphorePermit<'a>>), ConnectionError> {
-        let (mut length, mut held) = (0, None::<SemaphorePermit<'_>>);
-        // Above the limit, the decoder refuses the length.
-        while length as u64 <= self.bytes_max
-            && let Some(piece) = body.next().await?
-        {
-            length += piece.len();
-            if length > CHUNKED_BYTES_FREE {
-                let bytes = u32::try_from(piece.len()).unwrap_or(u32::MAX);
-                let more =
-                    room.try_acquire_many(bytes).or(Err(ConnectionError::UnexpectedBytes))?;
-                match &mut held {
-                    Some(held) => held.merge(more),
-                    None => held = Some(more),
-                }
-            }
-            frame.extend_from_slice(&piece);
-        }
-        Ok((length as u64, held))
     }
 
     /// Reads a length and a message: first from `piece`, and then from `body`. The bytes after them stay in
@@ -107,4 +80,30 @@ impl<M: RaftMessage> MessageReceiver<M> {
             }
         }
     }
+}
+
+/// Appends a chunked body to `frame`. Returns its length, and the room that it holds.
+async fn collect<'a>(
+    body: &mut BodyReader<'_>,
+    frame: &mut BytesMut,
+    bytes_max: u64,
+    room: &'a Semaphore,
+) -> Result<(u64, Option<SemaphorePermit<'a>>), ConnectionError> {
+    let (mut length, mut held) = (0, None::<SemaphorePermit<'_>>);
+    // Above the limit, the decoder refuses the length.
+    while length as u64 <= bytes_max
+        && let Some(piece) = body.next().await?
+    {
+        length += piece.len();
+        if length > CHUNKED_BYTES_FREE {
+            let bytes = u32::try_from(piece.len()).unwrap_or(u32::MAX);
+            let more = room.try_acquire_many(bytes).or(Err(ConnectionError::UnexpectedBytes))?;
+            match &mut held {
+                Some(held) => held.merge(more),
+                None => held = Some(more),
+            }
+        }
+        frame.extend_from_slice(&piece);
+    }
+    Ok((length as u64, held))
 }

@@ -86,7 +86,7 @@ impl HttpClient {
 
     /// Returns the head of a request as this connection needs it.
     pub(crate) fn addressed<'a>(&self, head: &'a [u8]) -> Cow<'a, [u8]> {
-        self.forwarder().map_or(head.into(), |via| via.forwarded(head).into())
+        self.forwarder().map_or(Cow::Borrowed(head), |via| via.forwarded(head).into())
     }
 
     /// Sends a request without a body, and returns the head of the response.

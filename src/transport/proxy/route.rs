@@ -265,28 +265,24 @@ impl Check {
                 dialing.await
             }
         };
-        let mut before = way;
-        state.send_modify(|state| {
-            before = state.way;
-            match &reached {
-                Ok(at) => {
-                    reached_directly(state);
-                    let text = format!("not needed, because {at} was reached directly");
-                    state.proxy_error = Some(io::Error::other(text));
-                }
-                Err(_) if state.direct_dials != direct_dials => {}
-                Err(error) => (state.way, state.direct_error) = (Way::Proxy, error.to_string()),
+        state.send_modify(|state| match &reached {
+            Ok(at) => {
+                reached_directly(state);
+                let text = format!("not needed, because {at} was reached directly");
+                state.proxy_error = Some(io::Error::other(text));
             }
+            Err(_) if state.direct_dials != direct_dials => {}
+            Err(error) => (state.way, state.direct_error) = (Way::Proxy, error.to_string()),
         });
         #[cfg(feature = "tracing")]
         {
             let (address, proxy) = (url.to_string(), server.to_string());
             let is_proxied = state.borrow().way == Way::Proxy;
             match reached {
-                Err(error) if is_proxied && before != Way::Proxy => {
+                Err(error) if is_proxied && way != Way::Proxy => {
                     tracing::info!(address, proxy, %error, "reaching a peer through a proxy");
                 }
-                Ok(_) if before == Way::Proxy => {
+                Ok(_) if way == Way::Proxy => {
                     tracing::info!(address, "reaching a peer directly again");
                 }
                 _ => {}
