@@ -4,7 +4,6 @@ use crate::config::HostConfig;
 use crate::directory::Directory;
 use crate::fallback::Fallback;
 use crate::groups::Groups;
-use crate::wire::append::REQUEST_BYTES;
 use crate::wire::forwarded::{Answer, READ, WRITE};
 use raftwire::raftpb::Message;
 use raftwire::transport::{
@@ -18,7 +17,6 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 /// The inside of the `Host` of each adapter, which documents the methods.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Host {
     pub id: MemberId,
@@ -140,17 +138,6 @@ impl Host {
         let groups = std::mem::take(&mut *self.groups.all());
         groups.into_keys().for_each(|group| self.remove(group));
     }
-}
-
-/// Makes glibc keep up to 4 MiB of free memory in each arena, for the whole process.
-///
-/// Call it once at the start if commands have tens of KiB. They then cause fewer page faults. It does nothing with another
-/// allocator, or if the process has set a threshold itself.
-///
-/// By default glibc keeps 128 KiB. Freeing a larger block raises that limit to twice the block's size (`man mallopt`).
-/// This function frees such a block. The transport reuses its buffers, so it might never free one.
-pub fn raise_glibc_thresholds() {
-    drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * REQUEST_BYTES)));
 }
 
 fn invalid(error: impl ToString) -> io::Error {

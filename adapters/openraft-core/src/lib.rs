@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod allocator;
 #[doc(hidden)]
 mod calls;
 mod config;
@@ -19,6 +20,7 @@ mod format;
 mod forwarder;
 #[doc(hidden)]
 mod groups;
+#[doc(hidden)]
 mod host;
 mod id;
 #[doc(hidden)]
@@ -42,12 +44,12 @@ mod throttle;
 #[doc(hidden)]
 mod wire;
 
+pub use allocator::raise_glibc_thresholds;
 pub use config::HostConfig;
 pub use error::Error;
 #[cfg(feature = "serde")]
 pub use format::Serde;
 pub use format::{BoxError, Format, Prost, Raw, Strict};
-pub use host::raise_glibc_thresholds;
 pub use id::member_of;
 pub use method::Method;
 

@@ -70,6 +70,10 @@ impl<T> Coder<T> {
     }
 
     /// Returns the command as other nodes will decode it.
+    ///
+    /// # Errors
+    ///
+    /// The format cannot carry the command.
     pub fn checked(&self, command: &T) -> Result<T, Error> {
         let copy = match self.check {
             Some(check) => check(command).map(|(_, copy)| copy),
