@@ -7,6 +7,7 @@ use crate::support::until;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, MemberChange, NodeConfig};
 use raftwire_etcd::api::{Api, PeerHandler};
+use raftwire_etcd::kv::Applier;
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raftwire_etcd::{Server, lead};
 use raftwire_memberkit::client::Client;
@@ -108,8 +109,19 @@ fn opens_three_members_in_format_3() {
 }
 
 #[test]
-fn the_program_opens_the_users_and_v2_keys_of_formats_2_and_3() {
-    for sample in ["5643b2e8/stopped", "5643b2e8/alone", "582a4ece/stopped", "582a4ece/alone"] {
+fn opens_three_members_in_format_4_whose_databases_lack_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    unpack("b50fa996/killed", dir.path());
+    let snap = dir.path().join("a/member/snap");
+    let state = Applier::open(Arc::new(OsDisk::new()), &snap, Default::default()).unwrap();
+    assert_eq!(state.store().revision(), 26);
+    check_three_members("b50fa996/killed");
+}
+
+#[test]
+fn the_program_opens_the_users_and_v2_keys_of_formats_2_to_4() {
+    let older = ["5643b2e8/stopped", "5643b2e8/alone", "582a4ece/stopped", "582a4ece/alone"];
+    for sample in older.into_iter().chain(["b50fa996/alone"]) {
         let dir = tempfile::tempdir().unwrap();
         unpack(sample, dir.path());
         let member = start_program(dir.path(), "a", &["--enable-v2"]).unwrap();
