@@ -42,7 +42,8 @@ pub struct NodeConfig {
     ///
     /// The default is 10, as in etcd. With pre-vote, the follower of a silent leader waits 1.4 times as long, and
     /// almost twice as long if a leader has stalled lately. Otherwise a random time is added, so that a wait is up to
-    /// twice as long. With pre-vote and check-quorum, a follower does not wait if the leader's process has ended.
+    /// twice as long. With pre-vote and check-quorum, a follower waits only 1.4 to 2.2 ticks if the leader's process has
+    /// ended, unless that was etcd.
     pub election_ticks: u32,
     /// Seed for election timeouts. Set it to make a run reproducible.
     pub election_seed: Option<u64>,
@@ -136,6 +137,9 @@ pub struct StartOptions {
     /// Whether election timeouts are always random, as in etcd. The simulator compares them with the fixed ones.
     #[doc(hidden)]
     pub has_random_timeouts: bool,
+    /// Whether the member sends heartbeats as etcd does, without raftwire's fields. The simulator uses it in place of etcd.
+    #[doc(hidden)]
+    pub has_plain_heartbeats: bool,
 }
 
 impl Default for StartOptions {
@@ -150,6 +154,7 @@ impl Default for StartOptions {
             is_only_founder: false,
             answers_each_request: false,
             has_random_timeouts: false,
+            has_plain_heartbeats: false,
         }
     }
 }

@@ -5,6 +5,8 @@ mod apply;
 mod commit_notices;
 mod divergence;
 mod error;
+mod evidence;
+mod farewell;
 mod force;
 mod found;
 mod handover;
@@ -29,6 +31,7 @@ mod turn;
 
 pub use divergence::OtherVoter;
 pub use error::{NodeError, ProposeError, ReadError};
+pub(crate) use evidence::LinkChange;
 pub use job::{FinishedJob, Job};
 pub(crate) use losses::{ClosedTerms, Ticket};
 pub(crate) use snapshot_dir::SnapshotDir;
@@ -44,6 +47,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
+use farewell::Farewell;
 use handover::Handover;
 use late_writes::LateWrites;
 use losses::Losses;
@@ -124,6 +128,7 @@ pub struct Member<S: StateMachine> {
     acks: Acks,
     reads: Reads,
     succession: Succession,
+    farewell: Farewell,
     losses: Losses,
     handover: Handover,
 
@@ -225,6 +230,7 @@ impl<S: StateMachine> Member<S> {
     /// Tells the member that a tick has passed.
     pub fn tick(&mut self) {
         self.tick_succession();
+        self.tick_farewell();
         self.raft.tick();
         self.release_proposals();
         self.reads.tick();

@@ -20,6 +20,7 @@ use super::reads::Reads;
 use super::restart::{catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
+use super::farewell::Farewell;
 use super::succession::Succession;
 use super::{Member, NodeError, Updates};
 use crate::change_rules::Referee;
@@ -166,7 +167,8 @@ impl<S: StateMachine> Member<S> {
             notices: CommitNotices::default(),
             acks: Acks::default(),
             reads: Reads::default(),
-            succession: Succession::new(config.election_ticks, options.has_random_timeouts),
+            succession: Succession::new(&config, options),
+            farewell: Farewell::default(),
             losses: Losses::new(options.answers_each_request),
             handover: Handover::default(),
             snapshot_dir,

@@ -128,7 +128,11 @@ impl<S: StateMachine> Member<S> {
         let (term, index) = (message.term, message.index);
         let conflict = self.find_conflict(&message);
         self.watch_succession(&message);
+        let led = self.led_term().filter(|_| self.raft.transferee().is_none());
         let stepped = self.raft.step(message);
+        if let Some(led) = led.filter(|led| *led < self.raft.term()) {
+            self.begin_farewell(led);
+        }
         let is_from_leader = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(index) = conflict.filter(|_| stepped.is_ok() && is_from_leader) {
             return Err(NodeError::Conflict { index });

@@ -1,6 +1,6 @@
 //! Replaces a leader sooner than random election timeouts do.
 //!
-//! If the transport reports that the leader's process is gone, a follower *suspects* the leader. It votes for others
+//! With [evidence](super::evidence) that the leader's process is gone, a follower *suspects* the leader. It votes for others
 //! at once, and asks for pre-votes in its slots. The voters take the slots in the order of their ids.
 //!
 //! ```text
@@ -9,14 +9,16 @@
 //! voter 3        ●       ●       ●       ●
 //! ```
 //!
-//! A false suspicion does no harm. Members that hear the leader ignore the pre-votes, and its next message ends the
-//! suspicion. Time only decides when a member asks. Raft's rules for votes stay as they are.
+//! One follower with a false suspicion causes no election. Members that hear the leader ignore the pre-votes, and its
+//! next message ends the suspicion. Time only decides when a member asks. Raft's rules for votes stay as they are.
 //!
 //! A leader that hangs leaves no evidence. Its followers [wait for a fixed time](super::patience). If two members ask
 //! at once, the one with the shorter log or the higher id gives way.
 
 use super::Member;
+use super::evidence::{Evidence, LinkChange, mark};
 use super::patience::Patience;
+use crate::config::{NodeConfig, StartOptions};
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
@@ -33,13 +35,21 @@ const ROUNDS: usize = 4;
 #[derive(Debug)]
 pub(super) struct Succession {
     suspicion: Option<Suspicion>,
+    evidence: Evidence,
     patience: Patience,
     has_random_timeouts: bool,
+    has_plain_heartbeats: bool,
 }
 
 impl Succession {
-    pub(super) const fn new(election_ticks: u32, has_random_timeouts: bool) -> Self {
-        Self { suspicion: None, patience: Patience::new(election_ticks), has_random_timeouts }
+    pub(super) fn new(config: &NodeConfig, options: &StartOptions) -> Self {
+        Self {
+            suspicion: None,
+            evidence: Evidence::new(config),
+            patience: Patience::new(config.election_ticks),
+            has_random_timeouts: options.has_random_timeouts,
+            has_plain_heartbeats: options.has_plain_heartbeats,
+        }
     }
 }
 
@@ -55,19 +65,34 @@ struct Suspicion {
 }
 
 impl<S: StateMachine> Member<S> {
-    /// Tells the member that the process of `peer` seems to have ended. The evidence may be false.
-    pub(crate) fn report_gone(&mut self, peer: MemberId) {
+    /// Tells the member what has happened to its connections with `peer`.
+    pub(crate) fn report_link(&mut self, peer: MemberId, change: LinkChange) {
         // Without pre-vote and check-quorum, one member with false evidence could force the leader to step down.
-        let is_harmless = self.config.pre_vote && self.config.check_quorum;
-        if !is_harmless || (self.raft.role(), self.raft.leader()) != (Role::Follower, Some(peer)) {
+        if self.config.pre_vote && self.config.check_quorum {
+            self.succession.evidence.report(&self.raft, peer, change);
+            self.weigh_evidence();
+        }
+    }
+
+    /// Begins a suspicion if the evidence is enough.
+    fn weigh_evidence(&mut self) {
+        let (Some(leader), term) = (self.raft.leader(), self.raft.term()) else { return };
+        if !self.succession.evidence.take_alarm(term) {
             return;
         }
-        info!(leader = %peer, "the leader seems to be gone");
+        info!(%leader, "the leader seems to be gone");
         self.raft.forget_leader();
-        let term = self.raft.term();
         self.succession.suspicion =
-            Some(Suspicion { leader: peer, term, ticks: 0, slots: 0, has_given_way: false });
+            Some(Suspicion { leader, term, ticks: 0, slots: 0, has_given_way: false });
         self.stand_in_slot();
+    }
+
+    /// Sets the fields of a heartbeat that only raftwire uses.
+    pub(super) fn complete_heartbeat(&self, heartbeat: &mut Message) {
+        if !self.succession.has_plain_heartbeats {
+            heartbeat.index = self.everywhere;
+            mark(heartbeat);
+        }
     }
 
     /// Returns the suspicion, unless a leader or an election has ended it.
@@ -93,9 +118,9 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns the length of the current slot, if there is one. Call [`end_slot`](Self::end_slot) after this time.
     pub(crate) fn slot(&self) -> Option<Duration> {
-        let Suspicion { leader, slots, .. } = self.suspicion()?;
-        let has_slots = slots < ROUNDS * self.successors(leader).count();
-        has_slots.then(|| self.config.tick / SLOTS_PER_TICK)
+        let has_slots = |it: Suspicion| it.slots < ROUNDS * self.successors(it.leader).count();
+        (self.suspicion().is_some_and(has_slots) || self.succession.evidence.is_waiting())
+            .then(|| self.config.tick / SLOTS_PER_TICK)
     }
 
     /// Tells the member that a slot has passed.
@@ -104,6 +129,8 @@ impl<S: StateMachine> Member<S> {
             suspicion.slots += 1;
         }
         self.stand_in_slot();
+        self.succession.evidence.end_slot();
+        self.weigh_evidence();
     }
 
     fn stand_in_slot(&mut self) {
@@ -116,7 +143,7 @@ impl<S: StateMachine> Member<S> {
     }
 
     /// Returns the voters without `leader`.
-    fn successors(&self, leader: MemberId) -> impl Iterator<Item = MemberId> {
+    pub(super) fn successors(&self, leader: MemberId) -> impl Iterator<Item = MemberId> {
         let voters = self.raft.members().iter().filter(|member| !member.is_learner);
         voters.map(|member| member.id).filter(move |id| *id != leader)
     }
@@ -128,6 +155,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Updates the election timeout and the suspicion. Call it before each tick of raft.
     pub(super) fn tick_succession(&mut self) {
+        self.succession.evidence.tick();
         self.succession.patience.tick();
         // Without pre-vote, only random timeouts keep two candidates apart.
         let is_fixed = self.config.pre_vote && !self.succession.has_random_timeouts;
@@ -146,6 +174,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Looks at a message before raft gets it.
     pub(super) fn watch_succession(&mut self, message: &Message) {
+        self.succession.evidence.hear(message);
         self.succession.patience.hear(message);
         self.give_way_to(message);
     }

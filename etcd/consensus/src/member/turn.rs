@@ -103,6 +103,7 @@ impl<S: StateMachine> Member<S> {
             self.send(message, send);
         }
         self.outgoing = messages;
+        self.send_farewell(send);
     }
 
     fn send(&mut self, mut message: Message, send: &mut SendTo<'_>) {
@@ -113,7 +114,7 @@ impl<S: StateMachine> Member<S> {
             self.record_sent_snapshot(&message);
         }
         if message.message_type == MessageType::HEARTBEAT {
-            message.index = self.everywhere;
+            self.complete_heartbeat(&mut message);
         }
         if self.raft.role() == Role::Leader {
             self.notices.send_or_hold(message, send);

@@ -1,7 +1,9 @@
 //! The queues in front of the member's loop, and the state that the loop publishes.
 
 use super::waiters::Answer;
-use crate::member::{FinishedJob, Member, NodeError, ProposeError, ReadError, SnapshotDir, Status};
+use crate::member::{
+    FinishedJob, LinkChange, Member, NodeError, ProposeError, ReadError, SnapshotDir, Status,
+};
 use crate::membership::MemberChange;
 use crate::request_ids::RequestIds;
 use crate::state_machine::StateMachine;
@@ -67,8 +69,7 @@ pub(super) enum Input<S: StateMachine> {
         state: ReceivedState,
     },
     Unreachable(MemberId),
-    /// The process of a peer seems to have ended.
-    Gone(MemberId),
+    Link(MemberId, LinkChange),
     /// The transfer of a snapshot to a peer has ended.
     SnapshotSent {
         peer: MemberId,

@@ -1,10 +1,11 @@
 //! Puts messages and events of the transport into the mailbox.
 
 use super::mailbox::{Input, Mailbox};
+use crate::member::LinkChange;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
-use raftwire::transport::{ConnectionError, Event, MessageHandler, SnapshotReader};
+use raftwire::transport::{ConnectionError, Direction, Event, MessageHandler, SnapshotReader};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -66,14 +67,18 @@ impl<S: StateMachine> MessageHandler<Message> for MailboxFeeder<S> {
             Event::Read { peer, kind, .. } => self.mailbox.recorder.received(*peer, *kind),
             Event::Written { peer, kind, .. } => self.mailbox.recorder.wrote(*peer, *kind),
             Event::Delivered { .. } => self.mailbox.wake(),
-            Event::Opened { .. } => {
+            Event::Opened { peer, .. } => {
                 self.mailbox.open_streams.fetch_add(1, Ordering::Relaxed);
+                self.report(Input::Link(*peer, LinkChange::Opened));
             }
-            Event::Ended { .. } => {
+            Event::Ended { peer, direction, .. } => {
                 self.mailbox.open_streams.fetch_sub(1, Ordering::Relaxed);
+                if *direction == Direction::Incoming {
+                    self.report(Input::Link(*peer, LinkChange::Ended));
+                }
             }
             Event::Lost { peer, .. } => self.report(Input::Unreachable(*peer)),
-            Event::Gone { peer, .. } => self.report(Input::Gone(*peer)),
+            Event::Gone { peer, .. } => self.report(Input::Link(*peer, LinkChange::Refused)),
             Event::SnapshotWritten { peer, .. } => {
                 self.report(Input::SnapshotSent { peer: *peer, is_received: true });
             }

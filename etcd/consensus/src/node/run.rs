@@ -322,7 +322,7 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             Input::Snapshot { message, state } => self.member.receive_snapshot(message, state)?,
             Input::Unreachable(peer) => self.member.report_unreachable(peer),
-            Input::Gone(peer) => self.member.report_gone(peer),
+            Input::Link(peer, change) => self.member.report_link(peer, change),
             Input::SnapshotSent { peer, is_received } => {
                 self.member.report_snapshot(peer, is_received);
             }

@@ -7,7 +7,7 @@ use crate::messages::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use crate::state::Operation;
-use raftwire_consensus::ProposeError;
+use raftwire_consensus::{NodeConfig, ProposeError};
 use raftwire_mvcc::Error as StoreError;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::pin::pin;
@@ -20,14 +20,27 @@ pub(crate) const ASK_AGAIN: i64 = -1;
 /// How many checkpoints an entry of the log may have, as in etcd.
 pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 
+/// A leader relies on a quorum's confirmation for one tick, but at most for this time.
+///
+/// The next leader adds at least as much to each lease. So the members may have different timeouts.
+const CONFIRMED_MAX: Duration = Duration::from_millis(250);
+
+/// Returns how much time a new leader adds to each lease, so that none ends before the old leader has promised.
+///
+/// A leader of etcd renews for up to two election timeouts after it has last heard a quorum. The voters have waited
+/// for one of them, and etcd adds the other one. But both sides count whole ticks, so two further ticks are needed.
+pub(crate) fn extension(config: &NodeConfig) -> Duration {
+    config.election_timeout().saturating_add(config.tick.saturating_mul(2)).max(CONFIRMED_MAX)
+}
+
 /// Renews leases. Returns the time to live of each.
 ///
 /// An unknown lease gets 0. An expired one gets [`ASK_AGAIN`], because it lives on if another member
 /// leads before it is revoked.
 ///
 /// A leader that was paused or cut off does not know that it was replaced. So it answers only if a
-/// quorum has confirmed it within the last tick. An election may be faster, but the next leader adds an election
-/// timeout to each lease. So no lease ends before the time that this answer names.
+/// quorum has confirmed it within the last tick. An election may be faster, but the next leader
+/// [extends](extension) each lease. So no lease ends before the time that this answer names.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
     let ttls = renew_confirmed(member, term, ids).await?;
@@ -56,7 +69,8 @@ async fn renew_confirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<
         }
     }
     // Without `check_quorum`, a follower votes for another member at any time.
-    let valid_for = if config.check_quorum { config.tick } else { Duration::ZERO };
+    let valid_for =
+        if config.check_quorum { config.tick.min(CONFIRMED_MAX) } else { Duration::ZERO };
     store.confirm_leases(term, asked, valid_for);
     renew_in_memory(member, term, ids)
 }

@@ -1,7 +1,7 @@
 //! A leader revokes the leases that have expired.
 
-use crate::member::Member;
 use crate::member::leadership::{confirm_term, led, led_term};
+use crate::member::{Member, leases};
 use crate::messages::LeaseRevokeRequest;
 use crate::state::Operation;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub(super) async fn run(member: &Member) {
         let Some(term) = term else { continue };
         // A new leader must have all leases of the one before.
         if timed_term.is_none() && confirm_term(member, term).await.is_ok() {
-            store.start_leases_with(term, || machine.now(), node.config().election_timeout());
+            store.start_leases_with(term, || machine.now(), leases::extension(node.config()));
             timed_term = Some(term);
         }
         let expired = store.expired_leases(machine.now(), REVOKED_MAX);

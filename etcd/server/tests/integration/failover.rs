@@ -4,6 +4,8 @@
 
 #![cfg(unix)]
 
+mod locks;
+
 use crate::support::load::StopOnDrop;
 use crate::support::process::wait;
 use crate::support::site::{Program, Site, lead};

@@ -8,6 +8,7 @@ use crate::timeline::count;
 use raftwire_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    StatusResponse,
 };
 use raftwire_mvcc::messages::{PutRequest, Request};
 use std::time::Duration;
@@ -23,8 +24,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let is_careless = one_in(2);
     while !cluster.is_ending.get() && !one_in(if is_careless { 5 } else { 15 }) {
         let asked = now();
-        let renewed = client.call("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id }).await;
-        let Ok(LeaseKeepAliveResponse { ttl: promised, .. }) = renewed else {
+        let Ok(promised) = renew(client, id, ttl).await else {
             sleep(ms(100)).await;
             continue;
         };
@@ -51,6 +51,34 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
         revoke(client, id).await?;
     }
     Ok(())
+}
+
+/// Renews a lease that was granted for `ttl`. Returns the seconds that the answer promises.
+///
+/// A leader of etcd asks no quorum: it renews for as long as it believes that it leads. So if the member that stands in
+/// for etcd waits for its quorum, this function gives the answer of etcd.
+pub(crate) async fn renew(client: &mut Client, id: i64, ttl: Duration) -> Result<i64, Status> {
+    let (cluster, host) = (client.cluster, client.connect().await?.host);
+    let mut at_host = Client { host: Some(host), ..client.clone() };
+    let request = LeaseKeepAliveRequest { id };
+    let renewed = at_host.call::<LeaseKeepAliveResponse>("Lease/LeaseKeepAlive", &request);
+    let as_etcd = async {
+        sleep(ms(50)).await;
+        let status: StatusResponse =
+            Client::at(cluster, host).call("Maintenance/Status", &()).await.ok()?;
+        let leads = status.header?.member_id == status.leader;
+        (leads && cluster.ledger().leases.is_promised(id)).then_some(ttl.as_secs().cast_signed())
+    };
+    let answer = tokio::select! {
+        biased;
+        renewed = renewed => renewed.map(|it| it.ttl),
+        Some(ttl) = as_etcd, if cluster.plan.etcd_host == Some(host) => {
+            count("renewals without a quorum");
+            Ok(ttl)
+        }
+    };
+    client.connection = at_host.connection;
+    answer
 }
 
 pub(super) async fn revoke(client: &mut Client, id: i64) -> Result<(), Status> {

@@ -33,7 +33,7 @@ const LOG_DIR: &str = "/tmp/raftwire-simulated/member/wal";
 pub(crate) const DATABASE: &str = "/tmp/raftwire-simulated/member/snap/db";
 
 pub(crate) fn peer_url(host: u8) -> String {
-    format!("http://{}", address(host, 2380))
+    format!("http://{}", address(host, network::PEER_PORT))
 }
 
 pub(crate) struct Host {
@@ -85,7 +85,9 @@ impl World for Surroundings {
     }
 
     fn adjust(&self, node: &mut NodeConfig, options: &mut StartOptions) {
-        options.has_random_timeouts = self.plan.has_random_timeouts;
+        let is_etcd = self.plan.etcd_host == Some(Process::current().host());
+        options.has_random_timeouts = self.plan.has_random_timeouts || is_etcd;
+        options.has_plain_heartbeats = is_etcd;
         node.check_quorum = self.plan.checks_quorum;
         node.wal.segment_bytes = self.plan.segment_bytes;
         node.catch_up_bytes = self.plan.catch_up_bytes;

@@ -35,6 +35,11 @@ impl Leases {
         );
     }
 
+    /// Returns whether a grant or a renewal has promised that the lease lives now.
+    pub(crate) fn is_promised(&self, id: i64) -> bool {
+        self.0.get(&id).is_some_and(|lease| lease.promised_end > now())
+    }
+
     pub(crate) fn begin_revoking(&mut self, id: i64) {
         self.0.entry(id).or_default().revoked.get_or_insert_with(now);
     }

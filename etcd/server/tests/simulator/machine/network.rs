@@ -1,7 +1,7 @@
 //! Connections between hosts, with the guarantees of TCP. A thread of its own delivers the packets.
 
 use super::scheduler::{self, Event, Process, now};
-use super::{Shared, ms, up_to};
+use super::{Shared, ms, one_in, up_to};
 use raftwire::transport::SocketOptions;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
@@ -9,6 +9,8 @@ use std::sync::LazyLock;
 use std::task::Waker;
 use std::time::Duration;
 
+/// The port for members. Only this one may have a proxy in front of it.
+pub(crate) const PEER_PORT: u16 = 2380;
 /// The delay before a lost packet is sent again.
 const RESEND_PAUSE: Duration = ms(200);
 /// The delay before a lost SYN is sent again.
@@ -31,6 +33,8 @@ pub(super) enum Packet {
 pub(super) struct End {
     host: u8,
     pub(super) other_host: u8,
+    /// The port that has accepted this end, or 0 if this end has dialed.
+    port: u16,
     pub(super) options: SocketOptions,
     /// The packets on their way to the other end, each with the time at which it should arrive.
     outbox: VecDeque<(Duration, Packet)>,
@@ -63,8 +67,12 @@ pub(crate) struct Network {
     pub(crate) cuts: Vec<(u8, u8)>,
     /// The further delay of the packets that a host sends.
     pub(crate) delays: BTreeMap<u8, Duration>,
-    /// If set, a firewall refuses new connections for this pair of source host and target host.
-    pub(crate) rejected: Option<(u8, u8)>,
+    /// A firewall refuses new connections for these pairs of source host and target host. A pair may be listed twice.
+    pub(crate) rejected: Vec<(u8, u8)>,
+    /// Whether a TCP proxy is in front of each peer port. If its member is down, it accepts connections and resets them.
+    pub(crate) has_proxies: bool,
+    /// The hosts whose proxy is restarting. A host may be listed twice.
+    pub(crate) restarting_proxies: Vec<u8>,
     /// The number of connection attempts for each pair of source host and target host.
     pub(crate) dials: BTreeMap<(u8, u8), usize>,
     powerless: BTreeSet<u8>,
@@ -185,6 +193,11 @@ impl Network {
         self.reset_if(host, |end| others.contains(&end.other_host));
     }
 
+    /// Resets the connections that pass the proxy of a host. Those that the host has dialed stay.
+    pub(crate) fn reset_proxy(&mut self, host: u8) {
+        self.reset_if(host, |end| end.port == PEER_PORT);
+    }
+
     fn reset_if(&mut self, host: u8, is_meant: impl Fn(&End) -> bool) {
         let mut ids = self.ends_of(host);
         ids.retain(|id| is_meant(&self.ends[id]));
@@ -273,13 +286,23 @@ impl Network {
     }
 
     fn accept(&mut self, id: u64, (host, port): (u8, u16), other_host: u8) {
-        let is_allowed = self.rejected != Some((other_host, host));
-        let Some(backlog) = self.ports.get_mut(&(host, port)).filter(|_| is_allowed) else {
+        if self.rejected.contains(&(other_host, host)) {
             return self.reset(id ^ 1, ErrorKind::ConnectionRefused);
-        };
-        backlog.ends.push_back(id);
-        self.woken.append(&mut backlog.acceptors);
-        self.ends.insert(id, End { host, other_host, is_connected: true, ..End::default() });
+        }
+        let is_restarting = port == PEER_PORT && self.restarting_proxies.contains(&host);
+        // A proxy that restarts may keep its listener.
+        let has_proxy =
+            if is_restarting { one_in(2) } else { port == PEER_PORT && self.has_proxies };
+        let mut end = End { host, other_host, port, is_connected: true, ..End::default() };
+        match self.ports.get_mut(&(host, port)).filter(|_| !is_restarting) {
+            Some(backlog) => {
+                backlog.ends.push_back(id);
+                self.woken.append(&mut backlog.acceptors);
+            }
+            None if has_proxy => end.is_closed = true,
+            None => return self.reset(id ^ 1, ErrorKind::ConnectionRefused),
+        }
+        self.ends.insert(id, end);
         self.send(id, Packet::SynAck);
     }
 }

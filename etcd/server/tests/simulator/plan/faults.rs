@@ -44,6 +44,10 @@ pub(crate) enum Kind {
     /// Disconnects the member from the hosts in the bit mask. With `true`, all other hosts lose those links too.
     Split(u8, bool),
     Resets,
+    /// The proxy in front of the peer port resets all connections.
+    ProxyRestart,
+    /// A firewall resets and refuses all connections to and from the other members. Clients still reach the member.
+    Reject,
     SlowLink,
     SlowDisk,
     HungDisk(Area),
@@ -93,7 +97,8 @@ fn kinds() -> Vec<Kind> {
         (CrashAt(area, fastrand::u32(..12)), Split(fastrand::u8(..), fastrand::bool()));
     let processes =
         [Kill, Stop, PowerLoss, PowerLoss, KillThenPowerLoss, crash, crash, Pause, Stalls];
-    let network = [Isolate, Isolate, Mute, Deafen, split, split, Resets, SlowLink, Depose, Lag];
+    let network = [Isolate, Isolate, Mute, Deafen, split, split, SlowLink, Depose, Lag];
+    let resets = [Resets, ProxyRestart, Reject];
     let disks = [
         SlowDisk,
         LongWrite,
@@ -104,7 +109,7 @@ fn kinds() -> Vec<Kind> {
     ];
     let people =
         [MoveLeader, AddMember, RemoveMember, ClockJump(one_of(&[-86_400, -3, 3, 86_400]))];
-    [&processes[..], &network, &disks, &people, &[Lose(loss, fastrand::bool())]].concat()
+    [&processes[..], &network, &resets, &disks, &people, &[Lose(loss, fastrand::bool())]].concat()
 }
 
 /// Returns faults of some random kinds.

@@ -6,9 +6,9 @@ use super::{Aim, Fault, Loss, Mix, Plan, RETENTION};
 use crate::machine::drive::Area;
 use crate::machine::{ms, one_in, one_of};
 
-/// Consecutive seeds take turns. Two of nine keep their random plan.
+/// Consecutive seeds take turns. Two of ten keep their random plan.
 pub(super) fn narrow(plan: &mut Plan, seed: u64) {
-    let focus = match seed % 9 {
+    let focus = match seed % 10 {
         1 => elections,
         2 => snapshots,
         3 => crashes,
@@ -16,6 +16,7 @@ pub(super) fn narrow(plan: &mut Plan, seed: u64) {
         5 => calm,
         6 => losses,
         7 => commits,
+        8 => beside_etcd,
         _ => return,
     };
     (plan.members, plan.is_grown, plan.has_users) = (3, false, false);
@@ -31,6 +32,19 @@ fn elections(plan: &mut Plan) {
     plan.faults = spread(16, plan.span, || {
         let kind = one_of(&[Depose, Depose, Depose, Mute, Kill, PowerLoss, MoveLeader]);
         (kind, one_of(&[Aim::Leader, Aim::Leader, Aim::Leader, Aim::Winner]), 1500)
+    });
+}
+
+/// A leader that renews leases as etcd does loses its peers. Other faults would break leases in a cluster of etcd too.
+fn beside_etcd(plan: &mut Plan) {
+    (plan.members, plan.etcd_host) = (one_of(&[3, 3, 5]), Some(1));
+    plan.clients = Mix { keys: 2, leases: 24, locks: 3, ..Mix::default() };
+    plan.faults = spread(8, plan.span, || {
+        one_of(&[
+            (Reject, Aim::Any(0), 10_000),
+            (Reject, any(), 1000),
+            (ProxyRestart, Aim::All, 1000),
+        ])
     });
 }
 

@@ -27,6 +27,9 @@ pub(crate) struct Plan {
     pub(crate) segment_bytes: u64,
     pub(crate) catch_up_bytes: u64,
     pub(crate) has_random_timeouts: bool,
+    /// The member on this host stands in for etcd. It has etcd's heartbeats and timeouts, and renews leases as etcd does.
+    pub(crate) etcd_host: Option<u8>,
+    pub(crate) has_proxies: bool,
     pub(crate) checks_quorum: bool,
     pub(crate) has_users: bool,
     pub(crate) has_v2: bool,
@@ -87,6 +90,7 @@ impl Plan {
             window_bytes: one_of(&[16 << 10, 256 << 10]),
             sync_time: Duration::from_micros(one_of(&[100, 1000, 8000])),
             is_cold: one_in(2),
+            has_proxies: one_in(3),
             interruptions: Interruptions {
                 steps_max: one_of(&[0, 200, 2000]),
                 time_max: ms(one_of(&[1, 5])),
@@ -127,6 +131,8 @@ impl Plan {
             segment_bytes: 64 << 10,
             catch_up_bytes: 64 << 20,
             has_random_timeouts: false,
+            etcd_host: None,
+            has_proxies: false,
             checks_quorum: true,
             has_users: false,
             has_v2: false,
@@ -145,6 +151,11 @@ impl Plan {
             span: Duration::ZERO,
             faults: Vec::new(),
         }
+    }
+
+    /// Sets the heartbeat interval and the election timeout, in milliseconds.
+    pub(crate) fn with_timeouts(self, (heartbeat, election): (u64, u64)) -> Self {
+        self.with_flags(&format!("--heartbeat-interval={heartbeat} --election-timeout={election}"))
     }
 
     pub(crate) fn with_flags(self, flags: &str) -> Self {

@@ -1,6 +1,8 @@
 //! Begins each fault at its time, and ends it. Faults overlap, except for losses of files.
 
-use super::outages::{AMBUSH_TIME_MAX, crash_at, cut, keep_down, split, swap};
+use super::outages::{
+    AMBUSH_TIME_MAX, crash_at, cut, keep_down, reject, restart_proxies, split, swap,
+};
 use super::{losses, operator, sequences};
 use crate::cluster::logs::{ELECTED, LEADER};
 use crate::cluster::{Cluster, Host, within};
@@ -139,6 +141,15 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
                 network::with(|it| it.reset_some(number));
                 sleep(span / 4).await;
             }
+        }
+        Kind::ProxyRestart => restart_proxies(&[number], sleep(span)).await,
+        Kind::Reject => {
+            if plan.etcd_host == Some(number) {
+                // Only a leader renews leases.
+                operator::move_leader(cluster, number).await;
+                sleep(ms(500)).await;
+            }
+            reject(number, &others, sleep(span)).await;
         }
         Kind::SlowLink => {
             let set = |delay| network::with(|it| *it.delays.entry(number).or_default() = delay);

@@ -77,6 +77,7 @@ pub(crate) fn with_cluster(plan: Plan, work: impl AsyncFnOnce(&'static Cluster))
     note(0, "PLAN", format_args!("{plan:?}"));
     tracing::subscriber::set_global_default(Logs(logs::read_line)).unwrap();
     network::start(plan.latency, plan.window_bytes);
+    network::with(|it| it.has_proxies = plan.has_proxies);
     let cluster = Cluster::new(plan);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     LocalSet::new().block_on(&runtime, async {

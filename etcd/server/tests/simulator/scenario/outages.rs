@@ -2,7 +2,8 @@
 
 use crate::cluster::Host;
 use crate::machine::drive::{Area, Trap};
-use crate::machine::{ms, network};
+use crate::machine::ms;
+use crate::machine::network::{self, Network};
 use crate::timeline::{count, note};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -50,9 +51,34 @@ pub(crate) async fn split(one: &[u8], two: &[u8], end: impl Future) {
 
 pub(crate) async fn cut(senders: &[u8], receivers: &[u8], end: impl Future) {
     let links = senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to)));
-    network::with(|it| it.cuts.extend(links.clone()));
+    while_listed(|it| &mut it.cuts, links.collect(), end).await;
+}
+
+/// Resets the connections between a host and some others, and refuses new ones in both directions.
+pub(crate) async fn reject(host: u8, others: &[u8], end: impl Future) {
+    network::with(|it| it.reset_with(host, others));
+    let links = others.iter().flat_map(|other| [(host, *other), (*other, host)]);
+    while_listed(|it| &mut it.rejected, links.collect(), end).await;
+}
+
+/// Lets the proxies in front of some peer ports reset all connections, old and new.
+pub(crate) async fn restart_proxies(hosts: &[u8], end: impl Future) {
+    network::with(|it| hosts.iter().for_each(|host| it.reset_proxy(*host)));
+    while_listed(|it| &mut it.restarting_proxies, hosts.to_vec(), end).await;
+}
+
+/// Keeps `items` in one of the network's lists of faults until `end`.
+async fn while_listed<T: Copy + PartialEq>(
+    list: fn(&mut Network) -> &mut Vec<T>,
+    items: Vec<T>,
+    end: impl Future,
+) {
+    network::with(|it| list(it).extend(&items));
     end.await;
-    for link in links {
-        network::with(|it| it.cuts.remove(it.cuts.iter().position(|cut| *cut == link).unwrap()));
+    for item in items {
+        network::with(|it| {
+            let list = list(it);
+            list.remove(list.iter().position(|listed| *listed == item).unwrap());
+        });
     }
 }

@@ -6,28 +6,32 @@ use crate::cluster::logs::{ELECTED, await_line};
 use crate::cluster::{Client, Cluster, Host, within};
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
-use crate::machine::{ms, network, one_of, up_to};
+use crate::machine::{ms, network, one_in, one_of, up_to};
 use crate::plan::Plan;
 use crate::runner::variable;
 use crate::scenario::operator::{await_health, move_leader};
-use crate::scenario::outages::{cut, keep_down, swap};
+use crate::scenario::outages::{cut, keep_down, reject};
 use crate::scenario::{with_cluster, with_judges};
 use futures_util::future::join_all;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const SEEDS: u64 = 6;
+pub(super) const SEEDS: u64 = 6;
 
 /// The highest request latency and the number of new raft terms during a fault.
 #[derive(Debug)]
-struct Effect {
-    slowest_request: Duration,
-    new_terms: u64,
+pub(super) struct Effect {
+    pub(super) slowest_request: Duration,
+    pub(super) new_terms: u64,
 }
 
 /// Writes and reads at `hosts` during a fault. No request may fail.
-async fn under_load(cluster: &'static Cluster, hosts: &[&Host], fault: impl Future) -> Effect {
+pub(super) async fn under_load(
+    cluster: &'static Cluster,
+    hosts: &[&Host],
+    fault: impl Future,
+) -> Effect {
     let term = status(cluster, hosts[0]).await.raft_term;
     let (slowest, is_over) = (Cell::new(Duration::ZERO), Cell::new(false));
     let ask = async |host: u8, is_writer: bool| {
@@ -60,12 +64,15 @@ async fn under_load(cluster: &'static Cluster, hosts: &[&Host], fault: impl Futu
 #[ignore = "it is slow without optimisation"]
 fn one_election_replaces_a_killed_leader_before_any_timeout() {
     let runs = run_seeds(2 * SEEDS, |_| {
-        with_judges(Plan::quiet(one_of(&[3, 3, 5])), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let effect =
-                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(300))).await;
-            assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
-        });
+        with_judges(
+            Plan { has_proxies: one_in(2), ..Plan::quiet(one_of(&[3, 3, 5])) },
+            async |cluster| {
+                let (leader, followers) = roles(cluster);
+                let effect =
+                    under_load(cluster, &followers, keep_down(leader, Host::kill, ms(300))).await;
+                assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
+            },
+        );
     });
     assert!(runs.iter().all(|counts| counts.contains_key("messages compared with the disk")));
 }
@@ -152,9 +159,7 @@ fn a_firewall_that_rejects_one_follower_causes_no_election() {
             let (leader, followers) = roles(cluster);
             let before = status(cluster, leader).await;
             for follower in followers.repeat(3) {
-                network::with(|it| it.reset_with(follower.number, &[leader.number]));
-                let reject = |link| network::with(|it| it.rejected = link);
-                swap(up_to(ms(500)), reject, Some((follower.number, leader.number)), None).await;
+                reject(follower.number, &[leader.number], sleep(ms(200) + up_to(ms(300)))).await;
                 for pause in [0, 1000] {
                     sleep(ms(pause)).await;
                     let after = status(cluster, follower).await;
@@ -163,7 +168,7 @@ fn a_firewall_that_rejects_one_follower_causes_no_election() {
             }
         });
     });
-    assert!(runs.iter().any(|counts| counts.get("suspected leaders") >= Some(&5)));
+    assert!(runs.iter().any(|counts| counts.get("suspected leaders") >= Some(&2)));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! failover   how fast a leader is replaced, and that no request fails or runs twice
+//! resets     proxies and firewalls that reset connections, and the leases of a leader of etcd
 //! quorum     isolated members, learners, and changes of members
 //! recovery   each kind of state survives restarts and snapshots
 //! leases     when leases end, and who gets a lock next
@@ -20,6 +21,7 @@ mod memory;
 mod quorum;
 mod quota;
 mod recovery;
+mod resets;
 mod tasks;
 mod users;
 

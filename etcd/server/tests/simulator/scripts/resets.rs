@@ -1,0 +1,192 @@
+//! Tests that reset connections break no lease, and cause hardly more elections than in etcd.
+
+use super::calls::{exists, grant, put, status};
+use super::failover::{SEEDS, under_load};
+use super::{roles, run_seeds};
+use crate::clients::leases::renew;
+use crate::cluster::{Client, Cluster, Host, until};
+use crate::machine::scheduler::now;
+use crate::machine::{ms, one_of, up_to};
+use crate::plan::Plan;
+use crate::scenario::operator::{await_health, move_leader};
+use crate::scenario::outages::{keep_down, reject, restart_proxies, split};
+use crate::scenario::with_cluster;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Pairs of a heartbeat interval and an election timeout, in milliseconds.
+const TIMEOUTS: [(u64, u64); 4] = [(100, 1000), (500, 5000), (200, 1000), (100, 3000)];
+
+fn timeouts(seed: u64) -> (u64, u64) {
+    TIMEOUTS[usize::try_from(seed).unwrap() % TIMEOUTS.len()]
+}
+
+fn numbers(hosts: &[&Host]) -> Vec<u8> {
+    hosts.iter().map(|host| host.number).collect()
+}
+
+async fn term(cluster: &'static Cluster) -> u64 {
+    status(cluster, roles(cluster).0).await.raft_term
+}
+
+/// Cuts the leader on host 1 off, and renews a lease there for as long as that succeeds. The lease must live as promised.
+async fn outlive_leader(cluster: &'static Cluster, election: Duration) {
+    if roles(cluster).0.number != 1 {
+        move_leader(cluster, 1).await.unwrap();
+    }
+    let others = numbers(&roles(cluster).1);
+    let (old, other) = (&mut Client::at(cluster, 1), &mut Client::at(cluster, others[0]));
+    // A member that was cut off first asks for votes as soon as another one may grant them.
+    let early = &others[1..fastrand::usize(1..=others.len() / 2 + 1)];
+    let lose_others = async {
+        sleep(2 * election + up_to(election)).await;
+        let ttl = Duration::from_secs(3 * election.as_secs());
+        let (asked, seconds) = (now(), ttl.as_secs().cast_signed());
+        grant(old, 1, seconds).await;
+        cluster.ledger().leases.promise(1, asked, seconds);
+        put(old, "lock", 1).await.unwrap();
+        let own = async {
+            loop {
+                let asked = now();
+                let Ok(promised @ 1..) = renew(old, 1, ttl).await else { return };
+                cluster.ledger().leases.promise(1, asked, promised);
+                sleep(ms(10)).await;
+            }
+        };
+        let take_over = async {
+            while !other.read("lock", "").await.is_ok_and(|it| it.count == 0) {
+                sleep(ms(20)).await;
+            }
+            cluster.ledger().leases.saw_end(1, now());
+        };
+        let work = async { tokio::join!(own, take_over) };
+        match fastrand::u8(..3) {
+            0 => split(&[1], &others, work).await,
+            _ => reject(1, &others, work).await,
+        }
+    };
+    split(&[1], early, lose_others).await;
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_lease_lives_as_long_as_a_leader_of_etcd_has_promised() {
+    let runs = run_seeds(4 * SEEDS, |case| {
+        let timeouts = timeouts(case.seed);
+        let plan = Plan { etcd_host: Some(1), ..Plan::quiet(one_of(&[3, 3, 5])) };
+        with_cluster(plan.with_timeouts(timeouts), async |cluster| {
+            outlive_leader(cluster, ms(timeouts.1)).await;
+        });
+    });
+    assert!(runs.iter().all(|counts| counts.contains_key("renewals without a quorum")));
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_lease_lives_as_long_as_a_leader_of_raftwire_has_promised() {
+    run_seeds(8, |case| {
+        let timeouts = timeouts(case.seed);
+        with_cluster(Plan::quiet(3).with_timeouts(timeouts), async |cluster| {
+            outlive_leader(cluster, ms(timeouts.1)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn proxies_that_restart_cause_no_election() {
+    run_seeds(2 * SEEDS, |case| {
+        let plan = Plan { has_proxies: true, ..Plan::quiet(one_of(&[3, 3, 5])) };
+        with_cluster(plan.with_timeouts(timeouts(case.seed)), async |cluster| {
+            let before = term(cluster).await;
+            for hosts in [vec![roles(cluster).0], cluster.hosts()] {
+                for _ in 0..3 {
+                    sleep(ms(1000) + up_to(ms(1000))).await;
+                    restart_proxies(&numbers(&hosts), sleep(ms(400))).await;
+                }
+            }
+            sleep(ms(2000)).await;
+            assert_eq!(term(cluster).await, before);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_wait_for_a_leader_that_seems_gone_grows_with_the_heartbeat_interval() {
+    run_seeds(SEEDS, |case| {
+        let heartbeat = [500, 1000, 3000][usize::try_from(case.seed % 3).unwrap()];
+        with_cluster(Plan::quiet(3).with_timeouts((heartbeat, 5 * heartbeat)), async |cluster| {
+            let ((leader, followers), before) = (roles(cluster), term(cluster).await);
+            for _ in 0..3 {
+                sleep(ms(2 * heartbeat) + up_to(ms(heartbeat))).await;
+                reject(leader.number, &numbers(&followers), sleep(ms(heartbeat))).await;
+            }
+            sleep(ms(2 * heartbeat)).await;
+            assert_eq!(term(cluster).await, before);
+            let _held = leader.hold();
+            leader.kill();
+            sleep(ms(heartbeat * 5 / 2)).await;
+            assert_eq!(status(cluster, followers[0]).await.raft_term, before + 1);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_lease_ends_while_connections_are_reset_again_and_again() {
+    run_seeds(3 * SEEDS, |case| {
+        let timeouts = timeouts(case.seed % 2);
+        with_cluster(Plan::quiet(one_of(&[3, 3, 5])).with_timeouts(timeouts), async |cluster| {
+            let (client, before) = (&mut Client::new(cluster), term(cluster).await);
+            grant(client, 1, 8).await;
+            put(client, "leased", 1).await.unwrap();
+            for round in 1..=6 {
+                sleep(ms(2000) + up_to(ms(100))).await;
+                let ((leader, followers), outage) = (roles(cluster), sleep(ms(400)));
+                match case.seed % 3 {
+                    0 => restart_proxies(&numbers(&cluster.hosts()), outage).await,
+                    _ => reject(leader.number, &numbers(&followers), outage).await,
+                }
+                sleep(ms(2500)).await;
+                assert!(round < 3 || !exists(client, "leased").await, "the lease does not end");
+            }
+            // The first time, a leader behind a firewall looks just like a dead one.
+            assert!(term(cluster).await <= before + 1);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn leaders_that_crash_and_return_at_once_are_no_false_alarm() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(one_of(&[3, 3, 5])), async |cluster| {
+            for _ in 0..4 {
+                let (leader, followers) = roles(cluster);
+                let crash = keep_down(leader, Host::kill, up_to(ms(300)));
+                let effect = under_load(cluster, &followers, crash).await;
+                assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
+                await_health(cluster).await;
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_dead_leader_is_still_replaced_after_a_false_alarm() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let ((leader, followers), before) = (roles(cluster), term(cluster).await);
+            let is_replaced = async || status(cluster, followers[0]).await.raft_term > before;
+            reject(leader.number, &numbers(&followers), until(ms(700), "to elect", is_replaced))
+                .await;
+            sleep(ms(2000)).await;
+            let (leader, followers) = roles(cluster);
+            let effect =
+                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(3000))).await;
+            assert!((ms(1000)..ms(1700)).contains(&effect.slowest_request), "{effect:?}");
+        });
+    });
+}
