@@ -8,7 +8,7 @@
 //! | no message of the leader arrives for [a while](wait_slots) | a leader whose streams have ended posts its next heartbeat |
 //! | a quorum of the voters does not refuse connections | otherwise the fault is probably in the network, and nobody could win |
 //! | the leader [runs raftwire](is_from_raftwire) | a leader of etcd relies on followers that wait, see below |
-//! | no leader has been suspected wrongly of late | each new leader gives all leases their full time again |
+//! | no living leader has been replaced like this of late | each new leader gives all leases their full time again |
 //!
 //! A leader of etcd answers for leases without a quorum, until it steps down up to two election timeouts after a cut.
 //! Its followers wait for one timeout, and the next leader adds the other one to each lease. An earlier election would
@@ -29,9 +29,9 @@ const MEMORY_ELECTIONS: u64 = 3600;
 pub(crate) enum LinkChange {
     /// A stream to or from the peer has opened.
     Opened,
-    /// A stream from the peer has ended.
+    /// A stream to or from the peer has ended.
     Ended,
-    /// After that, the peer's address has refused a new stream.
+    /// After the end of a stream, the peer's address has refused a new one.
     Refused,
 }
 
@@ -44,13 +44,13 @@ pub(super) struct Evidence {
     refusing: Vec<MemberId>,
     /// The last term whose leader runs raftwire.
     raftwire_term: u64,
-    /// The last term whose leader seemed to be gone, until that leader is heard again.
+    /// The last term whose leader seemed to be gone.
     alarm_term: Option<u64>,
     /// The follower ignores all evidence for this many further ticks.
     distrust_ticks: u64,
 }
 
-/// A stream from the leader of `term` has ended, and no message of that leader has arrived since.
+/// A stream to or from the leader of `term` has ended, and no message of that leader has arrived since.
 #[derive(Clone, Copy, Debug)]
 struct Doubt {
     term: u64,
@@ -72,42 +72,45 @@ impl Evidence {
     }
 
     pub(super) fn report(&mut self, raft: &Raft, peer: MemberId, change: LinkChange) {
-        let is_refused = change == LinkChange::Refused;
         if change != LinkChange::Ended {
             let is_member = |id| raft.members().iter().any(|member| member.id == id);
             self.refusing.retain(|id| *id != peer && is_member(*id));
-            self.refusing.extend(is_refused.then_some(peer));
+            self.refusing.extend((change == LinkChange::Refused).then_some(peer));
         }
         if change != LinkChange::Opened && raft.leader() == Some(peer) {
+            // The refusal may be older than this change: a leader can die while its proxy is down.
+            let is_refused = self.refusing.contains(&peer);
             let new = Doubt { term: raft.term(), slots_left: self.wait_slots, is_refused };
             let doubt = self.doubt.filter(|doubt| doubt.term == new.term).unwrap_or(new);
             self.doubt = Some(Doubt { is_refused: doubt.is_refused || is_refused, ..doubt });
         }
         let voters = || raft.members().iter().filter(|member| !member.is_learner);
         let others = voters().filter(|voter| !self.refusing.contains(&voter.id));
-        if is_refused && others.count() <= voters().count() / 2 {
+        if others.count() <= voters().count() / 2 {
             self.doubt = None;
         }
     }
 
     /// Looks at a message of a peer. Only the leader of a term sends appends and heartbeats with that term.
-    pub(super) fn hear(&mut self, message: &Message) {
+    pub(super) fn hear(&mut self, message: &Message, own_term: u64) {
         if !matches!(message.message_type, MessageType::APP | MessageType::HEARTBEAT) {
             return;
         }
         self.doubt.take_if(|doubt| doubt.term <= message.term);
         if is_from_raftwire(message) {
-            self.raftwire_term = message.term;
+            self.raftwire_term = self.raftwire_term.max(message.term);
         }
-        if self.alarm_term.take_if(|term| *term == message.term).is_some() {
-            if self.distrust_ticks == 0 {
+        // One bad link causes no election, and must not slow the next failover down.
+        let (is_replaced, is_distrusted) = (message.term < own_term, self.distrust_ticks > 0);
+        if self.alarm_term == Some(message.term) && (is_replaced || is_distrusted) {
+            if !is_distrusted {
                 warn!(
                     leader = %message.from,
                     "a leader refused connections but was alive, so for a while only timeouts start elections; \
                     check the proxies and firewalls between the members"
                 );
             }
-            self.distrust_ticks = self.memory_ticks;
+            (self.alarm_term, self.distrust_ticks) = (None, self.memory_ticks);
         }
     }
 
@@ -139,8 +142,8 @@ impl Evidence {
 
 /// Returns for how many [slots](super::succession) a follower waits for a message after a stream from the leader has ended.
 ///
-/// 11 slots are 2.2 ticks. They cover an outage of one tick, and the time until the next heartbeat. With the default tick
-/// the follower waits only 1.4 ticks, so that a dead leader is replaced within 0.25 s.
+/// 11 slots are 2.2 ticks. They cover an outage of one tick, and the time until the next heartbeat. With ticks of up to
+/// 100 ms the follower waits only 1.4 ticks, so that a dead leader is replaced within 0.25 s.
 fn wait_slots(tick: Duration) -> u32 {
     if tick <= Duration::from_millis(100) { 7 } else { 11 }
 }

@@ -6,7 +6,7 @@ mod commit_notices;
 mod divergence;
 mod error;
 mod evidence;
-mod farewell;
+mod extra_heartbeats;
 mod force;
 mod found;
 mod handover;
@@ -47,7 +47,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
-use farewell::Farewell;
+use extra_heartbeats::ExtraHeartbeats;
 use handover::Handover;
 use late_writes::LateWrites;
 use losses::Losses;
@@ -128,7 +128,7 @@ pub struct Member<S: StateMachine> {
     acks: Acks,
     reads: Reads,
     succession: Succession,
-    farewell: Farewell,
+    extra_heartbeats: ExtraHeartbeats,
     losses: Losses,
     handover: Handover,
 
@@ -230,7 +230,7 @@ impl<S: StateMachine> Member<S> {
     /// Tells the member that a tick has passed.
     pub fn tick(&mut self) {
         self.tick_succession();
-        self.tick_farewell();
+        self.tick_extra_heartbeats();
         self.raft.tick();
         self.release_proposals();
         self.reads.tick();

@@ -20,7 +20,7 @@ use super::reads::Reads;
 use super::restart::{catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
-use super::farewell::Farewell;
+use super::extra_heartbeats::ExtraHeartbeats;
 use super::succession::Succession;
 use super::{Member, NodeError, Updates};
 use crate::change_rules::Referee;
@@ -168,7 +168,7 @@ impl<S: StateMachine> Member<S> {
             acks: Acks::default(),
             reads: Reads::default(),
             succession: Succession::new(&config, options),
-            farewell: Farewell::default(),
+            extra_heartbeats: ExtraHeartbeats::default(),
             losses: Losses::new(options.answers_each_request),
             handover: Handover::default(),
             snapshot_dir,

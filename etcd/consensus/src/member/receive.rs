@@ -130,8 +130,8 @@ impl<S: StateMachine> Member<S> {
         self.watch_succession(&message);
         let led = self.led_term().filter(|_| self.raft.transferee().is_none());
         let stepped = self.raft.step(message);
-        if let Some(led) = led.filter(|led| *led < self.raft.term()) {
-            self.begin_farewell(led);
+        if led.is_some_and(|led| led < self.raft.term()) {
+            self.note_replacement();
         }
         let is_from_leader = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(index) = conflict.filter(|_| stepped.is_ok() && is_from_leader) {

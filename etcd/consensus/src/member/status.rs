@@ -62,6 +62,10 @@ impl<S: StateMachine> Member<S> {
         status.ready_learners.extend(ready.map(|learner| learner.id.0));
     }
 
+    pub(crate) fn term(&self) -> u64 {
+        self.raft.term()
+    }
+
     /// Returns the commit index, and the last index in the log.
     pub(crate) fn log_ends(&self) -> (u64, u64) {
         (self.raft.log().committed(), self.raft.log().last().index)

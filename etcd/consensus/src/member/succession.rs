@@ -174,7 +174,7 @@ impl<S: StateMachine> Member<S> {
 
     /// Looks at a message before raft gets it.
     pub(super) fn watch_succession(&mut self, message: &Message) {
-        self.succession.evidence.hear(message);
+        self.succession.evidence.hear(message, self.raft.term());
         self.succession.patience.hear(message);
         self.give_way_to(message);
     }

@@ -103,7 +103,7 @@ impl<S: StateMachine> Member<S> {
             self.send(message, send);
         }
         self.outgoing = messages;
-        self.send_farewell(send);
+        self.send_extra_heartbeats(send);
     }
 
     fn send(&mut self, mut message: Message, send: &mut SendTo<'_>) {

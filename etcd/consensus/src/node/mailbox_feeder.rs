@@ -5,7 +5,7 @@ use crate::member::LinkChange;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
-use raftwire::transport::{ConnectionError, Direction, Event, MessageHandler, SnapshotReader};
+use raftwire::transport::{ConnectionError, Event, MessageHandler, SnapshotReader};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -71,11 +71,9 @@ impl<S: StateMachine> MessageHandler<Message> for MailboxFeeder<S> {
                 self.mailbox.open_streams.fetch_add(1, Ordering::Relaxed);
                 self.report(Input::Link(*peer, LinkChange::Opened));
             }
-            Event::Ended { peer, direction, .. } => {
+            Event::Ended { peer, .. } => {
                 self.mailbox.open_streams.fetch_sub(1, Ordering::Relaxed);
-                if *direction == Direction::Incoming {
-                    self.report(Input::Link(*peer, LinkChange::Ended));
-                }
+                self.report(Input::Link(*peer, LinkChange::Ended));
             }
             Event::Lost { peer, .. } => self.report(Input::Unreachable(*peer)),
             Event::Gone { peer, .. } => self.report(Input::Link(*peer, LinkChange::Refused)),

@@ -314,7 +314,9 @@ impl<S: StateMachine> NodeLoop<S> {
     fn take_input(&mut self, input: Input<S>) -> Result<(), NodeError> {
         match input {
             Input::Message { message, received_ns } => {
-                if message.message_type == MessageType::HEARTBEAT {
+                // No further heartbeat follows one of an old term, so no tick may wait for that.
+                let is_current = message.term >= self.member.term();
+                if message.message_type == MessageType::HEARTBEAT && is_current {
                     self.ticks.heard_heartbeat();
                 }
                 self.member.record_receipt(&message, received_ns);

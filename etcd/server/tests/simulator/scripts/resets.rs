@@ -4,7 +4,8 @@ use super::calls::{exists, grant, put, status};
 use super::failover::{SEEDS, under_load};
 use super::{roles, run_seeds};
 use crate::clients::leases::renew;
-use crate::cluster::{Client, Cluster, Host, until};
+use crate::cluster::logs::ELECTED;
+use crate::cluster::{Client, Cluster, Host, until, within};
 use crate::machine::scheduler::now;
 use crate::machine::{ms, one_of, up_to};
 use crate::plan::Plan;
@@ -12,6 +13,7 @@ use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::{keep_down, reject, restart_proxies, split};
 use crate::scenario::with_cluster;
 use std::time::Duration;
+use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 /// Pairs of a heartbeat interval and an election timeout, in milliseconds.
@@ -168,6 +170,44 @@ fn leaders_that_crash_and_return_at_once_are_no_false_alarm() {
                 let effect = under_load(cluster, &followers, crash).await;
                 assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
                 await_health(cluster).await;
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_crash_is_noticed_in_a_new_term_after_a_bad_link_and_while_a_proxy_is_down() {
+    run_seeds(2 * SEEDS, |case| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let crash = async || {
+                let (leader, _) = roles(cluster);
+                let _held = leader.hold();
+                leader.kill();
+                within(ms(250), "to elect", ELECTED.notified()).await;
+            };
+            let (leader, followers) = roles(cluster);
+            sleep(ms(500)).await;
+            match case.seed % 3 {
+                0 => {
+                    spawn_local(move_leader(cluster, followers[0].number));
+                    ELECTED.notified().await;
+                    // The first messages of the new leader must have left it.
+                    sleep(ms(4)).await;
+                    crash().await;
+                }
+                1 => {
+                    reject(leader.number, &[followers[0].number], sleep(ms(400))).await;
+                    sleep(ms(1000)).await;
+                    crash().await;
+                }
+                _ => {
+                    let later = async {
+                        sleep(ms(500)).await;
+                        crash().await;
+                    };
+                    restart_proxies(&[leader.number], later).await;
+                }
             }
         });
     });
