@@ -2,6 +2,7 @@
 
 use crate::batch::{Action, Change};
 use crate::checked::CONDEMNED;
+use crate::defragment::{Defragmentation, Phase, Progress, slack};
 use crate::edit::{BUFFER_BYTES, Editor};
 use crate::file::open_file;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
@@ -13,7 +14,7 @@ use crate::snapshot::Version;
 use crate::space::Space;
 use crate::store::{OnMiss, Store};
 use crate::sums::sum_of;
-use crate::tree::{BUCKET_BYTES, Tree, open_bucket};
+use crate::tree::{Tree, bucket_header, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -200,7 +201,7 @@ impl Database {
 
         let end = before.meta.page_count;
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
-        let Writer { space, sweep, buffer, .. } = &mut *writer;
+        let Writer { space, sweep, .. } = &mut *writer;
         let changes = &mut batch.buckets;
         if sweep.add_moves(&self.store, &buckets, space, CUT_BYTES_MIN, changes).is_err() {
             // A damaged page must not prevent changes elsewhere.
@@ -212,13 +213,51 @@ impl Database {
         if batch.buckets.is_empty() && gap * (self.store.page_bytes as u64) < CUT_BYTES_MIN {
             return Ok(());
         }
-        let mut editor = Editor::new(&self.store, space, buffer);
-        let root = change_buckets(&mut editor, &self.store, &buckets, batch);
-        let root = root.and_then(|root| editor.flush().map(|()| root));
+        self.write(&mut writer, &before, |editor| {
+            change_buckets(editor, &self.store, &buckets, batch).map(Some)
+        })
+    }
+
+    /// Makes one step of a defragmentation, which writes about 8 MiB. Other commits may come between two steps.
+    ///
+    /// In the end, the file is at most a few percent larger than a copy that bbolt would write.
+    ///
+    /// # Errors
+    ///
+    /// As for [`commit`](Self::commit). Begin a new defragmentation after an error.
+    #[doc(hidden)]
+    pub fn defragment(&self, state: &mut Defragmentation) -> Result<Progress, Error> {
+        let mut writer = self.writer()?;
+        let before = self.current().clone();
+        writer.reuse_old_pages(&self.store)?;
+        let (end, used) = (before.meta.page_count, self.used_pages.load(Ordering::Relaxed));
+        if state.phase == Phase::Cut {
+            let has_cut = writer.cut_file(&self.store, end, 1);
+            return Ok(if has_cut { Progress::Advanced } else { Progress::Done });
+        }
+        let held = writer.space.used().saturating_sub(used);
+        if state.phase != Phase::Begin && held > slack(used, &self.store) / 4 {
+            return Ok(Progress::Blocked);
+        }
+        let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
+        self.write(&mut writer, &before, |editor| state.step(editor, &self.store, &buckets))?;
+        Ok(Progress::Advanced)
+    }
+
+    /// Makes the commit after `before`. `edit` writes its nodes and returns the new root, or `None` if it wrote nothing.
+    fn write(
+        &self,
+        writer: &mut Writer,
+        before: &Arc<Version>,
+        edit: impl FnOnce(&mut Editor<'_>) -> Result<Option<u64>, Error>,
+    ) -> Result<(), Error> {
+        let mut editor = Editor::new(&self.store, &mut writer.space, &mut writer.buffer);
+        let root = edit(&mut editor).and_then(|root| editor.flush().map(|()| root));
         let Editor { written, freed, has_failed, .. } = editor;
         writer.has_failed = has_failed;
         let root = match root {
-            Ok(root) => root,
+            Ok(Some(root)) => root,
+            Ok(None) => return Ok(()),
             Err(error) => {
                 for (page, count) in written {
                     self.store.release((page, count));
@@ -245,9 +284,9 @@ impl Database {
 
         let used_pages = self.used_pages.load(Ordering::Relaxed) + page_sum(&written);
         self.used_pages.store(used_pages.saturating_sub(page_sum(&freed)), Ordering::Relaxed);
-        writer.old.push(&before, written, freed);
+        writer.old.push(before, written, freed);
         *self.current() = Version::new(self.store.clone(), meta);
-        writer.cut_file(&self.store, page_count);
+        writer.cut_file(&self.store, page_count, CUT_BYTES_MIN);
         Ok(())
     }
 
@@ -352,21 +391,23 @@ impl Writer {
         Err(Error::InvalidPage { page, problem: "freed twice" })
     }
 
-    /// Cuts off free pages at the end of the file.
-    fn cut_file(&mut self, store: &Store, page_count: u64) {
+    /// Cuts off free pages at the end of the file, if they have `bytes_min`. Returns whether it did.
+    fn cut_file(&mut self, store: &Store, page_count: u64, bytes_min: u64) -> bool {
         let used_bytes = page_count * store.page_bytes as u64;
         self.file_bytes = self.file_bytes.max(used_bytes);
-        if self.file_bytes - used_bytes >= CUT_BYTES_MIN {
-            let file_bytes = used_bytes.max(self.file_bytes.saturating_sub(CUT_BYTES_MAX));
-            while self.file_bytes > file_bytes {
-                let next = file_bytes.max(self.file_bytes.saturating_sub(CUT_STEP_BYTES));
-                // If this fails, the file only stays longer than necessary.
-                if store.file.truncate(next).is_err() {
-                    return;
-                }
-                self.file_bytes = next;
-            }
+        if self.file_bytes - used_bytes < bytes_min {
+            return false;
         }
+        let file_bytes = used_bytes.max(self.file_bytes.saturating_sub(CUT_BYTES_MAX));
+        while self.file_bytes > file_bytes {
+            let next = file_bytes.max(self.file_bytes.saturating_sub(CUT_STEP_BYTES));
+            // If this fails, the file only stays longer than necessary.
+            if store.file.truncate(next).is_err() {
+                return false;
+            }
+            self.file_bytes = next;
+        }
+        true
     }
 }
 
@@ -407,10 +448,7 @@ fn change_buckets(
             None => (Tree { root: Page::empty(), levels: 0, end, on_miss: OnMiss::Wait }, 0),
         };
         let root = editor.change_tree(&tree, changes)?;
-        let header = [root.to_le_bytes(), sequence.to_le_bytes()].concat();
-        debug_assert_eq!(header.len(), BUCKET_BYTES);
-        let action = Action::Put(Content::Bucket(header.into()));
-        roots.push(Change { key: name, action });
+        roots.push(Change { key: name, action: Action::Put(bucket_header(root, sequence)) });
     }
     editor.change_tree(buckets, roots)
 }

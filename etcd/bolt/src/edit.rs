@@ -71,13 +71,23 @@ impl<'a> Editor<'a> {
         }
     }
 
+    pub(crate) fn space(&self) -> &Space {
+        self.space
+    }
+
     /// Changes a tree. Returns the new root page.
-    pub(crate) fn change_tree(
+    pub(crate) fn change_tree(&mut self, tree: &Tree, changes: Vec<Change>) -> Result<u64, Error> {
+        self.change_from_level(tree, 0, changes)
+    }
+
+    /// Changes the nodes of the level `first`, and those above them. Returns the new root page.
+    pub(crate) fn change_from_level(
         &mut self,
         tree: &Tree,
+        first: usize,
         mut changes: Vec<Change>,
     ) -> Result<u64, Error> {
-        for level in 0..tree.levels {
+        for level in first..tree.levels {
             sort(&mut changes);
             changes = self.change_level(tree, level, changes)?;
         }
@@ -179,8 +189,25 @@ impl<'a> Editor<'a> {
     fn write_group(&mut self, group: &Group, above: &mut Vec<Change>) -> Result<(), Error> {
         if !group.items.is_empty() {
             let nodes = self.write_nodes(&group.items, group.is_append && !group.has_shrunk)?;
-            let put = |node: Item| Change { key: node.key, action: Action::Put(node.content) };
             above.extend(nodes.into_iter().map(put));
+        }
+        Ok(())
+    }
+
+    /// Replaces leaves, each with its key in the parent, by new ones that end at `ends` in `items`.
+    pub(crate) fn replace_leaves(
+        &mut self,
+        leaves: &[(Bytes, Page)],
+        items: &[Item],
+        ends: &[usize],
+        above: &mut Vec<Change>,
+    ) -> Result<(), Error> {
+        for (key, leaf) in leaves {
+            self.free(leaf);
+            above.push(Change { key: key.clone(), action: Action::Delete });
+        }
+        if !items.is_empty() {
+            above.extend(self.write_split(items, ends)?.into_iter().map(put));
         }
         Ok(())
     }
@@ -212,10 +239,15 @@ impl<'a> Editor<'a> {
         if let [Item { content: Content::Child(_), .. }] = items {
             return Ok(items.to_vec());
         }
+        self.write_split(items, &split(items, self.store.page_bytes, is_append))
+    }
+
+    /// Writes items to new nodes that end at `ends`. Returns the items of their parent.
+    fn write_split(&mut self, items: &[Item], ends: &[usize]) -> Result<Vec<Item>, Error> {
         let page_bytes = self.store.page_bytes;
         let mut parents = Vec::new();
         let mut start = 0;
-        for end in split(items, page_bytes, is_append) {
+        for &end in ends {
             let node = &items[start..end];
             start = end;
             debug_assert!(
@@ -257,6 +289,11 @@ impl<'a> Editor<'a> {
     }
 }
 
+/// Returns the change that adds a node to its parent.
+fn put(node: Item) -> Change {
+    Change { key: node.key, action: Action::Put(node.content) }
+}
+
 /// Sorts the changes by key, and keeps the last change of each key. Moves do not count.
 fn sort(changes: &mut Vec<Change>) {
     changes.sort_by(|one, other| one.key.cmp(&other.key));
@@ -274,7 +311,7 @@ fn sort(changes: &mut Vec<Change>) {
 /// A node takes the fewest pages that it can. But a leaf whose pages would be more than a third empty takes
 /// further items, so that a value of 4 KiB does not take 8 KiB. If keys are only appended, full nodes save space.
 /// Otherwise the last two nodes are made equally large.
-fn split(items: &[Item], page_bytes: usize, is_append: bool) -> Vec<usize> {
+pub(crate) fn split(items: &[Item], page_bytes: usize, is_append: bool) -> Vec<usize> {
     let is_branch = matches!(items.first(), Some(Item { content: Content::Child(_), .. }));
     let items_min = if is_branch { 2 } else { 1 };
     let (mut ends, mut start, mut bytes, mut last_bytes) = (Vec::new(), 0, 0, 0);

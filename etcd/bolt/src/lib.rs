@@ -62,12 +62,14 @@ mod ahead;
 mod batch;
 mod checked;
 mod database;
+mod defragment;
 mod edit;
 mod error;
 mod file;
 mod lengths;
 mod meta;
 mod old_states;
+mod pack;
 mod page;
 mod scan;
 mod shrink;
@@ -81,6 +83,8 @@ mod write_back;
 
 pub use batch::Batch;
 pub use database::{Database, Options};
+#[doc(hidden)]
+pub use defragment::{Defragmentation, Progress};
 pub use error::Error;
 pub use file::{File, open_file};
 pub use snapshot::{Bucket, Lookup, Range, Snapshot};

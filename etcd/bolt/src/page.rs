@@ -185,6 +185,10 @@ impl Page {
         Item { key: self.shared_key(index), content: self.content(index) }
     }
 
+    pub(crate) fn items(&self) -> impl Iterator<Item = Item> {
+        (0..self.count).map(|index| self.item(index))
+    }
+
     /// Returns the index of a key, or the index at which it would be.
     pub(crate) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.count);

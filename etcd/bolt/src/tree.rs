@@ -146,6 +146,11 @@ impl Cursor {
         self.path.iter().map(|(branch, _)| branch.id)
     }
 
+    /// Returns the parent of the node, if the node is its first child.
+    pub(crate) fn begun_parent(&self) -> Option<&Page> {
+        self.path.last().filter(|(_, index)| *index == 0).map(|(parent, _)| parent)
+    }
+
     /// Returns the key of the node in its parent. The root has none.
     pub(crate) fn key(&self) -> Option<Bytes> {
         self.path.last().map(|(parent, index)| parent.shared_key(*index))
@@ -210,6 +215,11 @@ pub(crate) fn open_bucket(store: &Store, header: &Bytes, end: u64) -> Result<Tre
         Root::Inline(page) => page,
     };
     Tree::open(store, root, end)
+}
+
+/// Returns the header of a bucket whose root is in a page of its own.
+pub(crate) fn bucket_header(root: u64, sequence: u64) -> Content {
+    Content::Bucket([root.to_le_bytes(), sequence.to_le_bytes()].concat().into())
 }
 
 /// The size of a bucket's header.

@@ -5,6 +5,7 @@
 mod checksums;
 mod costs;
 mod crashes;
+mod defragment;
 mod equals_a_map;
 mod held_pages;
 mod interop;
