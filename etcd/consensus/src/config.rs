@@ -104,7 +104,7 @@ pub struct StartOptions {
     pub wal_dir: Option<PathBuf>,
     /// How many snapshot files are kept. The default is 5, as in etcd. The newest one always stays.
     ///
-    /// For up to 300 ticks there may be twice as many.
+    /// For up to 30 s there may be twice as many.
     pub kept_snapshots: usize,
     /// Whether a member with a log removes all other members, without asking them. The default is
     /// false.
@@ -210,6 +210,11 @@ impl NodeConfig {
     pub(crate) fn urls(&self) -> &[PeerUrl] {
         let founder = self.members.iter().find(|founder| founder.id == self.id);
         founder.map(|founder| &founder.urls[..]).unwrap_or_default()
+    }
+
+    /// Returns how many ticks it takes until `time` has passed.
+    pub(crate) fn ticks_in(&self, time: Duration) -> u32 {
+        u32::try_from(time.as_nanos().div_ceil(self.tick.as_nanos().max(1))).unwrap_or(u32::MAX)
     }
 
     /// Returns the request timeout in ticks.

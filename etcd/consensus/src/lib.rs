@@ -40,4 +40,6 @@ pub use membership::{ChangeRefused, MemberChange, MemberInfo, Members};
 pub use metrics::disk_histogram;
 pub use node::Node;
 pub use raftwire_raft::Role;
+#[doc(hidden)]
+pub use state_machine::CommitWaits;
 pub use state_machine::{Answers, Committed, StateMachine};

@@ -114,13 +114,13 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The files cannot be written.
     fn commit(&self) -> io::Result<()>;
 
-    /// Returns whether this tick needs a [`commit`](Self::commit). The last one began about `waited` ago.
+    /// Returns in how much time a [`commit`](Self::commit) is due, or `None` if there is nothing to commit.
     ///
-    /// The member's own thread calls this method while no entries are applied, so it must be fast.
+    /// The member asks again after that time, and after each tick, commit and applied entry. Its own thread calls this
+    /// method while no entries are applied, so it must be fast.
     #[doc(hidden)]
-    fn is_commit_due(&self, waited: Duration) -> bool {
-        let _ = waited;
-        true
+    fn commit_delay(&self, waits: CommitWaits) -> Option<Duration> {
+        waits.has_ticked.then_some(Duration::ZERO)
     }
 
     /// Returns the current state, for followers that are far behind.
@@ -278,6 +278,20 @@ impl<O> Answers<'_, O> {
     pub fn push(&mut self, id: u64, outcome: O) {
         self.outcomes.push((id, outcome));
     }
+}
+
+/// How long the state has been waiting for a commit. See [`StateMachine::commit_delay`].
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct CommitWaits {
+    /// The time since the last commit began.
+    pub since_commit: Duration,
+    /// The time since the first entry after that commit was applied.
+    pub since_first: Duration,
+    /// The time since the last entry was applied.
+    pub since_last: Duration,
+    /// Whether a tick has passed since the member last asked.
+    pub has_ticked: bool,
 }
 
 #[cfg(test)]

@@ -5,11 +5,15 @@ use crate::loans::{Borrower, Loan};
 use crate::lock::{MutexGuard, lock};
 use crate::state::Saved;
 use crate::store::{Shared, Store};
-use raftwire_bolt::{FileCopy, Snapshot};
+use raftwire_bolt::{Defragmentation, FileCopy, Progress, Snapshot};
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 use std::{mem, thread};
+
+/// When to ask for the [time of the next commit](Store::commit_delay) again, if a writer has locked the store.
+const LOCKED_DELAY: Duration = Duration::from_millis(5);
 
 /// A log entry that is being applied. It ends when this is dropped.
 #[derive(Debug)]
@@ -106,17 +110,43 @@ impl Store {
         Ok(())
     }
 
-    /// Returns whether to [commit](Self::commit) and [clean up](Self::clean_up) now. It never waits for a writer.
+    /// Returns in how much time to [commit](Self::commit) and [clean up](Self::clean_up), or `None` if there is no work.
     ///
-    /// If there is only something to save, `is_due` decides. It gets what [`unsaved`](Self::unsaved) returns.
+    /// If there is only something to save, `delay` decides. It gets what [`unsaved`](Self::unsaved) returns.
+    /// This never waits for a writer. Ask again after the returned time, unless that is zero.
     #[doc(hidden)]
-    pub fn needs_commit(&self, is_due: impl FnOnce((usize, usize)) -> bool) -> bool {
-        let Some(state) = self.shared.try_read() else { return false };
+    pub fn commit_delay(&self, delay: impl FnOnce((usize, usize)) -> Duration) -> Option<Duration> {
+        let Some(state) = self.shared.try_read() else { return Some(LOCKED_DELAY) };
         // An entry may have changed nothing but the index.
         let has_unsaved = !state.saving.is_empty() || !state.unsaved.is_empty();
         // The next commit reports a failure.
-        has_unsaved && (is_due(state.unsaved_size()) || state.failure.is_some())
-            || state.needs_cleaning()
+        if state.needs_cleaning() || has_unsaved && state.failure.is_some() {
+            return Some(Duration::ZERO);
+        }
+        has_unsaved.then(|| delay(state.unsaved_size()))
+    }
+
+    /// Makes one step of a defragmentation of the file. Reads and writes go on meanwhile, and commits wait.
+    ///
+    /// # Errors
+    ///
+    /// The database cannot be read or written.
+    #[doc(hidden)]
+    pub fn defragment(&self, progress: &mut Defragmentation) -> Result<Progress, Error> {
+        let _committing = lock(&self.shared.committing);
+        let state = self.shared.read();
+        state.check_failure()?;
+        let (database, revision) = (state.database.clone(), state.saved.revision);
+        drop(state);
+        self.shared.loans.readers.fetch_add(1, Relaxed);
+        let progress = database.defragment(progress)?;
+        let saved = Saved::new(&database, revision)?;
+        let mut state = self.shared.write();
+        // A leader may have sent another database meanwhile.
+        if Arc::ptr_eq(&state.database, &database) {
+            state.saved = saved;
+        }
+        Ok(progress)
     }
 
     /// Keeps the current state for a snapshot. This is fast.
@@ -143,7 +173,9 @@ impl Store {
         self.shared.read().replacements
     }
 
-    /// Returns how many [readers](Frozen::reader) of frozen states have ever begun.
+    /// Counts the [readers](Frozen::reader) of frozen states, and the steps of [defragmentations](Self::defragment).
+    ///
+    /// Both copy pages, and can make the file grow for a while.
     #[doc(hidden)]
     #[must_use]
     pub fn copies(&self) -> u64 {

@@ -31,7 +31,7 @@ pub(crate) struct Loans {
     all: Mutex<Vec<Weak<Loan>>>,
     /// Counts the beginnings and the reads of all loans.
     uses: AtomicU64,
-    /// How many readers have ever begun.
+    /// See [`Store::copies`](crate::Store::copies).
     pub(crate) readers: AtomicU64,
     quota_bytes: AtomicU64,
 }

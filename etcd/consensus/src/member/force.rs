@@ -19,6 +19,17 @@ use tracing::warn;
 
 const JOINT: NodeError = NodeError::Config("cannot force a new cluster after a joint change");
 
+/// Raises the commit index to the one that the member has [noted](super::late_writes) beside the log.
+pub(super) fn take_noted_commit(wal: &Wal, stored: &mut StoredState) -> Result<(), NodeError> {
+    // An older copy of the log may lack the noted entry, or have one of an old leader in its place.
+    if let Some((index, term)) = wal.noted_commit()?
+        && stored.entries.iter().rev().any(|entry| (entry.index, entry.term) == (index, term))
+    {
+        stored.hard_state.commit = stored.hard_state.commit.max(index);
+    }
+    Ok(())
+}
+
 /// Changes the log and `stored`. `members` are those of the snapshot at which the log begins.
 pub(super) fn force_new_cluster(
     config: &NodeConfig,

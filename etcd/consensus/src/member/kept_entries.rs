@@ -40,7 +40,8 @@ impl<S: StateMachine> Member<S> {
             let member = members.iter().find(|member| member.id == id);
             member.map_or(u64::MAX, |member| member.matched)
         };
-        let pending = self.sent_snapshots.pending().filter(|(to, sent)| matched(*to) < *sent);
+        let pending = self.sent_snapshots.pending(&self.config);
+        let pending = pending.filter(|(to, sent)| matched(*to) < *sent);
         index = pending
             .map(|(_, sent)| sent)
             .chain(self.sent_snapshots.offered())

@@ -206,6 +206,7 @@ impl<S: StateMachine> Member<S> {
             || raft.has_reads()
             || raft.must_write()
             || self.late_writes.is_index_due()
+            || self.late_writes.is_note_due(raft.log().committed())
             || self.can_apply_here()
             || self.logged_leader != self.standing()
             || self.reads.are_due(self)
@@ -236,7 +237,7 @@ impl<S: StateMachine> Member<S> {
         self.reads.tick();
         self.tick_snapshots();
         self.find_unneeded();
-        self.late_writes.tick(self.raft.log().committed());
+        self.tick_late_writes();
     }
 
     /// Starts an election, unless this member leads or has no vote.

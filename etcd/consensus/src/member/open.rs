@@ -10,7 +10,8 @@
 
 use super::acks::Acks;
 use super::commit_notices::CommitNotices;
-use super::force::force_new_cluster;
+use super::extra_heartbeats::ExtraHeartbeats;
+use super::force::{force_new_cluster, take_noted_commit};
 use super::found::{found, found_again};
 use super::handover::Handover;
 use super::job::committed;
@@ -20,7 +21,6 @@ use super::reads::Reads;
 use super::restart::{catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
 use super::snapshot_dir::SnapshotDir;
-use super::extra_heartbeats::ExtraHeartbeats;
 use super::succession::Succession;
 use super::{Member, NodeError, Updates};
 use crate::change_rules::Referee;
@@ -117,6 +117,9 @@ impl<S: StateMachine> Member<S> {
         let is_stale = |term: &u64| is_stale(options, &initial.stored, durable_index, *term);
         let unconfirmed_term = unconfirmed_term.filter(|term| !is_stale(term));
         catch_up_commit(options, &mut initial.stored, durable_index, unconfirmed_term)?;
+        if has_log && options.force_new_cluster {
+            take_noted_commit(&initial.wal, &mut initial.stored)?;
+        }
         let referee = Referee { machine: &machine, learners_max, durable_index };
         review(&referee, &initial, unconfirmed_term);
         let InitialState { mut wal, mut stored, members, .. } = initial;

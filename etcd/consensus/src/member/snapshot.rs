@@ -17,6 +17,7 @@
 use super::job::{JobKind, LoadedState};
 use super::transfers::Transfers;
 use super::{Member, NodeError, PeerChange};
+use crate::config::NodeConfig;
 use crate::membership::Members;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
@@ -26,11 +27,12 @@ use raftwire_storage::snap::ReceivedState;
 use raftwire_storage::wal::{SEGMENT_BYTES, SnapshotRecord};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use tracing::info;
 
-/// How many ticks the entries after a sent snapshot stay in memory. The follower needs them once it has installed the
-/// snapshot. A snapshot that was never sent stays as long. With ticks of 100 ms this is 30 s, as in etcd.
-const SENT_TICKS_MAX: u32 = 300;
+/// How long the entries after a sent snapshot stay in memory, as in etcd. The follower needs them once it has installed
+/// the snapshot. A snapshot that was never sent stays as long.
+const SENT_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Decides when the next snapshot is due.
 #[derive(Debug, Default)]
@@ -92,8 +94,8 @@ impl<T> SentSnapshots<T> {
     }
 
     /// Returns the followers that get or install a snapshot, each with the index of that snapshot.
-    pub(super) fn pending(&self) -> impl Iterator<Item = (MemberId, u64)> {
-        self.transfers.pending(SENT_TICKS_MAX)
+    pub(super) fn pending(&self, config: &NodeConfig) -> impl Iterator<Item = (MemberId, u64)> {
+        self.transfers.pending(config.tick, SENT_TIME_MAX)
     }
 }
 
@@ -261,19 +263,25 @@ impl<S: StateMachine> Member<S> {
         {
             current.is_withdrawn = true;
             self.raft.offer_snapshot(None);
+            self.age_sent_state(0);
         }
     }
 
     pub(super) fn tick_snapshots(&mut self) {
-        self.snapshot_dir.tick(self.snapshot);
+        self.snapshot_dir.tick(self.snapshot, self.config.tick);
         self.tick_transfers();
+        self.age_sent_state(1);
+    }
+
+    /// Adds `ticks` to the age of a state that no follower is getting. Drops the state if it is old or withdrawn.
+    fn age_sent_state(&mut self, ticks: u32) {
         let sent = &mut self.sent_snapshots;
         if let Some(current) = &mut sent.current
             && sent.transfers.sending().all(|index| index != current.index)
             && !sent.is_encoding
         {
-            current.ticks += 1;
-            if current.is_withdrawn || current.ticks > SENT_TICKS_MAX {
+            current.ticks = current.ticks.saturating_add(ticks);
+            if current.is_withdrawn || current.ticks > self.config.ticks_in(SENT_TIME_MAX) {
                 let state = sent.current.take().map(|current| current.state);
                 self.drop_later(state);
                 self.raft.offer_snapshot(None);

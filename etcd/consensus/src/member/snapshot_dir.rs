@@ -9,10 +9,11 @@ use raftwire_storage::wal::SnapshotRecord;
 use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tracing::warn;
 
-/// How often surplus snapshots are removed. With the default tick that is 30 s, as in etcd.
-const PURGE_TICKS: u32 = 300;
+/// How often surplus snapshots are removed, as in etcd.
+const PURGE_PERIOD: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotDir {
@@ -20,13 +21,13 @@ pub(crate) struct SnapshotDir {
     path: PathBuf,
     /// How many snapshots are kept.
     kept: usize,
-    /// The ticks since surplus snapshots were last removed.
-    ticks: u32,
+    /// The time since surplus snapshots were last removed.
+    waited: Duration,
 }
 
 impl SnapshotDir {
     pub(super) fn new(disk: Arc<dyn Disk>, path: PathBuf, kept: usize) -> Self {
-        Self { disk, path, kept: kept.max(1), ticks: 0 }
+        Self { disk, path, kept: kept.max(1), waited: Duration::ZERO }
     }
 
     /// Writes the state of a leader's snapshot into a file of its own, until a job loads it.
@@ -62,12 +63,15 @@ impl SnapshotDir {
     }
 
     /// Removes all surplus files from time to time. The log has a record of `newest`.
-    pub(super) fn tick(&mut self, newest: Position) {
-        self.ticks = (self.ticks + 1) % PURGE_TICKS;
+    pub(super) fn tick(&mut self, newest: Position, tick: Duration) {
+        self.waited = self.waited.saturating_add(tick);
+        if self.waited < PURGE_PERIOD {
+            return;
+        }
+        self.waited = Duration::ZERO;
         let Position { index, term } = newest;
         let newest = || SnapshotMetadata { index, term, ..Default::default() };
-        if self.ticks == 0
-            && index > 0
+        if index > 0
             && let Err(error) = snap::purge(&*self.disk, &self.path, &newest(), self.kept)
         {
             warn!("cannot remove old snapshots: {error}");

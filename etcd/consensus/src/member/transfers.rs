@@ -7,13 +7,15 @@ use super::Member;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire_raft::{ProgressState, Role};
+use std::time::Duration;
 use tracing::{info, warn};
 
-/// The longest pause between two snapshots for one follower. With ticks of 100 ms this is 10 s.
-const PAUSE_TICKS_MAX: u32 = 100;
+/// The first and the longest pause between two snapshots for one follower.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// A transfer gets a warning each time that it has taken this many more ticks.
-const SLOW_TICKS: u32 = 600;
+/// A transfer gets a warning each time that it has taken this much longer.
+const SLOW_TIME: Duration = Duration::from_secs(60);
 
 /// The last snapshot for each follower that has not caught up since.
 #[derive(Debug, Default)]
@@ -45,8 +47,8 @@ enum Phase {
 
 impl Transfer {
     /// Returns the length of the pause after this transfer. It doubles with each attempt.
-    fn pause_ticks(&self) -> u32 {
-        (2_u32.saturating_pow(self.attempts.saturating_sub(1)) - 1).min(PAUSE_TICKS_MAX)
+    fn pause(&self) -> Duration {
+        (PAUSE_MIN * (2_u32.saturating_pow(self.attempts.saturating_sub(1)) - 1)).min(PAUSE_MAX)
     }
 }
 
@@ -58,12 +60,16 @@ impl Transfers {
 
     /// Returns the followers that get a snapshot or install one, each with the index of that snapshot.
     ///
-    /// A follower has `install_ticks` for the installation.
-    pub(super) fn pending(&self, install_ticks: u32) -> impl Iterator<Item = (MemberId, u64)> {
+    /// A follower has `install_time` for the installation.
+    pub(super) fn pending(
+        &self,
+        tick: Duration,
+        install_time: Duration,
+    ) -> impl Iterator<Item = (MemberId, u64)> {
         let is_pending = move |it: &&Transfer| match it.phase {
             Phase::Sending => true,
             Phase::Pausing { is_received } | Phase::Reported { is_received } => {
-                is_received && it.ticks <= install_ticks
+                is_received && tick.saturating_mul(it.ticks) <= install_time
             }
         };
         self.0.iter().filter(is_pending).map(|it| (it.to, it.index))
@@ -89,7 +95,7 @@ impl<S: StateMachine> Member<S> {
     /// Tells the member whether `peer` has received the snapshot that was sent to it.
     ///
     /// Call it once for each `MsgSnap`. Until then, raft sends nothing else to the peer. If the peer needs one snapshot
-    /// after another, the member waits for up to 100 ticks before it sends the next one.
+    /// after another, the member waits for up to 10 s before it sends the next one.
     pub fn report_snapshot(&mut self, peer: MemberId, is_received: bool) {
         let mut transfers = self.sent_snapshots.transfers.0.iter_mut();
         let Some(transfer) = transfers.find(|it| it.to == peer && it.phase == Phase::Sending)
@@ -97,15 +103,14 @@ impl<S: StateMachine> Member<S> {
             return self.raft.report_snapshot(peer, is_received);
         };
         (transfer.phase, transfer.ticks) = (Phase::Pausing { is_received }, 0);
-        let (index, attempts, pause_ticks) =
-            (transfer.index, transfer.attempts, transfer.pause_ticks());
+        let (index, attempts, pause) = (transfer.index, transfer.attempts, transfer.pause());
         if is_received {
             info!(to = %peer, "sent database snapshot");
         } else {
             warn!(
                 %peer,
                 attempts,
-                "retry-after" = ?self.config.tick.saturating_mul(pause_ticks),
+                "retry-after" = ?pause,
                 "a follower has not received its snapshot; check its disk space, its log and the network"
             );
         }
@@ -118,7 +123,7 @@ impl<S: StateMachine> Member<S> {
             transfer.ticks = transfer.ticks.saturating_add(1);
         }
         for Transfer { to, phase, ticks, .. } in &self.sent_snapshots.transfers.0 {
-            if *phase == Phase::Sending && ticks.is_multiple_of(SLOW_TICKS) {
+            if *phase == Phase::Sending && ticks.is_multiple_of(self.config.ticks_in(SLOW_TIME)) {
                 let took = self.config.tick.saturating_mul(*ticks);
                 warn!(peer = %to, ?took, "a follower receives its snapshot slowly");
             }
@@ -134,7 +139,7 @@ impl<S: StateMachine> Member<S> {
     fn end_pauses(&mut self) {
         for transfer in &mut self.sent_snapshots.transfers.0 {
             if let Phase::Pausing { is_received } = transfer.phase
-                && transfer.ticks >= transfer.pause_ticks()
+                && transfer.ticks >= self.config.ticks_in(transfer.pause())
             {
                 transfer.phase = Phase::Reported { is_received };
                 self.raft.report_snapshot(transfer.to, is_received);

@@ -49,18 +49,19 @@ impl<S: StateMachine> Member<S> {
                 self.wal.set_hard_state(state);
             }
             if write.must_sync || self.late_writes.is_index_due() {
-                self.sync_log()?;
+                self.sync_log(write.must_sync)?;
             }
             self.raft.finish_write(write);
         } else if self.late_writes.is_index_due() {
-            self.sync_log()?;
+            self.sync_log(false)?;
         }
+        self.note_commit()?;
         self.send_all(send);
         self.recorder.ack_queued();
         Ok(())
     }
 
-    fn sync_log(&mut self) -> Result<(), NodeError> {
+    fn sync_log(&mut self, has_entries: bool) -> Result<(), NodeError> {
         self.recorder.fsync_begin();
         let timer = self.metrics.fsync_seconds.start_timer();
         self.wal.sync()?;
@@ -69,7 +70,7 @@ impl<S: StateMachine> Member<S> {
             warn!(?took, "expected-duration" = ?FSYNC_TIME_MAX, "slow fdatasync");
         }
         self.recorder.fsync_end();
-        self.late_writes.synced_log(self.raft.log().committed());
+        self.late_writes.synced_log(self.raft.log().committed(), has_entries);
         Ok(())
     }
 

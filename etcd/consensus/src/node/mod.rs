@@ -14,6 +14,7 @@
 //! Snapshots, slow requests and large batches of requests run on other threads.
 
 mod apply_thread;
+mod late_timer;
 mod mailbox;
 mod mailbox_feeder;
 mod panic;

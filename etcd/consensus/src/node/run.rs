@@ -1,6 +1,7 @@
 //! The loop of a member: it empties the mailbox, makes turns, and answers clients.
 
 use super::apply_thread::{ApplyThread, BATCH_ENTRIES_MIN};
+use super::late_timer::LateTimer;
 use super::mailbox::{ClientRequest, Input, Mailbox, QueuedRequest, Queues};
 use super::panic::catch_panic;
 use super::slot_timer::SlotTimer;
@@ -17,6 +18,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{Span, debug, error, warn};
@@ -43,6 +45,7 @@ pub(super) async fn run<S: StateMachine>(
         transport: transport.clone(),
         snapshot_rate: transport.snapshot_rate().map(SnapshotRate::new),
         ticks: Ticks::new(config.tick, config.election_ticks),
+        late_timer: LateTimer::new(),
         config,
         mailbox: mailbox.clone(),
         queues: Queues::default(),
@@ -104,6 +107,7 @@ struct NodeLoop<S: StateMachine> {
     /// `None` if snapshots have no limit.
     snapshot_rate: Option<SnapshotRate>,
     ticks: Ticks,
+    late_timer: LateTimer,
     config: NodeConfig,
     mailbox: Arc<Mailbox<S>>,
     queues: Queues<S>,
@@ -115,13 +119,14 @@ struct NodeLoop<S: StateMachine> {
     jobs: JoinSet<()>,
 }
 
-/// How many ticks a removed member keeps running, so that its peers learn of the removal. etcd
+/// How long a removed member keeps running, so that its peers learn of the removal. etcd
 /// waits for a second.
-const REMOVED_TICKS: u32 = 5;
+const REMOVED_TIME: Duration = Duration::from_millis(500);
 
 impl<S: StateMachine> NodeLoop<S> {
     async fn run(&mut self) -> Result<(), NodeError> {
         self.handle_updates();
+        self.member.set_time(self.late_timer.now());
         // The first turns apply the log, and with it the changes of members.
         self.make_turns().await?;
         self.member.campaign_if_alone();
@@ -137,6 +142,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 () = slots.end_of(self.member.slot()) => self.member.end_slot(),
                 () = self.ticks.wait() => {}
                 () = mailbox.woken() => {}
+                () = self.late_timer.wait(self.member.next_late_write()) => {}
             }
         }
     }
@@ -149,6 +155,7 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             self.take_queues()?;
             self.publish_commit();
+            self.member.set_time(self.late_timer.now());
             self.start_jobs();
             if self.is_stopping {
                 return Ok(());
@@ -372,7 +379,7 @@ impl<S: StateMachine> NodeLoop<S> {
         *self.mailbox.last_tick() = Instant::now();
         if self.member.is_removed() {
             self.removed_ticks += 1;
-            if self.removed_ticks > REMOVED_TICKS {
+            if self.removed_ticks > self.config.ticks_in(REMOVED_TIME) {
                 return Err(NodeError::Removed(self.config.id));
             }
         }

@@ -1,7 +1,7 @@
 //! Rewrites the database without its free pages, before the member opens it.
 
 use crate::state::database_options;
-use raftwire_bolt::{Batch, Database, Error, Snapshot};
+use raftwire_bolt::{Batch, Database, Defragmentation, Error, Progress, Snapshot};
 use std::fs::{self, File};
 use std::path::Path;
 use tracing::{info, warn};
@@ -41,6 +41,9 @@ fn defragment(dir: &Path, copy: &Path, threshold: u64) -> Result<(), Error> {
     }
     let new = Database::open(copy, &options)?;
     copy_all(&old.snapshot(), &new)?;
+    // Ordinary commits leave more room beside values of some sizes than etcd does.
+    let mut state = Defragmentation::default();
+    while new.defragment(&mut state)? == Progress::Advanced {}
     fs::rename(copy, &path)?;
     File::open(dir)?.sync_all()?;
     info!(

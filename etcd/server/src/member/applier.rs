@@ -1,7 +1,7 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
 use super::applied::Applied;
-use super::commit_pace::{Backlog, CommitPace};
+use super::commit_pace::CommitPace;
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
@@ -9,7 +9,9 @@ use crate::state::{ClusterVersion, State, entry, io_error, v2_members};
 use bytes::Bytes;
 use prometheus::Histogram;
 use prost::Message;
-use raftwire_consensus::{Answers, ChangeRules, Committed, Members, StateMachine, disk_histogram};
+use raftwire_consensus::{
+    Answers, ChangeRules, CommitWaits, Committed, Members, StateMachine, disk_histogram,
+};
 use raftwire_mvcc::messages::RangeRequest;
 use raftwire_mvcc::{Error, Frozen, KeyValue, Options, Store};
 use raftwire_storage::disk::Disk;
@@ -19,6 +21,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// How many bytes of changes may wait for the disk. The next request waits for a commit.
@@ -26,8 +29,8 @@ const UNSAVED_BYTES_MAX: usize = 64 << 20;
 /// How many versions a compaction removes between two commits.
 const REMOVALS_PER_COMMIT: usize = 10_000;
 
-/// How many steps of a compaction follow a commit. Each takes up to 1 ms, and there is a commit in each tick of a compaction.
-const CLEANING_STEPS_MAX: usize = 500;
+/// For how long the steps of a compaction follow a commit. New writes wait meanwhile for the next commit.
+const CLEANING_TIME_MAX: Duration = Duration::from_millis(150);
 /// The pause after each of these steps. The store's lock is not fair: without a pause, the next step would take it
 /// again before a thread that waits for it has woken up.
 const CLEANING_PAUSE: Duration = Duration::from_micros(200);
@@ -40,9 +43,12 @@ pub struct Applier {
     pub(super) pace: CommitPace,
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
-    backlog: Mutex<Backlog>,
+    /// The time that applying has taken since the last commit.
+    work: Mutex<Duration>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
+    /// Notified after each commit during a compaction.
+    pub(crate) compacting: Notify,
     /// Since when the next entry has been waiting for a commit, if it does.
     waiting_since: Mutex<Option<Instant>>,
     /// The times of leases count from this moment.
@@ -94,8 +100,9 @@ impl Applier {
             disk,
             pace: CommitPace::default(),
             applied,
-            backlog: Mutex::default(),
+            work: Mutex::default(),
             cleaning: Mutex::default(),
+            compacting: Notify::new(),
             waiting_since: Mutex::default(),
             started,
             commit_seconds,
@@ -104,7 +111,8 @@ impl Applier {
     }
 
     fn commit_store(&self) -> io::Result<()> {
-        *lock(&self.backlog) = Backlog::default();
+        *lock(&self.work) = Duration::ZERO;
+        self.state.clear_cluster_change();
         let _timer = self.commit_seconds.start_timer();
         self.store().commit().map_err(|error| io_error(&self.state.file, &error))
     }
@@ -212,7 +220,7 @@ impl StateMachine for Applier {
             *applied = committed.index;
         }
         let took = self.now() - begin;
-        lock(&self.backlog).work += took;
+        *lock(&self.work) += took;
         self.slow_log.applied(took, count, last);
         Ok(())
     }
@@ -242,27 +250,29 @@ impl StateMachine for Applier {
         self.state.cluster().saved_members(self.store()).ok()
     }
 
-    fn is_commit_due(&self, waited: Duration) -> bool {
+    fn commit_delay(&self, waits: CommitWaits) -> Option<Duration> {
         // A start of etcd, and its tools, read the members, the version and the users from the file alone.
-        let is_due = |size| {
-            self.state.take_cluster_change() || lock(&self.backlog).is_due(self.pace, waited, size)
+        let delay = |size| match self.state.has_cluster_change() {
+            true => Duration::ZERO,
+            false => self.pace.delay(waits, size, *lock(&self.work)),
         };
-        self.store().needs_commit(is_due)
+        Some(self.store().commit_delay(delay)?.max(self.pace.delay_min(waits)))
     }
 
     fn commit(&self) -> io::Result<()> {
         self.commit_store()?;
         // A snapshot may commit at the same time. The next commit continues.
         let Ok(_cleaning) = self.cleaning.try_lock() else { return Ok(()) };
-        for _ in 0..CLEANING_STEPS_MAX {
-            if !self.store().clean_up() {
-                break;
-            }
+        let (begin, was_compacting) = (Instant::now(), self.store().is_compacting());
+        while begin.elapsed() < CLEANING_TIME_MAX && self.store().clean_up() {
             let (changes, bytes) = self.store().unsaved();
             if changes > REMOVALS_PER_COMMIT || bytes > UNSAVED_BYTES_MAX / 2 {
                 self.commit_store()?;
             }
             std::thread::park_timeout(CLEANING_PAUSE);
+        }
+        if was_compacting {
+            self.compacting.notify_one();
         }
         Ok(())
     }
@@ -406,24 +416,22 @@ mod tests {
     }
 
     #[test]
-    fn the_database_is_committed_by_age_by_size_and_for_urgent_changes() {
+    fn the_database_is_committed_after_a_pause_by_size_and_for_urgent_changes() {
         let dir = tempfile::tempdir().unwrap();
         let member = &mut only_member(dir.path(), Duration::MAX);
         assert_eq!(ticks_with_jobs(member, 1), [1], "the members have changed");
         propose(member, put(10));
         let syncs = member.syncs();
-        assert_eq!(ticks_with_jobs(member, 200), [50], "an idle member starts no job");
+        assert_eq!(ticks_with_jobs(member, 200), [4], "an idle member starts no job");
         assert_eq!(member.syncs(), syncs + 1, "the log gets the commit index once");
-        propose(member, put(10));
-        assert_eq!(ticks_with_jobs(member, 2), [1], "the last commit is old");
-        propose(member, put(200 << 10));
-        assert_eq!(ticks_with_jobs(member, 5), [4], "a burst has ended");
         propose(member, put(CommitPace::default().bytes));
         assert_eq!(ticks_with_jobs(member, 2), [1]);
-        propose(member, Operation::Compaction(CompactionRequest { revision: 5, physical: false }));
-        assert_eq!(ticks_with_jobs(member, 200), [1, 2]);
+        propose(member, Operation::Compaction(CompactionRequest { revision: 3, physical: false }));
+        // A slow machine needs more than one job for the hash.
+        let ticks = ticks_with_jobs(member, 200);
+        assert!(ticks.starts_with(&[1, 2]) && ticks.len() < 100, "{ticks:?}");
         let store = member.machine().store();
-        assert_eq!((store.unsaved(), store.hashed_compactions()), ((0, 0), vec![5]));
+        assert_eq!((store.unsaved(), store.hashed_compactions()), ((0, 0), vec![3]));
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! How long changes may stay in memory before the database gets them. The log has them already.
 
 use crate::config::ServiceConfig;
+use raftwire_consensus::CommitWaits;
 use std::time::Duration;
 
-/// The limits at which the database is committed. The member looks at them in each tick.
+/// The limits at which the database is committed although the writes go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommitPace {
-    /// The time since the last commit. Even the smallest commit takes two flushes and several pages.
+    /// The age of the oldest change. Even the smallest commit takes two flushes and several pages.
     pub(crate) interval: Duration,
     /// Replaces `interval` during a trickle of changes.
     pub(crate) trickle_interval: Duration,
@@ -18,19 +19,21 @@ pub(crate) struct CommitPace {
     pub(crate) work: Duration,
 }
 
+/// The shortest time from one commit to the next, unless the operator has set a shorter interval. It is etcd's interval.
+///
+/// A compaction goes on after each commit, so this is its pace too.
+pub(crate) const COMMIT_GAP: Duration = Duration::from_millis(100);
+
 /// The space that changes take in the file is known only after a commit. So uncommitted changes may have at most the quota
 /// divided by this number.
 const QUOTA_PARTS: u64 = 64;
 
-/// Changes of at least this size are committed after `QUIET_TIME` without a new one. The fixed cost of a commit is then small,
-/// and a user who has loaded data often checks the file or its size next.
-const BURST_BYTES_MIN: usize = 128 << 10;
+/// The changes are committed after this time without a new entry, because an operator may copy the file next.
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
-/// Unsaved changes are a trickle if they are smaller than this in all, and the last one came within `TRICKLE_PAUSE_MAX`.
+/// Unsaved changes are a trickle if they are smaller than this in all.
 /// A trickle waits longer, because each commit adds about 50 KiB of pages and of the file system's journal.
 const TRICKLE_BYTES_MAX: usize = 48 << 10;
-const TRICKLE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Default for CommitPace {
     fn default() -> Self {
@@ -55,37 +58,25 @@ impl CommitPace {
         let bytes = (config.quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX);
         Self { changes: changes.unwrap_or(pace.changes), bytes: pace.bytes.min(bytes), ..pace }
     }
-}
 
-/// The work and the changes that wait for the next commit of the database.
-#[derive(Debug, Default)]
-pub(super) struct Backlog {
-    /// The time that applying has taken.
-    pub(super) work: Duration,
-    /// The size of the changes at the last check, and the time at which that size last changed.
-    bytes: usize,
-    since: Duration,
-}
-
-impl Backlog {
-    /// Returns whether changes of this number and size need a commit, if the last one began `waited` ago.
-    pub(super) fn is_due(
-        &mut self,
-        pace: CommitPace,
-        waited: Duration,
+    /// Returns how long changes of this number and size may still wait. Applying them has taken `work`.
+    pub(super) fn delay(
+        self,
+        waits: CommitWaits,
         (changes, bytes): (usize, usize),
-    ) -> bool {
-        if std::mem::replace(&mut self.bytes, bytes) != bytes {
-            self.since = waited;
+        work: Duration,
+    ) -> Duration {
+        if changes >= self.changes || bytes > self.bytes || work >= self.work {
+            return Duration::ZERO;
         }
-        let quiet = waited.saturating_sub(self.since);
-        let has_burst_ended = bytes >= BURST_BYTES_MIN && quiet >= QUIET_TIME;
-        let is_trickle = bytes < TRICKLE_BYTES_MAX && quiet < TRICKLE_PAUSE_MAX;
-        has_burst_ended
-            || waited >= if is_trickle { pace.trickle_interval } else { pace.interval }
-            || changes >= pace.changes
-            || bytes > pace.bytes
-            || self.work >= pace.work
+        let interval =
+            if bytes < TRICKLE_BYTES_MAX { self.trickle_interval } else { self.interval };
+        interval.saturating_sub(waits.since_first).min(QUIET_TIME.saturating_sub(waits.since_last))
+    }
+
+    /// Returns how long even an urgent commit must still wait.
+    pub(super) fn delay_min(self, waits: CommitWaits) -> Duration {
+        COMMIT_GAP.min(self.interval).saturating_sub(waits.since_commit)
     }
 }
 
@@ -96,16 +87,19 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     #[test]
-    fn only_a_trickle_that_goes_on_waits_longer() {
-        let due_tick = |bytes_per_tick: usize, last_tick: u32| {
-            let mut backlog = Backlog::default();
-            (1..1000).find(|&tick| {
-                let size = (1, bytes_per_tick * last_tick.min(tick) as usize);
-                backlog.is_due(CommitPace::default(), tick * Duration::from_millis(100), size)
+    fn only_steady_writes_defer_the_commit() {
+        // A write of `bytes` comes in each tenth of a second, up to `last`.
+        let due_tenth = |bytes: usize, last: u32| {
+            (0..1000).find(|&tenth| {
+                let mut waits = CommitWaits::default();
+                waits.since_first = tenth * Duration::from_millis(100);
+                waits.since_last = tenth.saturating_sub(last) * Duration::from_millis(100);
+                let size = (1, bytes * last.min(tenth) as usize);
+                CommitPace::default().delay(waits, size, Duration::ZERO).is_zero()
             })
         };
-        let ticks = [due_tick(250, 999), due_tick(250, 1), due_tick(250, 60), due_tick(1000, 999)];
-        assert_eq!(ticks, [100, 50, 70, 50].map(Some));
+        let due = [(250, 999), (250, 0), (250, 60), (1000, 999)];
+        assert_eq!(due.map(|(bytes, last)| due_tenth(bytes, last)), [100, 3, 63, 50].map(Some));
     }
 
     #[test]

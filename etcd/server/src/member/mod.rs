@@ -41,6 +41,7 @@ pub(crate) mod v2;
 pub use applied::Applied;
 pub use applier::{Applier, Digest};
 pub(crate) use budget::{Permit, Share};
+pub(crate) use commit_pace::COMMIT_GAP;
 pub(crate) use handle::Member;
 pub(crate) use propose::propose;
 pub(crate) use release::ReleaseChoice;

@@ -1,47 +1,76 @@
-//! Shrinks the file while other requests go on.
-//!
-//! Each commit moves some pages to the front of the file. This makes the commits that an idle member lacks.
+//! Shrinks the file in steps, while other requests go on.
 
 use super::kv::wait_for_compaction;
 use crate::error::Error;
 use crate::member::Member;
+use raftwire_bolt::{Defragmentation, Progress};
 use raftwire_mvcc::Borrower;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::{Instrument, info, warn};
 
-/// A commit moves at least so much of the file, if it can move anything.
-const MOVED_BYTES_MIN: u64 = 32 << 10;
+/// For how long reads may keep a step from the pages that it needs.
+const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
+const BLOCKED_POLL: Duration = Duration::from_millis(5);
 
 /// A copy of the database has stalled if nobody reads it for this long. etcdctl waits 5 s for the answer.
 const STALL_TIME: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
-pub(super) async fn run(member: &Member) -> Result<(), Error> {
-    wait_for_compaction(member).await?;
-    let store = member.store();
-    let is_small = || {
-        let (size, in_use) = store.file_size();
-        // The database moves no pages while at most a fifth of the file, or 1 MiB, is free.
-        size <= in_use + (in_use / 4).max(1 << 20)
+/// Defragments once the `turn` is free. As in etcd, the work goes on if the client stops waiting after its begin.
+pub(super) async fn run(member: Arc<Member>, turn: Arc<Mutex<()>>) -> Result<(), Error> {
+    let work = async move {
+        let result = defragment(&member).await;
+        result.inspect_err(|error| warn!(%error, "failed to defragment"))
     };
-    for _ in 0..store.file_size().0.div_ceil(MOVED_BYTES_MIN) {
-        if is_small() {
-            return Ok(());
-        }
+    // A call is not polled while its client does not read. So a task waits for the turn, and ends with the call.
+    let (work, mut waiting) = (work.in_current_span(), JoinSet::new());
+    waiting.spawn(async move {
+        let turn = turn.lock_owned().await;
+        let with_turn = async move {
+            let _turn = turn;
+            work.await
+        };
+        tokio::spawn(with_turn).await.ok()
+    });
+    waiting.join_next().await.and_then(|it| it.ok()?).unwrap_or(Err(Error::Stopped))
+}
+
+async fn defragment(member: &Member) -> Result<(), Error> {
+    wait_for_compaction(member).await?;
+    let (store, begin) = (member.store(), Instant::now());
+    let (size_before, mut replacements) = (store.file_size().0, store.replacements());
+    let (mut state, mut progress) = (Defragmentation::default(), Progress::Advanced);
+    let mut blocked_for = Duration::ZERO;
+    while progress != Progress::Done {
         wait_for_copies(|| store.borrowers()).await?;
-        // A hash of the database holds pages too, so each commit waits for it.
+        if std::mem::replace(&mut replacements, store.replacements()) != replacements {
+            state = Defragmentation::default();
+        }
+        // A hash of the database holds pages too, so each step waits for it.
         let store = store.clone();
-        member.budgets.hashes.run(move || store.freeze().snapshot().map(drop)).await??;
+        let step = move || store.defragment(&mut state).map(|progress| (state, progress));
+        (state, progress) = member.budgets.hashes.run(step).await??;
+        if progress != Progress::Blocked {
+            blocked_for = Duration::ZERO;
+        } else if blocked_for < BLOCKED_TIME_MAX {
+            blocked_for += BLOCKED_POLL;
+            sleep(BLOCKED_POLL).await;
+        } else {
+            return Err(Error::CopyStalled { reader: "a long read".into() });
+        }
     }
-    if !is_small() {
-        let (size, in_use) = store.file_size();
-        warn!(
-            "current-db-size-bytes" = size,
-            "current-db-size-in-use-bytes" = in_use,
-            "the file cannot shrink further: writes need its free pages, or the gaps are too small for its values"
-        );
-    }
+    let (size, in_use) = store.file_size();
+    info!(
+        "old-db-size-bytes" = size_before,
+        "current-db-size-bytes" = size,
+        "current-db-size-in-use-bytes" = in_use,
+        took = ?begin.elapsed(),
+        "finished defragmenting"
+    );
     Ok(())
 }
 
@@ -58,9 +87,7 @@ async fn wait_for_copies(borrowers: impl Fn() -> Vec<Borrower>) -> Result<(), Er
             info!("defragmenting waits for {}", first.name);
         }
         if let Some((_, stalled)) = seen.iter().find(|(since, _)| since.elapsed() >= STALL_TIME) {
-            let error = Error::CopyStalled { reader: stalled.name.clone() };
-            warn!(%error, "failed to defragment");
-            return Err(error);
+            return Err(Error::CopyStalled { reader: stalled.name.clone() });
         }
         sleep(POLL).await;
     }

@@ -19,16 +19,20 @@ use raftwire_consensus::Role;
 use std::io::{self, Read};
 use std::iter;
 use std::sync::Arc;
+use tokio::sync::{Mutex, mpsc};
 
 /// The size of the parts of a snapshot, as in etcd.
 const SNAPSHOT_PART_BYTES: usize = 32 << 10;
 
 /// How many parts of a snapshot one blocking task reads. Each such task wakes two threads.
-const SNAPSHOT_PARTS_AT_ONCE: usize = 8;
+/// A stalled backup keeps three times as many in memory.
+const SNAPSHOT_PARTS_AT_ONCE: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Maintenance {
     pub(super) member: Arc<Member>,
+    /// Locked during a defragmentation.
+    pub(super) defragmenting: Arc<Mutex<()>>,
 }
 
 impl Maintenance {
@@ -108,7 +112,7 @@ impl Maintenance {
         _: &Caller,
         _: DefragmentRequest,
     ) -> Result<DefragmentResponse, Error> {
-        defragment::run(&self.member).await?;
+        defragment::run(self.member.clone(), self.defragmenting.clone()).await?;
         Ok(DefragmentResponse {})
     }
 
@@ -170,8 +174,6 @@ impl Maintenance {
         let (mut left, mut hash, mut is_done) = (length, Context::new(&SHA256), false);
         let version = self.storage_version();
         let next = move || -> Result<Option<SnapshotResponse>, Error> {
-            // The snapshot is one of the long responses of its connection.
-            let _place = &place;
             if is_done {
                 return Ok(None);
             }
@@ -190,15 +192,35 @@ impl Maintenance {
             // As in etcd, no part has a header.
             Ok(Some(SnapshotResponse { header: None, remaining_bytes: left, blob, version }))
         };
-        let parts = stream::try_unfold(next, |mut next| async {
-            let read = move || {
-                let parts = iter::from_fn(|| next().transpose()).take(SNAPSHOT_PARTS_AT_ONCE);
-                (parts.collect::<Result<Vec<_>, _>>(), next)
-            };
-            let (parts, next) = run_blocking(read).await?;
-            let parts = parts?;
-            Ok::<_, Error>((!parts.is_empty()).then(|| (stream::iter(parts).map(Ok), next)))
+        // The hash takes most of the time. So a task computes the next parts while the connection sends these.
+        let (sender, mut receiver) = mpsc::channel(1);
+        tokio::spawn(send_parts(next, sender));
+        let parts = stream::poll_fn(move |context| {
+            // The snapshot is one of the long responses of its connection.
+            let _place = &place;
+            receiver.poll_recv(context)
         });
-        Ok(parts.try_flatten())
+        Ok(parts.map_ok(|parts| stream::iter(parts).map(Ok)).try_flatten())
+    }
+}
+
+/// Sends what `next` returns, in batches. Ends after the last part, after an error, or when the receiver is gone.
+async fn send_parts(
+    mut next: impl FnMut() -> Result<Option<SnapshotResponse>, Error> + Send + 'static,
+    sender: mpsc::Sender<Result<Vec<SnapshotResponse>, Error>>,
+) {
+    loop {
+        let read = move || {
+            let parts = iter::from_fn(|| next().transpose()).take(SNAPSHOT_PARTS_AT_ONCE);
+            Ok((parts.collect::<Result<Vec<_>, _>>()?, next))
+        };
+        let (parts, rest) = match run_blocking(read).await.and_then(|read| read) {
+            Ok(read) => read,
+            Err(error) => return drop(sender.send(Err(error)).await),
+        };
+        if parts.is_empty() || sender.send(Ok(parts)).await.is_err() {
+            return;
+        }
+        next = rest;
     }
 }

@@ -36,7 +36,7 @@ impl Services {
             member: member.clone(),
             auth: Auth { member: member.clone() },
             cluster: Cluster { member: member.clone(), leader },
-            maintenance: Maintenance { member: member.clone() },
+            maintenance: Maintenance { member: member.clone(), defragmenting: Arc::default() },
             lock: Lock { election: election.clone() },
             health: Health { kv: kv.clone() },
             kv,

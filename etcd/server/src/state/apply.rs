@@ -95,9 +95,14 @@ impl State {
         self.cluster.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns whether the [cluster](Self::cluster) may have changed since the last call.
-    pub(crate) fn take_cluster_change(&self) -> bool {
-        self.has_cluster_change.swap(false, Ordering::AcqRel)
+    /// Returns whether the [cluster](Self::cluster) may have changed since the last commit began.
+    pub(crate) fn has_cluster_change(&self) -> bool {
+        self.has_cluster_change.load(Ordering::Acquire)
+    }
+
+    /// Notes that a commit begins.
+    pub(crate) fn clear_cluster_change(&self) {
+        self.has_cluster_change.store(false, Ordering::Release);
     }
 
     /// Returns the revision of the users and roles, if the authentication is on.

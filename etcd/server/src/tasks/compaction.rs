@@ -2,7 +2,7 @@
 
 use crate::config::values::upkeep::Retention;
 use crate::error::Error;
-use crate::member::{Member, leadership, propose};
+use crate::member::{COMMIT_GAP, Member, leadership, propose};
 use crate::messages::CompactionRequest;
 use crate::state::Operation;
 use std::collections::VecDeque;
@@ -98,11 +98,14 @@ async fn compact(member: &Member, mode: &str, revision: i64) -> bool {
 /// Lets the store compact one batch after each pause.
 async fn pace(member: &Member) {
     let Some((batch, pause)) = member.config.upkeep.compaction_pace() else { return };
-    // The store works only once in a tick. So it gets all batches of a tick together.
-    let period = pause.max(member.server.node.config().tick);
+    // The store works only after each commit. So it gets all batches since the last commit together.
+    let period = pause.max(COMMIT_GAP);
     let count = batch as u128 * period.as_nanos().min(u64::MAX.into()) / pause.as_nanos();
     loop {
         member.store().allow_compacting(count.try_into().unwrap_or(usize::MAX).max(batch));
+        if !member.store().is_compacting() {
+            member.server.node.machine().compacting.notified().await;
+        }
         sleep(period).await;
     }
 }

@@ -18,6 +18,8 @@ use tracing::{info, warn};
 const PERIOD: Duration = Duration::from_secs(1);
 /// How often a leader asks the members for their releases.
 const ASKING_PERIOD: Duration = Duration::from_secs(3);
+/// The shortest time between two checks whether a downgrade has ended.
+const DOWNGRADE_PERIOD_MIN: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(member: &Member, others: &Others) {
     tokio::join!(
@@ -99,7 +101,7 @@ fn next(
 async fn end_downgrades(member: &Member, others: &Others) {
     let period = member.config.versions.downgrade_check_time;
     while !period.is_zero() {
-        member.pause(period.max(member.server.node.config().tick)).await;
+        member.pause(period.max(DOWNGRADE_PERIOD_MIN)).await;
         let cluster = member.cluster();
         let reached = cluster.downgrade_target().filter(|it| Some(*it) == cluster.version);
         let Some(target) = reached.filter(|it| it.knows_downgrades()) else { continue };

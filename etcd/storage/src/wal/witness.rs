@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! sequence of the segment: u64 | offset: u64 | CRC-32C of the log's metadata and of these: u32 | birth: u64
+//! committed index: u64 | its term: u64 | CRC-32C of the log's metadata and of these: u32
 //! ```
 //!
 //! `birth` is when the file itself was created, or 0 if that is unknown. A copy of the file has another one.
+//! The second line is optional. It names a committed entry, which may be newer than the log's own commit index.
 //!
 //! The log writes it after each batch is durable, and does not wait for the disk. So the witness
 //! may be behind the log, also after etcd has continued the log. It is never ahead of an intact log.
@@ -22,6 +24,9 @@ pub const WITNESS_NAME: &str = "0-raftwire-durable.tmp";
 
 /// The size of a note, which ends with its CRC.
 const WITNESS_BYTES: usize = 20;
+
+/// Where the note of a committed entry begins.
+const COMMIT_OFFSET: u64 = WITNESS_BYTES as u64 + 8;
 
 /// A place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +61,12 @@ impl Witness {
 
     /// Notes that the log is durable up to `end`.
     pub(super) fn note(&mut self, end: Place) -> Result<(), DiskError> {
-        self.file.write_at(&encode(self.owner, end), 0)
+        self.file.write_at(&encode(self.owner, (end.sequence, end.offset)), 0)
+    }
+
+    /// Notes the index and the term of a committed entry.
+    pub(super) fn note_commit(&mut self, entry: (u64, u64)) -> Result<(), DiskError> {
+        self.file.write_at(&encode(self.owner, entry), COMMIT_OFFSET)
     }
 
     /// Makes the last note durable.
@@ -71,9 +81,27 @@ pub(super) fn read(
     dir: &Path,
     metadata: &[u8],
 ) -> Result<Option<Place>, DiskError> {
+    Ok(read_note(disk, dir, metadata, 0)?.map(|(sequence, offset)| Place { sequence, offset }))
+}
+
+/// Returns the index and the term of a committed entry, if the witness names one.
+pub(super) fn read_commit(
+    disk: &dyn Disk,
+    dir: &Path,
+    metadata: &[u8],
+) -> Result<Option<(u64, u64)>, DiskError> {
+    read_note(disk, dir, metadata, COMMIT_OFFSET)
+}
+
+fn read_note(
+    disk: &dyn Disk,
+    dir: &Path,
+    metadata: &[u8],
+    offset: u64,
+) -> Result<Option<(u64, u64)>, DiskError> {
     match disk.open_to_read(&dir.join(WITNESS_NAME)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        file => Ok(decode(crc32c::crc32c(metadata), &file?.read_at(0, WITNESS_BYTES)?)),
+        file => Ok(decode(crc32c::crc32c(metadata), &file?.read_at(offset, WITNESS_BYTES)?)),
     }
 }
 
@@ -85,21 +113,19 @@ pub(super) fn is_copy(disk: &dyn Disk, dir: &Path) -> bool {
     noted != 0 && ![0, noted].contains(&file.birth())
 }
 
-fn encode(owner: u32, end: Place) -> [u8; WITNESS_BYTES] {
+fn encode(owner: u32, (first, second): (u64, u64)) -> [u8; WITNESS_BYTES] {
     let mut bytes = [0; WITNESS_BYTES];
-    bytes[..8].copy_from_slice(&end.sequence.to_le_bytes());
-    bytes[8..16].copy_from_slice(&end.offset.to_le_bytes());
+    bytes[..8].copy_from_slice(&first.to_le_bytes());
+    bytes[8..16].copy_from_slice(&second.to_le_bytes());
     let crc = crc32c::crc32c_append(owner, &bytes[..16]);
     bytes[16..].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
 
-fn decode(owner: u32, bytes: &[u8]) -> Option<Place> {
-    let (sequence, rest) = bytes.split_first_chunk()?;
-    let offset = rest.first_chunk()?;
-    let end =
-        Place { sequence: u64::from_le_bytes(*sequence), offset: u64::from_le_bytes(*offset) };
-    (encode(owner, end) == bytes).then_some(end)
+fn decode(owner: u32, bytes: &[u8]) -> Option<(u64, u64)> {
+    let (first, rest) = bytes.split_first_chunk()?;
+    let note = (u64::from_le_bytes(*first), u64::from_le_bytes(*rest.first_chunk()?));
+    (encode(owner, note) == bytes).then_some(note)
 }
 
 #[cfg(test)]
@@ -108,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_damaged_or_foreign_witness_says_nothing() {
-        let end = Place { sequence: 3, offset: 4096 };
+        let end = (3, 4096);
         let bytes = encode(7, end);
         assert_eq!((decode(7, &bytes), decode(8, &bytes)), (Some(end), None));
         for bit in 0..8 * WITNESS_BYTES {

@@ -56,6 +56,21 @@ fn a_voter_or_a_learner_keeps_what_is_committed() {
 }
 
 #[test]
+fn a_noted_commit_index_counts_only_if_the_log_has_its_entry() {
+    for ((index, term), kept) in [((8, 2), 8), ((8, 3), 5), ((10, 2), 5), ((4, 2), 5)] {
+        let dir = TempDir::new().unwrap();
+        let config = config(1, 3, dir.path());
+        let mut member = open(&config);
+        member.receive(append(2, (3, 1), 9, 5)).unwrap();
+        turns(&mut member);
+        member.wal.note_commit(index, term).unwrap();
+        member.close().unwrap();
+        // Two entries remove the other members.
+        assert_eq!(force(&config).raft.log().last().index, kept + 2);
+    }
+}
+
+#[test]
 fn the_only_voter_keeps_entries_after_its_saved_commit_index() {
     let dir = TempDir::new().unwrap();
     let config = config(1, 1, dir.path());

@@ -334,7 +334,6 @@ fn fail_snapshots(cluster: &mut Cluster, ticks: u64, is_received: bool) -> Vec<(
                 attempts.push((tick, snapshot.metadata.index));
                 let state = Arc::downgrade(&leader.sent_state(&message).unwrap());
                 leader.report_snapshot(MemberId(3), is_received);
-                leader.tick_snapshots();
                 sent.extend(cluster.settle_without(3));
                 assert_eq!(state.strong_count(), 0, "the leader keeps the state");
                 continue;

@@ -21,7 +21,7 @@ const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct UpkeepConfig {
-    /// The longest time between two commits of the database. The log has each write before that. 0 is 5s, or 10s for a trickle of small writes
+    /// How long steady writes may defer a commit of the database. The log has each write before that. 0 is 5s, or 10s for a trickle of small writes
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = batch_interval)]
     pub(crate) backend_batch_interval: Duration,
     /// After how many changes the database is committed earlier. 0 is 10000

@@ -58,7 +58,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
 
     await_health(cluster).await;
     // A forced start drops the entries after the saved commit index. An idle member saves it within this time.
-    sleep(ms(1000)).await;
+    sleep(ms(100)).await;
     let survivor = cluster.any_host();
     let crashed = survivor.drive.disk().crashed_copy();
     let (mut held, records) = stop_and_compare(cluster).await;

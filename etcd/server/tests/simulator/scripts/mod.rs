@@ -10,7 +10,8 @@
 //! quota      a full database, and stalled backups
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
 //! damage     a member with damaged files stops serving
-//! tasks      automatic compaction, progress of watches, downgrades, and a forced start
+//! tasks      automatic compaction, progress of watches, and downgrades
+//! upkeep     commits, a forced start, compactions and defragmentation, at short and long heartbeats
 //! ```
 
 mod calls;
@@ -23,6 +24,7 @@ mod quota;
 mod recovery;
 mod resets;
 mod tasks;
+mod upkeep;
 mod users;
 
 use crate::cluster::logs::LEADER;

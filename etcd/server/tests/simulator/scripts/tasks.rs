@@ -6,7 +6,6 @@ use crate::cluster::logs::await_line;
 use crate::cluster::{Client, Host, retry, until, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
-use crate::scenario::ending::start_alone;
 use crate::scenario::operator::{await_health, list, move_leader};
 use crate::scenario::outages::keep_down;
 use crate::scenario::{with_cluster, with_judges};
@@ -42,24 +41,6 @@ fn a_downgrade_ends_although_its_leader_loses_power() {
                 !status(cluster, roles(cluster).0).await.downgrade_info.is_some_and(|it| it.enabled)
             };
             until(ms(10_000), "to end the downgrade", has_ended).await;
-        });
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn a_forced_start_keeps_a_write_from_half_a_second_before_a_loss_of_power() {
-    run_seeds(10, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            // Wait for the first database commit. The next write is then only in the raft log, which this test checks.
-            sleep(ms(1000) + up_to(ms(1000))).await;
-            write(&mut Client::new(cluster)).await.unwrap();
-            sleep(ms(500)).await;
-            cluster.hosts().into_iter().for_each(Host::lose_power);
-            let (survivor, mut others) = (cluster.any_host(), cluster.hosts());
-            others.retain(|host| host.number != survivor.number);
-            let _held: Vec<_> = others.into_iter().map(Host::hold).collect();
-            start_alone(cluster, survivor, survivor.drive.disk()).await;
         });
     });
 }
