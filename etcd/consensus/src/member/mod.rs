@@ -5,6 +5,8 @@ mod apply;
 mod commit_notices;
 mod divergence;
 mod error;
+mod evidence;
+mod extra_heartbeats;
 mod force;
 mod found;
 mod handover;
@@ -29,6 +31,7 @@ mod turn;
 
 pub use divergence::OtherVoter;
 pub use error::{NodeError, ProposeError, ReadError};
+pub(crate) use evidence::LinkChange;
 pub use job::{FinishedJob, Job};
 pub(crate) use losses::{ClosedTerms, Ticket};
 pub(crate) use snapshot_dir::SnapshotDir;
@@ -44,6 +47,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
+use extra_heartbeats::ExtraHeartbeats;
 use handover::Handover;
 use late_writes::LateWrites;
 use losses::Losses;
@@ -124,6 +128,7 @@ pub struct Member<S: StateMachine> {
     acks: Acks,
     reads: Reads,
     succession: Succession,
+    extra_heartbeats: ExtraHeartbeats,
     losses: Losses,
     handover: Handover,
 
@@ -201,6 +206,7 @@ impl<S: StateMachine> Member<S> {
             || raft.has_reads()
             || raft.must_write()
             || self.late_writes.is_index_due()
+            || self.late_writes.is_note_due(raft.log().committed())
             || self.can_apply_here()
             || self.logged_leader != self.standing()
             || self.reads.are_due(self)
@@ -225,12 +231,13 @@ impl<S: StateMachine> Member<S> {
     /// Tells the member that a tick has passed.
     pub fn tick(&mut self) {
         self.tick_succession();
+        self.tick_extra_heartbeats();
         self.raft.tick();
         self.release_proposals();
         self.reads.tick();
         self.tick_snapshots();
         self.find_unneeded();
-        self.late_writes.tick(self.raft.log().committed());
+        self.tick_late_writes();
     }
 
     /// Starts an election, unless this member leads or has no vote.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! failover   how fast a leader is replaced, and that no request fails or runs twice
+//! resets     proxies and firewalls that reset connections, and the leases of a leader of etcd
 //! quorum     isolated members, learners, and changes of members
 //! recovery   each kind of state survives restarts and snapshots
 //! leases     when leases end, and who gets a lock next
@@ -9,7 +10,8 @@
 //! quota      a full database, and stalled backups
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
 //! damage     a member with damaged files stops serving
-//! tasks      automatic compaction, progress of watches, downgrades, and a forced start
+//! tasks      automatic compaction, progress of watches, and downgrades
+//! upkeep     commits, a forced start, compactions and defragmentation, at short and long heartbeats
 //! ```
 
 mod calls;
@@ -20,7 +22,9 @@ mod memory;
 mod quorum;
 mod quota;
 mod recovery;
+mod resets;
 mod tasks;
+mod upkeep;
 mod users;
 
 use crate::cluster::logs::LEADER;
