@@ -113,7 +113,8 @@ pub enum Event<'a> {
     /// The process of a peer seems to have ended: a stream from it ended, and its address refuses a new one.
     ///
     /// If the peer leads, a raft with pre-vote need not wait for its election timeout. The evidence may be false,
-    /// because a firewall or a proxy may refuse too. A host that hangs or vanishes causes no event.
+    /// because a firewall or a proxy may refuse too. So first wait for one more heartbeat, and ignore the event if the
+    /// leader's leases rely on the timeouts of its followers. A host that hangs or vanishes causes no event.
     ///
     /// The event comes once for each of the two streams, after the last message of that stream.
     #[non_exhaustive]

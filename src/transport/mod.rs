@@ -33,7 +33,7 @@
 //! | `send` returned an error, or [`Event::Lost`] | the peer is unreachable |
 //! | [`send_snapshot`](Transport::send_snapshot) returned an error, or [`Event::SnapshotLost`] | the snapshot has failed |
 //! | [`Event::SnapshotWritten`] | the snapshot has arrived |
-//! | [`Event::Gone`] for the leader | optional, and only with pre-vote: forget the leader, and start an election |
+//! | [`Event::Gone`] for the leader | optional, and only with pre-vote: wait for one more heartbeat, then forget the leader and start an election |
 //!
 //! # Example
 //!

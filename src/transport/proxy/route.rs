@@ -8,13 +8,16 @@
 
 use super::server::Server;
 use super::tunnel::refusal;
+use crate::transport::client::probe_request;
 use crate::transport::first::{First, first};
+use crate::transport::socket::write_all;
 use crate::transport::{BoxSocket, Dial, PeerUrl};
 use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{error, fmt};
+use tokio::io::AsyncReadExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -26,6 +29,9 @@ const DIRECT_RETRY: Duration = Duration::from_millis(100);
 
 /// The shortest time between two checks of an address that was reached before.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
+
+/// The time between two checks after the proxy has refused the login. Many refused logins could lock the account.
+const LOGIN_PAUSE: Duration = Duration::from_secs(30);
 
 /// How often an open stream through a proxy starts a check.
 const RECHECK_PERIOD: Duration = Duration::from_secs(3);
@@ -66,6 +72,21 @@ impl Dialer {
     /// The dial fails, or takes too long.
     pub async fn direct(&self, url: &PeerUrl) -> io::Result<BoxSocket> {
         self.in_time(url.is_tls(), self.dial.dial(url)).await
+    }
+
+    /// Checks that a direct dial reaches a server, and not a firewall that accepts each connection and then closes it.
+    async fn reach(&self, url: &PeerUrl) -> io::Result<()> {
+        let mut socket = self.direct(url).await?;
+        // The handshake has shown that already.
+        if url.is_tls() {
+            return Ok(());
+        }
+        let answer = async {
+            write_all(&mut socket, &probe_request(url)).await?;
+            socket.read_u8().await.map(drop)
+        };
+        // etcd listens long before it answers.
+        timeout(HEAD_START, answer).await.unwrap_or(Ok(()))
     }
 
     /// Returns how long a dial may take.
@@ -139,10 +160,18 @@ impl State {
         self.way == Way::Proxy || self.way == Way::LikelyProxy && purpose == Purpose::Question
     }
 
-    /// Whether a dial that has failed directly waits for the check. It does not wait for a proxy that has hung before.
+    /// Whether a dial that has failed directly waits for the check. It does not wait for a proxy that has failed before.
     fn is_undecided(&self) -> bool {
-        let has_hung = self.proxy_error.as_ref().is_some_and(|it| it.kind() == ErrorKind::TimedOut);
-        self.is_checking && self.way != Way::Direct && !has_hung
+        self.is_checking && self.way != Way::Direct && self.proxy_error.is_none()
+    }
+
+    /// Returns the shortest time between two checks.
+    fn check_pause(&self) -> Duration {
+        match &self.proxy_error {
+            Some(error) if error.kind() == ErrorKind::PermissionDenied => LOGIN_PAUSE,
+            _ if self.way == Way::Unknown => HEAD_START,
+            _ => CHECK_PAUSE,
+        }
     }
 }
 
@@ -176,7 +205,12 @@ impl Route {
     ) -> io::Result<BoxSocket> {
         let start = Instant::now();
         loop {
-            let mut dialing = pin!(dialer.direct(&self.url));
+            let mut dialing = pin!(async {
+                if self.state.borrow().way != Way::Direct {
+                    dialer.reach(&self.url).await?;
+                }
+                dialer.direct(&self.url).await
+            });
             let dialed = match timeout(HEAD_START, &mut dialing).await {
                 Ok(dialed) => dialed,
                 Err(_) => {
@@ -213,7 +247,7 @@ impl Route {
     /// Starts a check, unless one is running or has just run.
     fn start_check(self: &Arc<Self>, dialer: &Dialer, urls: &[PeerUrl]) {
         let is_due = self.state.send_if_modified(|state| {
-            let pause = if state.way == Way::Unknown { HEAD_START } else { CHECK_PAUSE };
+            let pause = state.check_pause();
             let is_due =
                 !state.is_checking && state.last_check.is_none_or(|it| it.elapsed() >= pause);
             if is_due {
@@ -313,9 +347,9 @@ async fn reach_any<'a>(
     url: &'a PeerUrl,
     urls: &'a [PeerUrl],
 ) -> io::Result<&'a PeerUrl> {
-    let Err(error) = dialer.direct(url).await else { return Ok(url) };
+    let Err(error) = dialer.reach(url).await else { return Ok(url) };
     for other in urls.iter().filter(|other| *other != url) {
-        if dialer.direct(other).await.is_ok() {
+        if dialer.reach(other).await.is_ok() {
             return Ok(other);
         }
     }

@@ -60,7 +60,8 @@ fn assert_open(one: &Member, two: &Member) {
 async fn everything_arrives_through_the_proxy() {
     let kinds = [("http", Mode::Forwards), ("http", Mode::Closes), ("socks5", Mode::Forwards)];
     for (scheme, mode) in kinds {
-        for direct in [Endpoint::Refuses, Endpoint::NeverConnects] {
+        let closes = Endpoint::Responds(Vec::new(), Some(ms(0)));
+        for direct in [Endpoint::Refuses, Endpoint::NeverConnects, closes] {
             let site = Site { scheme, ..Site::new(mode) };
             let [one, two] = site.pair(Some(direct)).await;
             for sent in [append(1, &[100_000]), proposal(3 << 20), proposal(100_000)] {
@@ -110,6 +111,14 @@ async fn a_proxy_changes_nothing_for_a_peer_that_restarts() {
         assert_eq!(one.recorder.events("Removed"), [""; 0]);
         site.assert_only_probes();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_login_is_seldom_repeated() {
+    let site = Site::new(Mode::Answers(407));
+    let _one = site.start(1, None);
+    sleep(ms(50_000)).await;
+    assert_eq!(site.proxy.requests().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

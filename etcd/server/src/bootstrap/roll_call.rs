@@ -79,18 +79,33 @@ pub(super) async fn ask(
 ) -> Result<Answer, String> {
     let mut errors = Vec::new();
     for url in urls {
-        match timeout(time_max, ask_at(urls, url, client)).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => errors.push(format!("{url}: {error}")),
-            Err(_) => errors.push(format!("{url}: no answer within {time_max:?}")),
+        match ask_at(urls, url, client, time_max).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => errors.push(error),
         }
     }
     Err(errors.join("; "))
 }
 
-async fn ask_at(urls: &[PeerUrl], url: &PeerUrl, client: &PeerClient) -> Result<Answer, String> {
-    let response =
-        client.get_among(urls, url, "/members").await.map_err(|error| error.to_string())?;
+/// Does what [`ask`] does, at only one of the `urls` of a member.
+pub(super) async fn ask_at(
+    urls: &[PeerUrl],
+    url: &PeerUrl,
+    client: &PeerClient,
+    time_max: Duration,
+) -> Result<Answer, String> {
+    match timeout(time_max, get_members(urls, url, client)).await {
+        Ok(answer) => answer.map_err(|error| format!("{url}: {error}")),
+        Err(_) => Err(format!("{url}: no answer within {time_max:?}")),
+    }
+}
+
+async fn get_members(
+    urls: &[PeerUrl],
+    url: &PeerUrl,
+    client: &PeerClient,
+) -> Result<Answer, String> {
+    let response = client.get(urls, url, "/members").await.map_err(|error| error.to_string())?;
     let answer = || {
         let cluster = response.headers().get(CLUSTER_ID)?.to_str().ok()?.parse().ok()?;
         Some(Answer { cluster, members: serde_json::from_slice(response.body()).ok()? })

@@ -99,13 +99,10 @@ impl PeerClient {
         None
     }
 
-    /// Gets a path from one address. The error says why there is no response.
-    pub(crate) async fn get(&self, url: &PeerUrl, path: &str) -> io::Result<Response<Bytes>> {
-        self.get_among(std::slice::from_ref(url), url, path).await
-    }
-
-    /// Does what [`get`](Self::get) does, but takes no proxy if a direct dial reaches the member at any of its `urls`.
-    pub(crate) async fn get_among(
+    /// Gets a path from `url`, which is one of the `urls` of a member. The error says why there is no response.
+    ///
+    /// The request takes no proxy if a direct dial reaches the member at any of its `urls`.
+    pub(crate) async fn get(
         &self,
         urls: &[PeerUrl],
         url: &PeerUrl,
