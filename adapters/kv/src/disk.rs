@@ -43,8 +43,8 @@ impl Disk {
         })
     }
 
-    pub async fn set(&self, name: &'static str, value: &impl Serialize) -> io::Result<()> {
-        let value = Serde::save(value)?;
+    pub async fn set(&self, name: &'static str, value: &impl Stored) -> io::Result<()> {
+        let value = Serde::save_checked(value)?;
         self.write(move |change| set(change, name, &value)).await
     }
 
@@ -112,12 +112,12 @@ impl Disk {
 /// Encodes a state for another node, as JSON if that loses nothing. The first version of this store reads only JSON.
 ///
 /// A state with a `HashMap`, or with keys that are no strings, may count as inexact. If no node has that version, call
-/// `Serde::save` instead, which is faster.
+/// `Serde::save_checked` instead, which is faster.
 pub fn export<T: Stored>(state: &T) -> io::Result<Vec<u8>> {
     let (exact, mut json) = (Serde::save(state)?, vec![b' ']);
     let is_exact = serde_json::to_writer(&mut json, state).is_ok()
         && decode::<T>(&json).and_then(|copy| Serde::save(&copy)).is_ok_and(|copy| copy == exact);
-    Ok(if is_exact { json } else { exact })
+    if is_exact { Ok(json) } else { Serde::save_checked(state) }
 }
 
 /// Fails at a field or a variant that `T` lacks, so that an old program never has another state than a new one.

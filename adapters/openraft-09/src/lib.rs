@@ -21,7 +21,8 @@
 //!
 //! raft.initialize(BTreeMap::from([(1, BasicNode::new(host.url()))])).await?;
 //! raft.wait(None).current_leader(1, "an election").await?;
-//! raft.client_write(Command::Put { key: "color".into(), value: "blue".into() }).await?;
+//! let command = network.check(Command::Put { key: "color".into(), value: "blue".into() })?;
+//! raft.client_write(command).await?;
 //! raft.shutdown().await?;
 //! host.stop().await;
 //! # Ok(())

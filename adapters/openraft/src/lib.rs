@@ -22,7 +22,7 @@
 //!
 //! raft.initialize(BTreeMap::from([(1, BasicNode::new(host.url()))])).await?;
 //! raft.wait(None).current_leader(1, "an election").await?;
-//! raft.client_write(Payload("color=blue".into())).await?;
+//! raft.client_write(network.check(Payload("color=blue".into()))?).await?;
 //! raft.shutdown().await?;
 //! host.stop().await;
 //! # Ok(())

@@ -45,6 +45,7 @@ impl Serde {
     ///
     /// A value with a tagged or untagged enum, a flattened struct or a `serde_json::Value` is encoded once more, to find such
     /// a field. A field that the type reads is known, also if it has an `alias` or `skip_serializing_if`.
+    /// The exception is such a field in a flattened `Option`, if the struct writes no other field.
     /// A variant with `#[serde(other)]` still takes the place of an unknown variant.
     pub const STRICT: Strict<Self> = Strict(PhantomData);
 
@@ -55,6 +56,17 @@ impl Serde {
     /// The value is nested too deeply, or its `Serialize` fails.
     pub fn save(value: &impl Serialize) -> std::io::Result<Vec<u8>> {
         tagged::write_within(value, tagged::STORED_DEPTH_MAX).map_err(std::io::Error::other)
+    }
+
+    /// Like [`save`](Self::save), but first decodes a value that has bytes, a `Some(None)`, or a key that is not a string.
+    ///
+    /// Take it for a state. Two commands may each pass the check, and yet no reading of one value keeps both.
+    ///
+    /// # Errors
+    ///
+    /// `save` fails, or [`load`](Self::load) would fail or lose one of those parts.
+    pub fn save_checked<T: Serialize + DeserializeOwned>(value: &T) -> std::io::Result<Vec<u8>> {
+        tagged::write_checked(value, tagged::STORED_DEPTH_MAX).map_err(std::io::Error::other)
     }
 
     /// Decodes the bytes of [`save`](Self::save), as strictly as [`STRICT`](Self::STRICT) does.

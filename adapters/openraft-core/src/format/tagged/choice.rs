@@ -6,14 +6,15 @@
 //!
 //! An old node knows only `AS_WRITTEN`, and `NO_SOME_IN_OPTION` after an error. It must read the same value, or none.
 
-use super::digest::digest;
-use super::outline::Outline;
+use super::digest::{digest, is_same};
+use super::outline::{Doubt, Outline, Position};
 use super::read::{Reading, read_as};
 use super::write::write_to;
 use super::*;
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
+use std::any::type_name;
 use std::mem::discriminant;
 
 pub(super) struct Choice<T> {
@@ -45,7 +46,7 @@ pub(in crate::format) fn encode_to<T: Serialize + DeserializeOwned>(
     let mut styled = BytesMut::new();
     let is_read = write_to(value, &mut styled, reading.style, DEPTH_MAX)
         .and_then(|_| choose::<T>(&styled, DEPTH_MAX))
-        .is_ok_and(|it| it.is_old && digest(&it.reading.value) == digest(&reading.value));
+        .is_ok_and(|it| it.is_old && is_same(&it.reading.value, &reading.value) == Ok(true));
     if is_read {
         out.truncate(start);
         out.extend_from_slice(&styled);
@@ -67,11 +68,12 @@ pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Re
     let mut bytes = write(value)?;
     let Choice { reading, is_old, .. } = choose::<T>(&bytes, DEPTH_MAX)
         .map_err(|error| Error::custom(format_args!("its type cannot read it again: {error}")))?;
-    // Two untagged variants may write the same. Other enums, such as `Cow`, may change their variant and stay equal.
-    let is_twin = reading.may_have_dropped && discriminant(value) != discriminant(&reading.value);
-    let sent = digest(value)?;
+    // Two untagged variants may write the same. A `Cow` changes its variant and stays equal.
+    let is_twin = reading.may_have_dropped
+        && discriminant(value) != discriminant(&reading.value)
+        && !type_name::<T>().starts_with("alloc::borrow::Cow<");
     // A type that writes something else each time, such as a nonce, cannot be compared.
-    if is_twin || (sent != digest(&reading.value)? && sent == digest(value)?) {
+    if is_twin || (!is_same(value, &reading.value)? && digest(value)? == digest(value)?) {
         return Err(Error::custom(
             "it would arrive as another value: look in its type for an untagged variant that an \
              earlier one accepts, and for a field that is written but not read",
@@ -83,6 +85,30 @@ pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Re
     Ok((bytes.into(), reading.value))
 }
 
+/// Writes a value for a store. Fails if no style reads all its doubtful values.
+pub(in crate::format) fn write_checked<T: Serialize + DeserializeOwned>(
+    value: &T,
+    depth_max: usize,
+) -> Result<Vec<u8>> {
+    let mut bytes = BytesMut::new();
+    if write_to(value, &mut bytes, AS_WRITTEN, depth_max)? {
+        let copy = choose::<T>(&bytes, depth_max).map_err(|error| {
+            Error::custom(format_args!("its type cannot read it again: {error}"))
+        })?;
+        if !copy.is_exact && !is_same(value, &copy.reading.value)? {
+            let written = write_within(&copy.reading.value, depth_max)?;
+            let (sent, kept) = (Outline::of(&bytes, depth_max)?, Outline::of(&written, depth_max)?);
+            if lost(&sent.doubts, &kept.doubts).iter().any(|it| it.0 != JSON_SCALARS) {
+                return Err(Error::custom(
+                    "it would be loaded as another value: look in its type for an untagged \
+                     variant that an earlier one accepts, and for `Some(None)`",
+                ));
+            }
+        }
+    }
+    Ok(bytes.into())
+}
+
 pub(super) fn unmarked(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(&[NEEDS_STYLE]).unwrap_or(bytes)
 }
@@ -91,7 +117,8 @@ pub(super) fn choose<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     depth_max: usize,
 ) -> Result<Choice<T>> {
-    let old = |reading, is_exact| Ok(Choice { reading, is_old: true, is_exact });
+    let old =
+        |reading: Reading<T>, is_exact| Ok(Choice { is_old: !reading.is_deep, reading, is_exact });
     let reading = match read_as::<T>(bytes, AS_WRITTEN, depth_max) {
         Ok(reading) if !reading.is_doubtful => return old(reading, false),
         Ok(reading) => Ok(reading),
@@ -110,6 +137,8 @@ pub(super) fn choose<T: Serialize + DeserializeOwned>(
 
 /// Returns the first reading that loses the fewest doubtful values. `old` is that of an old node, with what it writes.
 ///
+/// A reading must keep each doubtful value that `old` keeps. So stored bytes never lose what an old node has read from them.
+///
 /// Other differences do not count. They come from the order of a `HashMap`, or from another version of the type.
 fn search<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
@@ -120,20 +149,42 @@ fn search<T: Serialize + DeserializeOwned>(
         Ok(outline) => outline.doubts,
         Err(error) => return Err(old.err().unwrap_or(error)),
     };
-    let mut best = old.and_then(|(reading, written)| {
-        let (count, _) = lost(&sent, &written, depth_max)?;
-        Ok((count, Choice { reading, is_old: true, is_exact: false }))
+    let (old, written) = match old {
+        Ok((reading, written)) => (Ok(reading), Some(written)),
+        Err(error) => (Err(error), None),
+    };
+    let kept_by_old = match &written {
+        Some(written) => Outline::of(written, depth_max)?.doubts,
+        None => Vec::new(),
+    };
+    let mut best = old.map(|reading| {
+        let count = lost(&sent, &kept_by_old).len();
+        (count, Choice { is_old: !reading.is_deep, reading, is_exact: false })
     });
     // These two flags also serve a type that asks for a number in a string, or for 128 bits. Without them it fails.
     let after_error = if best.is_err() { KEYS_AS_TEXT | JSON_SCALARS } else { AS_WRITTEN };
-    let flags = sent.iter().fold(after_error, |flags, it| flags | it.0);
+    let flags = sent.iter().fold(after_error, |flags, it| flags | it.0.0);
     for style in (1..=flags).filter(|style| style & !flags == 0) {
         if matches!(best, Ok((0, _))) {
             break;
         }
         let Ok(reading) = read_as::<T>(bytes, style, depth_max) else { continue };
         let Ok(written) = write_within(&reading.value, depth_max) else { continue };
-        let (count, kinds) = lost(&sent, &written, depth_max)?;
+        // Equal values may write other bytes. Chance must not choose the style.
+        if best.as_ref().is_ok_and(|(_, it)| is_same(&it.reading.value, &reading.value) == Ok(true))
+        {
+            continue;
+        }
+        let kept = Outline::of(&written, depth_max)?.doubts;
+        let lost = lost(&sent, &kept);
+        // A position alone proves no loss, because a `HashSet` moves its items.
+        if kept_by_old
+            .iter()
+            .any(|it| lost.binary_search(&it.0).is_ok() && kept.binary_search(it).is_err())
+        {
+            continue;
+        }
+        let (count, kinds) = (lost.len(), lost.iter().fold(0, |kinds, it| kinds | it.0));
         // An error is better than a style that reads a value only by changing it.
         if best.as_ref().map_or(kinds & style == 0, |best| count < best.0) {
             best = Ok((count, Choice { reading, is_old: false, is_exact: written == bytes }));
@@ -142,12 +193,12 @@ fn search<T: Serialize + DeserializeOwned>(
     best.map(|(_, choice)| choice)
 }
 
-/// Returns how many of the doubtful values `written` lacks, and their flags.
-fn lost(sent: &[(Style, &[u8])], written: &[u8], depth_max: usize) -> Result<(usize, Style)> {
-    let mut kept = Outline::of(written, depth_max)?.doubts.into_iter().peekable();
-    let lost = sent.iter().filter(|doubt| {
+/// Returns the doubtful values that `kept` lacks, at whichever position. All three lists are sorted.
+fn lost<'a>(sent: &[(Doubt<'a>, Position)], kept: &[(Doubt<'_>, Position)]) -> Vec<Doubt<'a>> {
+    let mut kept = kept.iter().map(|it| it.0).peekable();
+    let lost = sent.iter().map(|it| it.0).filter(|doubt| {
         while kept.next_if(|it| it < doubt).is_some() {}
-        kept.next_if(|it| it == *doubt).is_none()
+        kept.next_if(|it| it == doubt).is_none()
     });
-    Ok(lost.fold((0, 0), |(count, kinds), it| (count + 1, kinds | it.0)))
+    lost.collect()
 }

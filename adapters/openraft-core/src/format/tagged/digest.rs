@@ -4,7 +4,7 @@
 //! because two equal `HashSet`s have different orders.
 
 use super::{Error, Result};
-use rustc_hash::FxBuildHasher;
+use rustc_hash::{FxBuildHasher, FxHashMap};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
 use std::cell::RefCell;
@@ -14,14 +14,30 @@ use std::hash::{BuildHasher, Hash};
 /// The strings that belong to a type and are not data: the names of fields and variants.
 pub(super) type Names = HashSet<String>;
 
-pub(super) fn digest(value: &impl Serialize) -> Result<u64> {
-    value.serialize(Digest { names: None, is_name: false })
+/// What a value shows of its type.
+#[derive(Default)]
+pub(super) struct Shape {
+    pub(super) names: Names,
+    /// How often each type occurs, and each field that `skip_serializing_if` leaves out.
+    pub(super) parts: FxHashMap<&'static str, usize>,
 }
 
-pub(super) fn names(value: &impl Serialize) -> Result<Names> {
-    let names = RefCell::default();
-    value.serialize(Digest { names: Some(&names), is_name: false })?;
-    Ok(names.into_inner())
+pub(super) fn shape(value: &impl Serialize) -> Result<Shape> {
+    let shape = RefCell::default();
+    value.serialize(Digest { shape: Some(&shape), ..Digest::default() })?;
+    Ok(shape.into_inner())
+}
+
+pub(super) fn digest(value: &impl Serialize) -> Result<u64> {
+    value.serialize(Digest::default())
+}
+
+/// Returns whether two values are the same, as far as `Serialize` can tell.
+///
+/// A type may write a `HashMap` as one string, which then differs between equal values.
+pub(super) fn is_same<T: Serialize>(one: &T, other: &T) -> Result<bool> {
+    let loose = Digest { text: Text::Computed, ..Digest::default() };
+    Ok(digest(one)? == digest(other)? || one.serialize(loose)? == other.serialize(loose)?)
 }
 
 #[inline]
@@ -38,29 +54,71 @@ pub(super) const fn mix(first: u64, second: u64) -> u64 {
     bits ^ (bits >> 31)
 }
 
-#[derive(Clone, Copy)]
+/// How much of a string, or of bytes, is in the hash.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Text {
+    /// All.
+    #[default]
+    Exact,
+    /// The bytes without their order. The value has the type of a string.
+    Plain,
+    /// Whether it is empty. The value has another type, which computes the string.
+    Computed,
+    /// The same, for all within a field with `serialize_with`.
+    Wrapped,
+}
+
+#[derive(Clone, Copy, Default)]
 struct Digest<'a> {
-    /// Collects the names, if it is set.
-    names: Option<&'a RefCell<Names>>,
+    /// Collects the shape, if it is set.
+    shape: Option<&'a RefCell<Shape>>,
     /// Whether the value is a name.
     is_name: bool,
+    text: Text,
 }
 
 impl<'a> Digest<'a> {
     #[inline]
     fn of<T: Serialize + ?Sized>(self, value: &T) -> Result<u64> {
+        let of = type_name::<T>();
         // serde passes the tag of an enum, and the fields beside a flattened one, as values of these types.
-        let is_name = self.names.is_some()
-            && (type_name::<T>() == "str" || type_name::<T>().ends_with("TaggedEnumVariant"));
-        value.serialize(Self { is_name, ..self })
+        let is_name = self.shape.is_some() && (of == "str" || of.ends_with("TaggedEnumVariant"));
+        let text = match self.text {
+            Text::Exact | Text::Wrapped => self.text,
+            _ if of.contains("__SerializeWith") => Text::Wrapped,
+            _ if [type_name::<str>(), type_name::<String>()]
+                .contains(&of.trim_start_matches('&')) =>
+            {
+                Text::Plain
+            }
+            _ => Text::Computed,
+        };
+        self.count(of);
+        value.serialize(Self { is_name, text, ..self })
+    }
+
+    #[inline]
+    fn count(self, part: &'static str) {
+        if let Some(shape) = self.shape {
+            *shape.borrow_mut().parts.entry(part).or_default() += 1;
+        }
     }
 
     #[inline]
     fn name(self, name: &str) -> u64 {
-        if let Some(names) = self.names.filter(|names| !names.borrow().contains(name)) {
-            names.borrow_mut().insert(name.to_owned());
+        if let Some(shape) = self.shape.filter(|shape| !shape.borrow().names.contains(name)) {
+            shape.borrow_mut().names.insert(name.to_owned());
         }
         hash(name)
+    }
+
+    #[inline]
+    fn text(self, bytes: &[u8]) -> u64 {
+        match self.text {
+            Text::Exact => hash(bytes),
+            Text::Plain => bytes.iter().map(hash).fold(0, u64::wrapping_add),
+            Text::Computed | Text::Wrapped => hash(bytes.is_empty()),
+        }
     }
 
     #[inline]
@@ -93,12 +151,16 @@ impl<'a> Serializer for Digest<'a> {
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
         serialize_u128(u128) serialize_i128(i128) serialize_bool(bool) serialize_char(char)
-        serialize_f32(f32, to_bits) serialize_f64(f64, to_bits) serialize_bytes(&[u8])
+        serialize_f32(f32, to_bits) serialize_f64(f64, to_bits)
     }
 
     #[inline]
     fn serialize_str(self, value: &str) -> Result<u64> {
-        Ok(if self.is_name { self.name(value) } else { hash(value) })
+        Ok(if self.is_name { self.name(value) } else { self.text(value.as_bytes()) })
+    }
+
+    fn serialize_bytes(self, value: &[u8]) -> Result<u64> {
+        Ok(mix(hash("bytes"), self.text(value)))
     }
 
     fn serialize_none(self) -> Result<u64> {
@@ -118,7 +180,7 @@ impl<'a> Serializer for Digest<'a> {
     }
 
     fn serialize_unit_variant(self, name: &str, _: u32, variant: &str) -> Result<u64> {
-        Ok(mix(hash(name), self.serialize_str(variant)?))
+        Ok(mix(hash(name), if self.is_name { self.name(variant) } else { hash(variant) }))
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Result<u64> {
@@ -164,7 +226,9 @@ impl<'a> Serializer for Digest<'a> {
         self.items("{}")
     }
 
-    fn serialize_struct(self, name: &str, _: usize) -> Result<Items<'a>> {
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Items<'a>> {
+        // An untagged variant passes its content on without `of`.
+        self.count(name);
         self.items(name)
     }
 
@@ -220,7 +284,12 @@ items! {
     SerializeTuple serialize_element(items) items.sum, {}
     SerializeTupleStruct serialize_field(items) items.sum, {}
     SerializeTupleVariant serialize_field(items) items.sum, {}
-    SerializeStruct serialize_field(items, name) items.digest.name(name), {}
+    SerializeStruct serialize_field(items, name) items.digest.name(name), {
+        fn skip_field(&mut self, name: &'static str) -> Result {
+            self.digest.count(name);
+            Ok(())
+        }
+    }
     SerializeStructVariant serialize_field(items, name) items.digest.name(name), {}
     SerializeMap serialize_value(items) items.key, {
         fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {

@@ -11,6 +11,7 @@ mod choice;
 mod digest;
 #[cfg(test)]
 mod drawn;
+mod missing;
 mod outline;
 mod read;
 #[cfg(test)]
@@ -21,7 +22,7 @@ mod unknown;
 mod versions;
 mod write;
 
-pub(super) use choice::{check, decode, encode, encode_to};
+pub(super) use choice::{check, decode, encode, encode_to, write_checked};
 use serde::de::value::Error;
 pub(super) use unknown::read_strictly;
 use write::write;

@@ -1,5 +1,6 @@
 //! Lists what is in the bytes of a value, without its type.
 
+use super::digest::{hash, mix};
 use super::read::Reader;
 use super::*;
 use serde::Deserialize;
@@ -11,12 +12,31 @@ pub(super) struct Outline<'a> {
     pub(super) fields: Vec<Field<'a>>,
     /// For each map, the index of the innermost field that contains it.
     pub(super) parents: Vec<Option<usize>>,
-    /// Each value that a style would change, with the flags of that style. The list is sorted.
-    pub(super) doubts: Vec<(Style, &'a [u8])>,
+    /// Each value that a style would change, with its position. The list is sorted.
+    pub(super) doubts: Vec<(Doubt<'a>, Position)>,
+    /// The long lists and maps that contain a field. An inner one comes before the one around it.
+    pub(super) collections: Vec<Collection>,
+}
+
+/// The flags of the style that would change a value, and the bytes of the value.
+pub(super) type Doubt<'a> = (Style, &'a [u8]);
+
+/// A hash of the keys and indexes that lead to a value.
+pub(super) type Position = u64;
+
+/// The longest tuple of serde. The items of a longer list have one type.
+pub(super) const TUPLE_MAX: usize = 16;
+
+pub(super) struct Collection {
+    /// An index into `parents`, if the collection is a map.
+    pub(super) map: Option<usize>,
+    /// How many bytes are left before each item, and after the last one.
+    pub(super) left: Vec<usize>,
 }
 
 pub(super) struct Field<'a> {
     pub(super) name: &'a str,
+    pub(super) position: Position,
     /// An index into `parents`.
     pub(super) map: usize,
     /// The value, if it is a string.
@@ -30,56 +50,80 @@ pub(super) struct Field<'a> {
 impl<'a> Outline<'a> {
     pub(super) fn of(bytes: &'a [u8], depth_max: usize) -> Result<Self> {
         let mut outline = Self::default();
-        outline.value(&mut Reader::new(bytes, depth_max), None)?;
+        outline.value(&mut Reader::new(bytes, depth_max), None, 0)?;
         outline.doubts.sort_unstable();
         Ok(outline)
     }
 
-    fn value(&mut self, reader: &mut Reader<'a>, parent: Option<usize>) -> Result {
+    fn value(&mut self, reader: &mut Reader<'a>, parent: Option<usize>, at: Position) -> Result {
         if reader.skip(MAP) {
-            return reader.nested(LEVEL, |reader| self.map(reader, parent));
+            let map = self.parents.len();
+            self.parents.push(parent);
+            return self.items(reader, Some(map), |this, reader, _| this.entry(reader, map, at));
         }
         if reader.skip(LIST) {
             reader.number()?;
-            return reader.nested(LEVEL, |reader| {
-                while !reader.skip(END) {
-                    self.value(reader, parent)?;
-                }
-                Ok(())
+            return self.items(reader, None, |this, reader, index| {
+                this.value(reader, parent, mix(at, index))
             });
         }
         let (tag, start) = (reader.peek(), reader.bytes);
         IgnoredAny::deserialize(&mut *reader)?;
-        let bytes = &start[..start.len() - reader.bytes.len()];
-        match tag {
-            Some(SOME) => self.doubts.push((NO_SOME_IN_OPTION | NO_SOME_ELSEWHERE, bytes)),
-            Some(BYTES) => self.doubts.push((BYTES_AS_LIST, bytes)),
-            Some(NONE) => self.doubts.push((JSON_SCALARS, bytes)),
-            _ => {}
+        let style = match tag {
+            Some(SOME) => NO_SOME_IN_OPTION | NO_SOME_ELSEWHERE,
+            Some(BYTES) => BYTES_AS_LIST,
+            Some(NONE) => JSON_SCALARS,
+            _ => return Ok(()),
+        };
+        self.doubts.push(((style, &start[..start.len() - reader.bytes.len()]), at));
+        Ok(())
+    }
+
+    /// Calls `item` with the index of each item of a list or a map.
+    fn items(
+        &mut self,
+        reader: &mut Reader<'a>,
+        map: Option<usize>,
+        item: impl Fn(&mut Self, &mut Reader<'a>, u64) -> Result,
+    ) -> Result {
+        let (fields, mut left, mut index) = (self.fields.len(), Vec::new(), 0);
+        // An item that begins within a run cannot be cut out.
+        let mut is_divisible = true;
+        reader.nested(LEVEL, |reader| {
+            loop {
+                is_divisible &= reader.run == 0;
+                left.extend(is_divisible.then_some(reader.bytes.len()));
+                if reader.skip(END) {
+                    return Ok(());
+                }
+                item(self, reader, index)?;
+                index += 1;
+            }
+        })?;
+        if is_divisible && left.len() > TUPLE_MAX + 1 && self.fields.len() > fields {
+            self.collections.push(Collection { map, left });
         }
         Ok(())
     }
 
-    fn map(&mut self, reader: &mut Reader<'a>, parent: Option<usize>) -> Result {
-        let map = self.parents.len();
-        self.parents.push(parent);
-        while !reader.skip(END) {
-            if !reader.skip(STRING) {
-                self.doubts.push((KEYS_AS_TEXT, &[]));
-                self.value(reader, parent)?;
-                self.value(reader, parent)?;
-                continue;
-            }
-            let (name, at, before) = (reader.string()?, self.fields.len(), reader.bytes.len());
-            self.fields.push(Field { name, map, text: None, left: (0, 0), run: 0 });
-            if reader.skip(STRING) {
-                self.fields[at].text = Some(reader.string()?);
-            } else {
-                self.value(reader, Some(at))?;
-            }
-            (self.fields[at].left, self.fields[at].run) =
-                ((before, reader.bytes.len()), reader.run);
+    fn entry(&mut self, reader: &mut Reader<'a>, map: usize, at: Position) -> Result {
+        if !reader.skip(STRING) {
+            let (parent, start) = (self.parents[map], reader.bytes);
+            self.doubts.push(((KEYS_AS_TEXT, &[]), at));
+            self.value(reader, parent, at)?;
+            let key = &start[..start.len() - reader.bytes.len()];
+            return self.value(reader, parent, mix(at, hash(key)));
         }
+        let (name, index, before) = (reader.string()?, self.fields.len(), reader.bytes.len());
+        let position = mix(at, hash(name));
+        self.fields.push(Field { name, position, map, text: None, left: (0, 0), run: 0 });
+        if reader.skip(STRING) {
+            self.fields[index].text = Some(reader.string()?);
+        } else {
+            self.value(reader, Some(index), position)?;
+        }
+        (self.fields[index].left, self.fields[index].run) =
+            ((before, reader.bytes.len()), reader.run);
         Ok(())
     }
 }

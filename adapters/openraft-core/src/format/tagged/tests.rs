@@ -12,7 +12,10 @@ use std::net::IpAddr;
 
 /// Reads as the first release does. Unlike `decode`, it needs no `Serialize`.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    let attempt = |style| read_as(bytes, style, DEPTH_MAX).map(|it| it.value);
+    let attempt = |style| {
+        let reading = read_as(bytes, style, DEPTH_MAX)?;
+        if reading.is_deep { Err(too_deep(DEPTH_MAX)) } else { Ok(reading.value) }
+    };
     attempt(AS_WRITTEN).or_else(|error| attempt(NO_SOME_IN_OPTION).map_err(|_| error))
 }
 
@@ -187,6 +190,51 @@ fn the_check_accepts_an_equal_value_of_another_form() {
     super::check(&Salted(0)).unwrap();
     super::check(&Cow::Borrowed("text")).unwrap();
     check(HashMap::<_, _>::from_iter((0..9).map(|it| (it, HashSet::<u8>::from_iter(0..it)))));
+}
+
+#[test]
+fn the_check_accepts_a_set_that_is_written_as_text() {
+    type Set = HashSet<u32>;
+    /// The hash stands for an encoding or a compression, whose bytes depend on the order.
+    fn join<S: serde::Serializer>(set: &Set, writer: S) -> Result<S::Ok, S::Error> {
+        let list = Vec::from_iter(set);
+        writer.serialize_some(&json!([digest::hash(&list), list]).to_string())
+    }
+    fn split<'a, D: Deserializer<'a>>(reader: D) -> Result<Set, D::Error> {
+        Ok(serde_json::from_str::<(u64, Set)>(&String::deserialize(reader)?).unwrap().1)
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Joined {
+        #[serde(serialize_with = "join", deserialize_with = "split")]
+        set: Set,
+        #[serde(skip_deserializing)]
+        unread: String,
+    }
+    for len in (0..9).cycle().take(90) {
+        check(Joined { set: (0..len).collect(), unread: String::new() });
+        super::check(&Joined { set: (0..len).collect(), unread: "a".into() }).unwrap_err();
+    }
+    check(Cow::Borrowed(&json!(1)));
+}
+
+#[test]
+fn a_set_that_is_written_as_bytes_needs_no_style() {
+    fn join<S: serde::Serializer>(set: &HashSet<u8>, writer: S) -> Result<S::Ok, S::Error> {
+        writer.serialize_bytes(&Vec::from_iter(set.iter().copied()))
+    }
+    fn split<'a, D: Deserializer<'a>>(reader: D) -> Result<HashSet<u8>, D::Error> {
+        Ok(Bytes::deserialize(reader)?.into_iter().collect())
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Joined {
+        Set(#[serde(serialize_with = "join", deserialize_with = "split")] HashSet<u8>),
+    }
+    for _ in 0..100 {
+        let value = Joined::Set([1, 2].into());
+        assert_eq!(super::check(&value).unwrap().0[0], BYTES);
+        write_checked(&value, DEPTH_MAX).unwrap();
+    }
 }
 
 /// Checks that `T` reads `known`, and refuses it with one more field in the map at `path`.

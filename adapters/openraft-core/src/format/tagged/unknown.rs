@@ -3,23 +3,26 @@
 //! serde drops the fields of a tagged enum or a flattened struct from a buffer of its own. So the reader writes the value again.
 //! A field that is then missing is unknown, or has `skip_serializing_if` or an `alias`. To tell which, the reader replaces
 //! that field's value with nonsense. The type does not notice that in an unknown field.
+//!
+//! Each field gets a probe of its own, because two types may have fields that look alike. A probe leaves out the other items
+//! of long lists and maps. Otherwise a long list would take quadratic time.
 
 use super::choice::{Choice, choose, unmarked};
-use super::digest::{Names, hash, mix, names};
-use super::outline::{Field, Outline};
+use super::digest::{Names, Shape, shape};
+use super::missing::missing;
+use super::outline::{Field, Outline, TUPLE_MAX};
 use super::read::read_as;
 use super::*;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
-use std::collections::{HashMap, HashSet};
 
 /// `[true, "?", {"?": null}]`. Most types refuse it. `serde_json::Value` takes it, and then writes one more field.
 const NONSENSE: [u8; 13] = [LIST, 0, TRUE, STRING, 1, b'?', MAP, STRING, 1, b'?', UNIT, END, END];
 const NONSENSE_LEVELS: usize = 2;
 
-/// Each probe reads the whole value. They end once both limits are reached.
-const PROBES_MAX: usize = 64;
-const PROBED_BYTES_MAX: usize = 64 << 20;
+/// All probes together may have this many times the bytes of the value, and `SPARE_BYTES` more.
+const PROBED_TIMES: usize = 64;
+const SPARE_BYTES: usize = 1 << 20;
 
 /// Fails if the bytes have a field that `T` does not read.
 pub(in crate::format) fn read_strictly<T: Serialize + DeserializeOwned>(
@@ -33,89 +36,134 @@ pub(in crate::format) fn read_strictly<T: Serialize + DeserializeOwned>(
         if written != bytes {
             let depth_max = depth_max + NONSENSE_LEVELS;
             let copy = |bytes: &[u8]| {
-                write_within(&read_as::<T>(bytes, reading.style, depth_max)?.value, depth_max)
+                let value = read_as::<T>(bytes, reading.style, depth_max)?.value;
+                Ok(Echo { written: write_within(&value, depth_max)?, shape: shape(&value)? })
             };
-            refuse_unknown(bytes, &written, &names(&reading.value)?, &copy, depth_max)?;
+            let whole = Echo { written, shape: shape(&reading.value)? };
+            refuse_unknown(bytes, &whole, &copy, depth_max)?;
         }
     }
     Ok(reading.value)
 }
 
-/// `copy` reads bytes and writes them again. It has made `written` of `bytes`.
+/// What a type writes after it has read some bytes.
+struct Echo {
+    written: Vec<u8>,
+    shape: Shape,
+}
+
+impl Echo {
+    /// Compares no data, because a type may write other data each time.
+    fn is_like(&self, other: &Self, depth_max: usize) -> Result<bool> {
+        Ok(self.shape.parts == other.shape.parts
+            && sorted_names(&self.written, depth_max)? == sorted_names(&other.written, depth_max)?)
+    }
+}
+
+/// `copy` reads bytes and writes them again. It has made `whole` of `bytes`.
 fn refuse_unknown(
     bytes: &[u8],
-    written: &[u8],
-    names: &Names,
-    copy: &dyn Fn(&[u8]) -> Result<Vec<u8>>,
+    whole: &Echo,
+    copy: &dyn Fn(&[u8]) -> Result<Echo>,
     depth_max: usize,
 ) -> Result {
-    let (sent, kept) = (Outline::of(bytes, depth_max)?, Outline::of(written, depth_max)?);
-    let sent_places = places(&sent, names);
-    let mut missing = HashMap::<u64, isize>::new();
-    sent_places.iter().for_each(|it| *missing.entry(it.path).or_default() += 1);
-    places(&kept, names).iter().for_each(|it| *missing.entry(it.path).or_default() -= 1);
-
-    // One probe answers for all fields at the same place. Otherwise a long list would take quadratic time.
-    let mut probed = HashSet::new();
-    for (field @ Field { name, .. }, place) in sent.fields.iter().zip(sent_places) {
-        if missing[&place.path] <= 0 || !probed.insert(place) {
-            continue;
+    let (sent, kept) = (Outline::of(bytes, depth_max)?, Outline::of(&whole.written, depth_max)?);
+    let collections = collections(&sent, bytes.len(), &whole.shape.names);
+    let notices = |probe: &[u8], usual: &Echo| match copy(probe) {
+        Ok(echo) => echo.is_like(usual, depth_max).map(|is_like| !is_like),
+        Err(_) => Ok(true),
+    };
+    let mut budget = bytes.len().saturating_mul(PROBED_TIMES).saturating_add(SPARE_BYTES);
+    for field in missing((&sent, bytes), (&kept, &whole.written), &whole.shape.names) {
+        let name = field.name;
+        let mut spend = |len: usize| {
+            budget = budget.checked_sub(len).ok_or_else(|| {
+                Error::custom(format_args!(
+                    "cannot tell whether the field `{name}` is known: the type leaves out or \
+                     renames too many fields of this value"
+                ))
+            })?;
+            Ok::<_, Error>(())
+        };
+        let (start, end) = (bytes.len() - field.left.0, bytes.len() - field.left.1);
+        let (before, after) = excerpt(bytes, &collections, start, end);
+        let short = [&before, &bytes[start..end], &after].concat();
+        if short.len() < bytes.len() {
+            spend(short.len())?;
+            // An untagged enum may read the excerpt as another variant. Then the excerpt proves nothing.
+            if let Ok(usual) = copy(&short)
+                && usual.shape.parts.keys().all(|it| whole.shape.parts.contains_key(it))
+                && notices(&with_nonsense(&before, field, &after), &usual)?
+            {
+                continue;
+            }
         }
-        if probed.len() > PROBES_MAX.max(PROBED_BYTES_MAX / bytes.len()) {
-            return Err(Error::custom(format_args!(
-                "cannot tell whether the field `{name}` is known: the type leaves out or renames \
-                 too many fields of this value"
-            )));
-        }
-        let Ok(other) = copy(&with_nonsense(bytes, field)) else { continue };
-        if sorted_names(&Outline::of(&other, depth_max)?) == sorted_names(&kept) {
+        spend(bytes.len())?;
+        if !notices(&with_nonsense(&bytes[..start], field, &bytes[end..]), whole)? {
             return Err(Error::custom(format_args!("unknown field `{name}`")));
         }
     }
     Ok(())
 }
 
-/// Where a field is in its type. The positions in lists and the keys that are data do not count.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Place {
-    /// A hash of the field's name, of the fields around it, and of the tags of the enums around it.
-    path: u64,
-    /// A hash of the names in the same map. They tell untagged variants apart.
-    siblings: u64,
+/// Returns the offsets of the items, and of their end, for each long list or map that is not a struct. The result is sorted.
+fn collections(outline: &Outline<'_>, len: usize, names: &Names) -> Vec<Vec<usize>> {
+    let mut named = vec![0; outline.parents.len()];
+    outline.fields.iter().filter(|it| names.contains(it.name)).for_each(|it| named[it.map] += 1);
+    let mut all: Vec<Vec<_>> = (outline.collections.iter())
+        .filter(|it| it.left.len() > TUPLE_MAX + 1 + it.map.map_or(0, |map| named[map]))
+        .map(|it| it.left.iter().map(|left| len - left).collect())
+        .collect();
+    all.sort_unstable();
+    all
 }
 
-/// Returns the place of each field.
-fn places(outline: &Outline<'_>, names: &Names) -> Vec<Place> {
-    let of_type = |name: &str| if names.contains(name) { hash(name) } else { 0 };
-    let mut maps = vec![Place { path: 0, siblings: 0 }; outline.parents.len()];
-    for field in &outline.fields {
-        let (map, name) = (&mut maps[field.map], of_type(field.name));
-        map.siblings = map.siblings.wrapping_add(name);
-        if let Some(tag) = field.text.filter(|text| name != 0 && names.contains(*text)) {
-            map.path = map.path.wrapping_add(mix(name, hash(tag)));
-        }
-    }
-    // Each map comes after the maps around it.
-    for (at, parent) in outline.parents.iter().enumerate() {
-        if let Some(parent) = parent.map(|it| &outline.fields[it]) {
-            maps[at].path = mix(mix(maps[parent.map].path, of_type(parent.name)), maps[at].path);
-        }
-    }
-    let place = |Field { name, map, .. }: &Field<'_>| Place {
-        path: mix(maps[*map].path, hash(name)),
-        ..maps[*map]
+/// Returns the bytes before `start` and after `end`. Of each collection they have only the item around these offsets.
+fn excerpt(
+    bytes: &[u8],
+    collections: &[Vec<usize>],
+    start: usize,
+    end: usize,
+) -> (Vec<u8>, Vec<u8>) {
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    // The offsets between which the later items of each enclosing collection lie. The innermost one is last.
+    let mut gaps = Vec::new();
+    let next = |at: usize, limit: usize| {
+        let items = collections.get(collections.partition_point(|it| it[0] < at))?;
+        (items[0] < limit).then_some((items, items[items.len() - 1]))
     };
-    outline.fields.iter().map(place).collect()
+    let (mut at, mut from) = (0, 0);
+    while let Some((items, last)) = next(from, start) {
+        before.extend_from_slice(&bytes[at..items[0]]);
+        at = last;
+        if start < last {
+            let index = items.partition_point(|it| *it <= start);
+            at = items[index - 1];
+            gaps.push((items[index], last));
+        }
+        from = at + 1;
+    }
+    before.extend_from_slice(&bytes[at..start]);
+    at = end;
+    for (limit, resume) in gaps.into_iter().rev().chain([(bytes.len(), 0)]) {
+        while let Some((items, last)) = next(at + 1, limit) {
+            after.extend_from_slice(&bytes[at..items[0]]);
+            at = last;
+        }
+        after.extend_from_slice(&bytes[at..limit]);
+        at = resume;
+    }
+    (before, after)
 }
 
-fn with_nonsense(bytes: &[u8], field: &Field<'_>) -> Vec<u8> {
-    let (start, end) = (bytes.len() - field.left.0, bytes.len() - field.left.1);
+fn with_nonsense(before: &[u8], field: &Field<'_>, after: &[u8]) -> Vec<u8> {
     let run: &[u8] = if field.run > 0 { &[RUN, field.run] } else { &[] };
-    [&bytes[..start], &NONSENSE, run, &bytes[end..]].concat()
+    [before, &NONSENSE, run, after].concat()
 }
 
-fn sorted_names<'a>(outline: &Outline<'a>) -> Vec<&'a str> {
+fn sorted_names(bytes: &[u8], depth_max: usize) -> Result<Vec<&str>> {
+    let outline = Outline::of(bytes, depth_max)?;
     let mut names: Vec<_> = outline.fields.iter().map(|it| it.name).collect();
     names.sort_unstable();
-    names
+    Ok(names)
 }

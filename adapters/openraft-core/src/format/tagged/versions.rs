@@ -146,3 +146,140 @@ fn a_strict_reader_refuses_a_lost_field_beside_one_that_it_does_not_write() {
         }
     }
 }
+
+/// Reads the bytes of another version of `T`, and returns the error.
+fn refusal<T: Serialize + DeserializeOwned>(old: &Value) -> Option<String> {
+    Serde::load::<T>(&Serde::save(old).unwrap()).err().map(|it| it.to_string())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Source {
+    key: String,
+    ttl: Option<u32>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Target {
+    key: String,
+}
+
+#[test]
+fn a_field_of_one_type_does_not_answer_for_another_type() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Find {
+        ById { key: u64, ttl: u32 },
+        ByName { key: String },
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum Renamed {
+        #[serde(alias = "Put")]
+        Set { ttl: u32 },
+        #[serde(alias = "Delete")]
+        Remove {},
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Lists {
+        Sources(Vec<Source>),
+        Targets(Vec<Target>),
+    }
+    let unknown = Some("unknown field `ttl`".to_owned());
+    let item = json!({"key": "a", "ttl": 9});
+    for first in [item.clone(), json!({"key": "a"})] {
+        assert_eq!(refusal::<(Source, Target)>(&json!([first, item])), unknown);
+    }
+    for len in [1, 100] {
+        let list = |usual: &Value, last: &Value| {
+            Value::from_iter(vec![usual; len].into_iter().chain([last]).cloned())
+        };
+        assert_eq!(refusal::<Vec<Find>>(&list(&json!({"key": 1, "ttl": 9}), &item)), unknown);
+        let [put, delete] = ["Put", "Delete"].map(|op| json!({"op": op, "ttl": 9}));
+        assert_eq!(refusal::<Vec<Renamed>>(&list(&put, &delete)), unknown);
+        assert_eq!(refusal::<Lists>(&list(&item, &json!({"key": "a", "ttl": "long"}))), unknown);
+    }
+}
+
+#[test]
+fn a_strict_reader_probes_each_item_of_long_collections() {
+    type State = (Vec<Command>, BTreeMap<String, Vec<(u32, Command)>>, Vec<Command>);
+    let put = |at: u32| json!({"op": "Put", "value": at.to_string(), "ttl": null});
+    let list = Value::from_iter((0..300).map(put));
+    let pairs =
+        |at: u32| (at.to_string(), Value::from_iter((0..20).map(|it| json!([it, put(it)]))));
+    let state = json!([list, Value::from_iter((0..20).map(pairs)), list]);
+    assert_eq!(refusal::<State>(&state), None);
+    for path in ["/0/0", "/1/7/19/1", "/2/299"] {
+        let mut state = state.clone();
+        *state.pointer_mut(path).unwrap() = json!({"op": "Delete", "ttl": null});
+        assert_eq!(refusal::<State>(&state).unwrap(), "unknown field `ttl`");
+    }
+}
+
+#[test]
+fn an_untagged_variant_may_begin_to_skip_a_field() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Bare {
+        Put {
+            key: String,
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            ttl: Option<u32>,
+        },
+        Get {
+            key: String,
+        },
+    }
+    assert_eq!(refusal::<[Bare; 1]>(&json!([{"key": "a", "ttl": null}])), None);
+    let lost = refusal::<[Bare; 1]>(&json!([{"key": "a", "ttl": "long"}]));
+    assert_eq!(lost.unwrap(), "unknown field `ttl`");
+}
+
+#[test]
+fn the_probes_of_a_tree_end_early() {
+    let leaf = json!({"op": "Put", "data": "a", "ttl": null});
+    let tree = (0..2).fold(leaf, |it, _| json!({"op": "Batch", "all": vec![it; 16]}));
+    assert!(refusal::<Command>(&tree).unwrap().starts_with("cannot tell whether the field `ttl`"));
+}
+
+#[test]
+fn a_style_never_loses_what_an_old_node_has_loaded() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Numbers {
+        List(Vec<u32>),
+        Blob(Bytes),
+    }
+    let blob = || Data::Blob("abc".into());
+    let state = (blob(), blob(), Numbers::Blob("abc".into()));
+    let loaded: (Data, Data, Numbers) = Serde::load(&Serde::save(&state).unwrap()).unwrap();
+    assert_eq!(loaded.2, state.2);
+    assert!(Serde::save_checked(&state).unwrap_err().to_string().contains("as another value"));
+}
+
+#[test]
+fn a_checked_save_refuses_a_state_that_cannot_be_loaded() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum Plain {
+        Set { ttl: Option<Option<u32>> },
+    }
+    let state = (Command::Patch { ttl: Some(None) }, Plain::Set { ttl: Some(None) });
+    assert_eq!(Serde::save_checked(&state.0).unwrap(), Serde::save(&state.0).unwrap());
+    assert_eq!(Serde::save_checked(&state.1).unwrap(), Serde::save(&state.1).unwrap());
+    assert!(Serde::save_checked(&state).unwrap_err().to_string().contains("cannot read it again"));
+}
+
+#[test]
+fn a_value_that_is_too_deep_for_an_old_node_is_marked() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Link(Option<Box<Self>>);
+    for (depth, is_marked) in [(127, false), (128, true), (200, true)] {
+        let chain = (0..depth).fold(Link(None), |it, _| Link(Some(Box::new(it))));
+        for bytes in [check(&chain).unwrap().0, encode(&chain).unwrap()] {
+            assert_eq!(bytes[0] == NEEDS_STYLE, is_marked, "{depth}");
+            assert_eq!(decode::<Link>(&bytes).unwrap(), chain);
+        }
+    }
+}

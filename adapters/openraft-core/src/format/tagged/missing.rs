@@ -1,0 +1,68 @@
+//! Finds the fields that may be missing after a type has read a value and written it again.
+
+use super::digest::{Names, hash, mix};
+use super::outline::{Field, Outline};
+use super::*;
+use std::collections::{HashMap, HashSet};
+
+/// Returns the fields of `sent` that `kept` may lack. Each outline comes with its bytes.
+pub(super) fn missing<'o, 'a>(
+    (sent, bytes): (&'o Outline<'a>, &[u8]),
+    (kept, written): (&Outline<'_>, &[u8]),
+    names: &Names,
+) -> Vec<&'o Field<'a>> {
+    let (sent_places, kept_places) = (places(sent, bytes, names), places(kept, written, names));
+    let surplus = |key: fn(&Place) -> u64| {
+        let mut counts = HashMap::<u64, isize>::new();
+        sent_places.iter().for_each(|it| *counts.entry(key(it)).or_default() += 1);
+        kept_places.iter().for_each(|it| *counts.entry(key(it)).or_default() -= 1);
+        counts
+    };
+    let (paths, contents) = (surplus(|it| it.path), surplus(|it| it.content));
+    let positions: HashSet<_> = kept.fields.iter().map(|it| it.position).collect();
+    // One type may add a field that another type at the same path drops. Then only the position shows the loss.
+    // A map that has only moved, as in a `HashSet`, has lost nothing.
+    let is_missing = |field: &Field<'_>, place: &Place| {
+        paths[&place.path] > 0
+            || (contents[&place.content] > 0 && !positions.contains(&field.position))
+    };
+    let fields = sent.fields.iter().zip(&sent_places);
+    fields.filter(|(field, place)| is_missing(field, place)).map(|(field, _)| field).collect()
+}
+
+/// Where a field is in its type. The positions in lists and the keys that are data do not count.
+#[derive(Clone, Copy, Default)]
+struct Place {
+    /// A hash of the field's name, of the fields around it, and of the tags of the enums around it.
+    path: u64,
+    /// A hash of the path, and of the names and the scalar values in the same map.
+    content: u64,
+}
+
+/// Returns the place of each field.
+fn places(outline: &Outline<'_>, bytes: &[u8], names: &Names) -> Vec<Place> {
+    let of_type = |name: &str| if names.contains(name) { hash(name) } else { 0 };
+    let mut maps = vec![Place::default(); outline.parents.len()];
+    for field in &outline.fields {
+        let (map, name) = (&mut maps[field.map], of_type(field.name));
+        let scalar = match &bytes[bytes.len() - field.left.0..bytes.len() - field.left.1] {
+            [LIST | MAP, ..] => 0,
+            value => hash(value),
+        };
+        map.content = map.content.wrapping_add(mix(hash(field.name), scalar));
+        if let Some(tag) = field.text.filter(|text| name != 0 && names.contains(*text)) {
+            map.path = map.path.wrapping_add(mix(name, hash(tag)));
+        }
+    }
+    // Each map comes after the maps around it.
+    for (at, parent) in outline.parents.iter().enumerate() {
+        if let Some(parent) = parent.map(|it| &outline.fields[it]) {
+            maps[at].path = mix(mix(maps[parent.map].path, of_type(parent.name)), maps[at].path);
+        }
+    }
+    let place = |Field { name, map, .. }: &Field<'_>| {
+        let path = mix(maps[*map].path, hash(name));
+        Place { path, content: mix(path, maps[*map].content) }
+    };
+    outline.fields.iter().map(place).collect()
+}
