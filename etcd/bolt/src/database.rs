@@ -16,6 +16,7 @@ use crate::store::{OnMiss, Store};
 use crate::sums::sum_of;
 use crate::tree::{Tree, bucket_header, open_bucket};
 use crate::{Batch, Error, File, Snapshot};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
@@ -240,8 +241,13 @@ impl Database {
             return Ok(Progress::Blocked);
         }
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
-        self.write(&mut writer, &before, |editor| state.step(editor, &self.store, &buckets))?;
-        Ok(Progress::Advanced)
+        let written =
+            self.write(&mut writer, &before, |editor| state.step(editor, &self.store, &buckets));
+        let is_full = matches!(&written, Err(Error::Io(it)) if it.kind() == ErrorKind::StorageFull);
+        if is_full && !writer.has_failed && state.halve_steps() {
+            return Ok(Progress::Advanced);
+        }
+        written.map(|()| Progress::Advanced)
     }
 
     /// Makes the commit after `before`. `edit` writes its nodes and returns the new root, or `None` if it wrote nothing.
@@ -263,6 +269,9 @@ impl Database {
                     self.store.release((page, count));
                     writer.has_failed |= !writer.space.release(page, count);
                 }
+                // The log may need the space that these pages have taken. If this fails too, the first error counts.
+                let used_bytes = before.meta.page_count * self.store.page_bytes as u64;
+                let _ = self.store.file.truncate(writer.file_bytes.max(used_bytes));
                 return Err(error);
             }
         };

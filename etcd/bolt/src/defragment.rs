@@ -24,6 +24,8 @@ use std::ops::Range;
 
 /// About how much a step writes. Other commits wait meanwhile.
 const STEP_BYTES: usize = 8 << 20;
+/// How often the steps are halved if the disk is full.
+const HALVINGS_MAX: u32 = 3;
 /// The gaps that may stay: the used pages divided by `SLACK_PARTS`, or `SLACK_BYTES_MIN`.
 const SLACK_PARTS: u64 = 100;
 const SLACK_BYTES_MIN: u64 = 256 << 10;
@@ -43,6 +45,7 @@ pub struct Defragmentation {
     /// How many fills since the last slide had a plan with all nodes that they could move.
     short_fills: u32,
     slides: u32,
+    halvings: u32,
 }
 
 /// The result of a step of a [`Defragmentation`].
@@ -105,7 +108,7 @@ impl Defragmentation {
         match &self.phase {
             Phase::Begin => self.phase = Phase::Pack(Bytes::new(), Bytes::new()),
             Phase::Pack(name, key) => {
-                self.phase = pack_next(editor, store, &mut buckets, name, key)?;
+                self.phase = pack_next(editor, store, &mut buckets, name, key, self.step_bytes())?;
                 if buckets.values().all(|bucket| bucket.changes.is_empty()) {
                     return Ok(None);
                 }
@@ -131,6 +134,16 @@ impl Defragmentation {
         Ok(Some(root))
     }
 
+    /// Begins again with smaller steps, which need less free space. Returns false if they are the smallest already.
+    pub(crate) fn halve_steps(&mut self) -> bool {
+        *self = Self { halvings: self.halvings + 1, ..Self::default() };
+        self.halvings <= HALVINGS_MAX
+    }
+
+    fn step_bytes(&self) -> usize {
+        STEP_BYTES >> self.halvings.min(HALVINGS_MAX)
+    }
+
     fn fill(
         &mut self,
         editor: &mut Editor<'_>,
@@ -148,7 +161,7 @@ impl Defragmentation {
             self.short_fills += u32::from(self.plan.len() < PLAN_NODES_MAX);
         }
         let (mut bytes, mut is_stuck) = (0, false);
-        while bytes < STEP_BYTES
+        while bytes < self.step_bytes()
             && let Some((page, node)) = self.plan.pop_last()
         {
             let fits = |space: &Space, count| space.find(count).is_some_and(|gap| gap < page);
@@ -186,7 +199,7 @@ impl Defragmentation {
             self.plan = plan(store, buckets, &pages, false)?;
         }
         let (mut bytes, has_ended) = (0, self.plan.is_empty());
-        while bytes < STEP_BYTES
+        while bytes < self.step_bytes()
             && let Some((page, node)) = self.plan.pop_first()
         {
             bytes += node.relocate(page, editor, store, buckets, |_, _| true)?.unwrap_or(0);
@@ -246,13 +259,14 @@ fn pack_next(
     buckets: &mut Buckets,
     name: &Bytes,
     key: &[u8],
+    step_bytes: usize,
 ) -> Result<Phase, Error> {
     let mut later = buckets.range_mut(name.clone()..);
     let Some((found, bucket)) = later.find(|(_, bucket)| bucket.tree.levels > 0) else {
         return Ok(Phase::Fill);
     };
     let from = if found == name { key } else { &[] };
-    Ok(match pack(editor, store, &bucket.tree, from, STEP_BYTES, &mut bucket.changes)? {
+    Ok(match pack(editor, store, &bucket.tree, from, step_bytes, &mut bucket.changes)? {
         Some(key) => Phase::Pack(found.clone(), key),
         // The first name after this one.
         None => Phase::Pack([&found[..], &[0]].concat().into(), Bytes::new()),

@@ -123,6 +123,8 @@ errors! {
     CopyEnded { cause: String } = ResourceExhausted "etcdserver: {cause}";
     CopyStalled { reader: String } = FailedPrecondition
         "etcdserver: the file cannot shrink, because {reader} has stalled; end that transfer, and defragment again";
+    PagesHeld = FailedPrecondition
+        "etcdserver: the file cannot shrink, because a long read holds its old pages; defragment again after that read";
 
     // etcd sends the code `Unknown` for these, and clients expect it.
     TooManyRequests = Unknown "etcdserver: too many requests";

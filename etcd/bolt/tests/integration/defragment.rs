@@ -159,3 +159,22 @@ fn it_waits_while_a_snapshot_holds_pages() {
     defragment(&database, || Ok(())).unwrap();
     assert!(database.size() < 300 << 10);
 }
+
+#[test]
+fn a_step_that_fills_the_disk_returns_the_space_and_is_repeated() {
+    let disk = FaultDisk::new(0);
+    let (database, mut batch) = (open(&disk, &Options::default()).unwrap(), Batch::new());
+    // Each value takes two pages, where two of them need only three.
+    (0..1000).for_each(|number| batch.put("key", format!("{number:017}"), vec![7; 5800]));
+    database.commit(batch).unwrap();
+    let size = || disk.contents(Path::new(PATH)).unwrap().len();
+    let mut state = Defragmentation::default();
+    database.defragment(&mut state).unwrap();
+    let before = size();
+    disk.fail_at(disk.operations() + 3, std::io::ErrorKind::StorageFull);
+    assert_eq!(database.defragment(&mut state).unwrap(), Progress::Advanced);
+    assert_eq!(size(), before);
+    while database.defragment(&mut state).unwrap() != Progress::Done {}
+    assert!(size() < before * 4 / 5);
+    database.snapshot().check().unwrap();
+}

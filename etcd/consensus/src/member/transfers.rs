@@ -110,7 +110,7 @@ impl<S: StateMachine> Member<S> {
             warn!(
                 %peer,
                 attempts,
-                "retry-after" = ?pause,
+                "retry-after" = ?self.config.tick.saturating_mul(self.config.ticks_in(pause)),
                 "a follower has not received its snapshot; check its disk space, its log and the network"
             );
         }

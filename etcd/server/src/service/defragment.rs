@@ -60,7 +60,7 @@ async fn defragment(member: &Member) -> Result<(), Error> {
             blocked_for += BLOCKED_POLL;
             sleep(BLOCKED_POLL).await;
         } else {
-            return Err(Error::CopyStalled { reader: "a long read".into() });
+            return Err(Error::PagesHeld);
         }
     }
     let (size, in_use) = store.file_size();
