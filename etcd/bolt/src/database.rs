@@ -504,7 +504,7 @@ fn find_meta(file: &dyn File) -> Result<Option<Meta>, Error> {
 /// Writes an empty database. The meta pages come last, so an incomplete one is recognized.
 fn create(file: &dyn File, page_bytes: u32) -> Result<Meta, Error> {
     if !(PAGE_BYTES_MIN..=PAGE_BYTES_MAX).contains(&page_bytes) || !page_bytes.is_power_of_two() {
-        return Err(std::io::Error::from(std::io::ErrorKind::InvalidInput).into());
+        return Err(std::io::Error::from(ErrorKind::InvalidInput).into());
     }
     let root = 2;
     let mut leaf = Vec::new();
