@@ -11,7 +11,6 @@ use crate::machine::scheduler::now;
 use crate::machine::{ms, one_of, up_to};
 use crate::plan::Plan;
 use crate::runner::Case;
-use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::await_health;
 use crate::scenario::with_cluster;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse};
@@ -264,7 +263,8 @@ fn a_defragmentation_outlasts_its_client_and_lets_puts_go_on() {
             for client in &mut clients(cluster) {
                 assert_eq!(count_keys(client).await, Some(62));
             }
-            stop_and_compare(cluster).await;
+            let saved = files::changes(&files::read(&database(host)));
+            assert_eq!(saved.iter().filter(|pair| pair.value.len() == 300_000).count(), 12);
         });
     });
 }
