@@ -36,11 +36,9 @@ fn judge(value: &Root, case: &str) -> &'static str {
         Ok(checked) => checked,
         Err(error) => {
             // A hand-written variant may write `None` or bytes, and read only what JSON makes of them. If a later untagged
-            // variant writes the same, old logs have given those bytes to that one.
-            let rewritten = write(value).and_then(|it| write(&decode::<Root>(&it)?));
+            // variant accepts those bytes, old logs have given them to that one.
             let is_odd = case.contains("Null(None)") || case.contains("BytesToList([");
-            let is_taken =
-                is_odd && rewritten.is_ok_and(|it| Ok(sorted(it)) == write(value).map(sorted));
+            let is_taken = is_odd && write(value).and_then(|it| decode::<Root>(&it)).is_ok();
             assert!((!is_json || is_taken) && !is_old, "refused with {error}: {case}");
             return "refused";
         }
