@@ -8,7 +8,7 @@
 const SMALL_BYTES: usize = 6 << 10;
 
 /// How many zeros follow a batch. They delay it by a fraction of a millisecond.
-const AHEAD_BYTES: u64 = 256 << 10;
+const AHEAD_BYTES: u64 = 128 << 10;
 /// The first zeros after a restart or after large batches are fewer, because large batches would waste them.
 const FIRST_AHEAD_BYTES: u64 = AHEAD_BYTES / 2;
 
@@ -61,9 +61,9 @@ mod tests {
     #[test]
     fn only_small_batches_get_zeros() {
         let (zeros, end) = (&mut Zeros::default(), &mut 0);
-        assert_eq!(ahead(zeros, end, 300), [AHEAD_BYTES; 2]);
+        assert_eq!(ahead(zeros, end, 300), [AHEAD_BYTES; 3]);
         assert_eq!(ahead(zeros, end, 32 << 10), []);
-        assert_eq!(ahead(zeros, end, 300), [FIRST_AHEAD_BYTES, AHEAD_BYTES]);
+        assert_eq!(ahead(zeros, end, 300), [FIRST_AHEAD_BYTES, AHEAD_BYTES, AHEAD_BYTES]);
     }
 
     #[test]
