@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The environment of one member. By default, each method uses the operating system.
@@ -61,14 +61,15 @@ pub trait Accept: Send + Sync + Debug {
 }
 
 /// The operating system.
-#[derive(Debug)]
-pub(crate) struct OsWorld;
+#[derive(Debug, Default)]
+pub(crate) struct OsWorld {
+    /// The transport and all clients of a member share what they learn about the way to each peer.
+    proxies: OnceLock<Proxies>,
+}
 
 impl World for OsWorld {
     fn proxies(&self) -> Option<Proxies> {
-        // The transport and all clients share what they learn about the way to each member.
-        static PROXIES: LazyLock<Proxies> = LazyLock::new(Proxies::from_env);
-        Some(PROXIES.clone())
+        Some(self.proxies.get_or_init(Proxies::from_env).clone())
     }
 }
 

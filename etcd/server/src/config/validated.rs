@@ -87,7 +87,8 @@ impl Config {
             values.initial_cluster.clear();
         }
         values.advertise_client_urls = urls::published(&values.advertise_client_urls);
-        let config = Self { values, given, host, world: Arc::new(OsWorld), client_threads };
+        let config =
+            Self { values, given, host, world: Arc::new(OsWorld::default()), client_threads };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }

@@ -58,7 +58,7 @@ impl Member {
             damage: SetOnce::new(),
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),
-            world: Arc::new(OsWorld),
+            world: Arc::new(OsWorld::default()),
             server,
         }
     }

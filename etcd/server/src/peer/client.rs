@@ -267,7 +267,7 @@ mod tests {
         let authority = Authority::new();
         let (tls, listener) = (authority.member(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let urls = [format!("https://{}", listener.local_addr().unwrap()).parse().unwrap()];
-        let client = PeerClient::new(&OsWorld, Some(tls.clone()));
+        let client = PeerClient::new(&OsWorld::default(), Some(tls.clone()));
         // Only the first connection gets a handshake.
         tokio::spawn(async move {
             let (socket, _) = listener.accept().await.unwrap();
