@@ -1,5 +1,7 @@
 //! A leader of etcd loses its peers, and still renews a lease. The key of that lease must not get a second owner.
 
+#![allow(clippy::disallowed_methods, reason = "the test compares the times of two clients")]
+
 use crate::support::links::Links;
 use crate::support::process::wait;
 use crate::support::site::{Program, Site, lead};
