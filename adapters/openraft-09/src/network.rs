@@ -46,7 +46,7 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
     /// Checks a command for `Raft::client_write`, and returns it as the other nodes will decode it.
     ///
     /// Write the returned command. Then the leader applies the same as its followers, also if a field has `#[serde(skip)]`.
-    /// [`Forwarder::write`] does all this itself.
+    /// [`Forwarder::write`] runs this check itself, so its callers need not.
     ///
     /// # Errors
     ///

@@ -60,7 +60,7 @@ impl<C: RaftTypes, D: SnapshotData> Network<C, D> {
     /// Checks a command for `Raft::client_write`, and returns it as the other nodes will decode it.
     ///
     /// Write the returned command. Then the leader applies the same as its followers, also if a field has `#[serde(skip)]`.
-    /// [`Forwarder::write`] does all this itself.
+    /// [`Forwarder::write`] runs this check itself, so its callers need not.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Makes the file as small as a new copy of it would be, in steps between other commits.
+//! Shrinks the file to the size of a freshly written copy. Other commits run between the steps.
 //!
 //! | phase | what its steps do |
 //! |---|---|
@@ -26,12 +26,12 @@ use std::ops::Range;
 const STEP_BYTES: usize = 8 << 20;
 /// How often the steps are halved if the disk is full.
 const HALVINGS_MAX: u32 = 3;
-/// The gaps that may stay: the used pages divided by `SLACK_PARTS`, or `SLACK_BYTES_MIN`.
+/// The free space that may remain is the used space divided by `SLACK_PARTS`, but at least `SLACK_BYTES_MIN`.
 const SLACK_PARTS: u64 = 100;
 const SLACK_BYTES_MIN: u64 = 256 << 10;
 /// The most nodes in a plan, at about 150 bytes each. Making a plan reads all branches.
 const PLAN_NODES_MAX: usize = 1 << 16;
-/// Other commits make new gaps all the time. These limits ensure an end.
+/// Other commits make new gaps all the time. These limits make sure that a defragmentation ends.
 const SHORT_FILLS_MAX: u32 = 8;
 const SLIDES_MAX: u32 = 2;
 
@@ -125,7 +125,7 @@ impl Defragmentation {
             }
         }
         let root = editor.change_tree(top, roots)?;
-        // The plan lacks the nodes that this step has put into the way of the slide.
+        // This step has written nodes into pages that must still slide. The plan lacks them, so make a new one.
         if let Phase::Slide(pages) = &self.phase
             && editor.written.iter().any(|(page, _)| pages.contains(page))
         {
@@ -168,7 +168,7 @@ impl Defragmentation {
             match node.relocate(page, editor, store, buckets, fits)? {
                 Some(moved) => bytes += moved,
                 None => {
-                    // The file cannot end before this node.
+                    // No gap fits this node, so moving the nodes before it would not shorten the file.
                     self.plan.clear();
                     is_stuck = true;
                 }
@@ -268,7 +268,7 @@ fn pack_next(
     let from = if found == name { key } else { &[] };
     Ok(match pack(editor, store, &bucket.tree, from, step_bytes, &mut bucket.changes)? {
         Some(key) => Phase::Pack(found.clone(), key),
-        // The first name after this one.
+        // Appending a zero byte gives the smallest bucket name after this one.
         None => Phase::Pack([&found[..], &[0]].concat().into(), Bytes::new()),
     })
 }

@@ -10,7 +10,7 @@ use bytes::{BufMut, BytesMut};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-/// How much of a chunked body needs no shared room. Members send a `Content-Length`, but a proxy may remove it.
+/// Up to this size, a chunked body does not count against the shared limit. Members send a `Content-Length`, but a proxy may remove it.
 const CHUNKED_BYTES_FREE: usize = 1 << 20;
 
 /// Receives the messages of one connection. Their payloads share the blocks of one buffer.

@@ -114,7 +114,7 @@ impl HttpClient {
             Some(&TLS_ALERT) => ConnectionError::NeedsTls,
             _ => ConnectionError::Head(error),
         })?;
-        // A peer has one of these headers in each refusal of raft's data. A proxy's own 403 or 410 is no removal.
+        // Each refusal by a peer has one of these headers. A 403 or 410 from the proxy does not mean that this member was removed.
         if let Some((via, (head, _))) = self.forwarder().zip(parsed.as_ref())
             && head.status >= 300
             && [CLUSTER_ID, SNAPSHOT].iter().all(|name| head.headers.get(name).is_none())

@@ -113,7 +113,7 @@ impl<M: TransportMessage> StreamReader<M> {
         let (start, is_duplex) = (Instant::now(), stream.is_duplex);
         self.deliver(stream, at).await;
         if is_duplex {
-            // A stream that carries nothing lasts for one read timeout.
+            // If a proxy passes no data, the stream ends after one read timeout. That must count as a short stream.
             upgrade.duplex_ended(start.elapsed() < self.context.config.timeouts.read * 2);
         }
     }

@@ -16,13 +16,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// How long the end of the old stream and the start of the new one may lie apart. They arrive in any order.
 const OVERLAP: Duration = Duration::from_millis(500);
 
-/// After this many short duplex streams in a row, dials have no upgrade. A proxy may pass on only the response to it.
+/// After this many short duplex streams in a row, dials stop asking for the upgrade.
+///
+/// A proxy may pass the response to an upgrade, and then no data.
 const SHORT_STREAMS_MAX: u32 = 3;
 
 /// What a reader has learned about upgrades to duplex.
 #[derive(Debug, Default)]
 pub(super) struct Upgrade {
-    /// The last upgrade got no response. So the next dial has none.
+    /// The last upgrade got no response. So the next dial does not ask for one.
     pub(super) has_hung: bool,
     /// How many duplex streams in a row have ended early.
     short_streams: u32,
@@ -31,7 +33,7 @@ pub(super) struct Upgrade {
 }
 
 impl Upgrade {
-    /// Returns whether the dial that is under way has no upgrade.
+    /// Returns whether the current dial must not ask for the upgrade.
     pub(super) fn skips_dial(&mut self) -> bool {
         std::mem::take(&mut self.has_hung) || self.short_streams >= SHORT_STREAMS_MAX
     }

@@ -282,7 +282,7 @@ impl Dial for NoUpgrades {
                 let Some(answer) = this.answer else { return std::future::pending().await };
                 return far.write_all(answer.as_bytes()).await.ok();
             }
-            // The upgrade then comes first on a new connection.
+            // Close the connection after the probe. The upgrade is then the first request of a new connection.
             let head = head.replace("probing HTTP/1.1", "probing HTTP/1.1\r\nConnection: close");
             peer.write_all(head.as_bytes()).await.ok()?;
             tokio::io::copy_bidirectional(&mut far, &mut peer).await.ok().map(drop)

@@ -164,7 +164,7 @@ fn it_waits_while_a_snapshot_holds_pages() {
 fn a_step_that_fills_the_disk_returns_the_space_and_is_repeated() {
     let disk = FaultDisk::new(0);
     let (database, mut batch) = (open(&disk, &Options::default()).unwrap(), Batch::new());
-    // Each value takes two pages, where two of them need only three.
+    // Alone in a leaf, each value takes two pages. Packing puts two values into three pages.
     (0..1000).for_each(|number| batch.put("key", format!("{number:017}"), vec![7; 5800]));
     database.commit(batch).unwrap();
     let size = || disk.contents(Path::new(PATH)).unwrap().len();

@@ -1,10 +1,13 @@
 //! Chooses the style in which a type reads its own bytes correctly.
 //!
-//! An untagged enum shows the need. Its variant `Text(String)` accepts the bytes of a later `Blob(Bytes)`, but not JSON's list
-//! of numbers. Only the type knows that. So the reader writes its result again, and tries other styles if something is lost.
-//! With all flags, the type sees what `serde_json` would show it.
+//! A style is a set of flags. Each flag presents one kind of value, such as bytes or `Some`, as JSON would.
+//! A value that a flag would change is called doubtful.
 //!
-//! An old node knows only `AS_WRITTEN`, and `NO_SOME_IN_OPTION` after an error. It must read the same value, or none.
+//! An untagged enum is an example. Its variant `Text(String)` accepts the bytes of a later `Blob(Bytes)`, but not JSON's list
+//! of numbers. The reader cannot see that in advance. So it encodes its result again, and tries other styles if a value is lost.
+//! With all flags set, the type's `Deserialize` gets the same input as from `serde_json`.
+//!
+//! An old node knows only `AS_WRITTEN`, and `NO_SOME_IN_OPTION` after an error. It must decode the same value, or fail.
 
 use super::digest::{digest, is_same};
 use super::outline::{Doubt, Outline, Position};
@@ -19,9 +22,9 @@ use std::mem::discriminant;
 
 pub(super) struct Choice<T> {
     pub(super) reading: Reading<T>,
-    /// Whether an old node reads the same.
+    /// Whether an old node decodes the same value.
     is_old: bool,
-    /// Whether the value is known to write the same bytes again.
+    /// Whether encoding the decoded value is known to give the original bytes.
     pub(super) is_exact: bool,
 }
 
@@ -68,11 +71,11 @@ pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Re
     let mut bytes = write(value)?;
     let Choice { reading, is_old, .. } = choose::<T>(&bytes, DEPTH_MAX)
         .map_err(|error| Error::custom(format_args!("its type cannot read it again: {error}")))?;
-    // Two untagged variants may write the same. A `Cow` changes its variant and stays equal.
+    // Two untagged variants may have the same bytes, so compare the variants too. Only a `Cow` may change its variant.
     let is_twin = reading.may_have_dropped
         && discriminant(value) != discriminant(&reading.value)
         && !type_name::<T>().starts_with("alloc::borrow::Cow<");
-    // A type that writes something else each time, such as a nonce, cannot be compared.
+    // If each encoding of a value differs, as with a nonce, the comparison proves nothing.
     if is_twin || (!is_same(value, &reading.value)? && digest(value)? == digest(value)?) {
         return Err(Error::custom(
             "it would arrive as another value: look in its type for an untagged variant that an \
@@ -85,7 +88,7 @@ pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Re
     Ok((bytes.into(), reading.value))
 }
 
-/// Writes a value for a store. Fails if no style reads all its doubtful values.
+/// Writes a value for a store. Fails if each style loses one of its doubtful values.
 pub(in crate::format) fn write_checked<T: Serialize + DeserializeOwned>(
     value: &T,
     depth_max: usize,
@@ -128,14 +131,14 @@ pub(super) fn choose<T: Serialize + DeserializeOwned>(
         Ok(reading) => match write_within(&reading.value, depth_max) {
             Ok(written) if written == bytes => old(reading, true),
             Ok(written) => search(bytes, Ok((reading, written)), depth_max),
-            // A type need not write all that it reads.
+            // Some types cannot encode every value that they decode.
             Err(_) => old(reading, false),
         },
         Err(error) => search(bytes, Err(error), depth_max),
     }
 }
 
-/// Returns the first reading that loses the fewest doubtful values. `old` is that of an old node, with what it writes.
+/// Returns the first reading that loses the fewest doubtful values. `old` is an old node's reading, and its encoding.
 ///
 /// A reading must keep each doubtful value that `old` keeps. So stored bytes never lose what an old node has read from them.
 ///
@@ -161,7 +164,7 @@ fn search<T: Serialize + DeserializeOwned>(
         let count = lost(&sent, &kept_by_old).len();
         (count, Choice { is_old: !reading.is_deep, reading, is_exact: false })
     });
-    // These two flags also serve a type that asks for a number in a string, or for 128 bits. Without them it fails.
+    // A type that asks for a number in a string, or for 128 bits, fails without these two flags.
     let after_error = if best.is_err() { KEYS_AS_TEXT | JSON_SCALARS } else { AS_WRITTEN };
     let flags = sent.iter().fold(after_error, |flags, it| flags | it.0.0);
     for style in (1..=flags).filter(|style| style & !flags == 0) {
@@ -170,14 +173,14 @@ fn search<T: Serialize + DeserializeOwned>(
         }
         let Ok(reading) = read_as::<T>(bytes, style, depth_max) else { continue };
         let Ok(written) = write_within(&reading.value, depth_max) else { continue };
-        // Equal values may write other bytes. Chance must not choose the style.
+        // Equal values may have different encodings. Such a difference must not decide the style.
         if best.as_ref().is_ok_and(|(_, it)| is_same(&it.reading.value, &reading.value) == Ok(true))
         {
             continue;
         }
         let kept = Outline::of(&written, depth_max)?.doubts;
         let lost = lost(&sent, &kept);
-        // A position alone proves no loss, because a `HashSet` moves its items.
+        // A value at another position is not lost, because a `HashSet` may reorder its items.
         if kept_by_old
             .iter()
             .any(|it| lost.binary_search(&it.0).is_ok() && kept.binary_search(it).is_err())

@@ -1,6 +1,6 @@
 //! Compares values that need not have `PartialEq`, by a hash of what their `Serialize` does.
 //!
-//! The hash has more than the bytes have: the names of types, and the sizes of numbers. It lacks the order of lists and maps,
+//! Unlike the encoded bytes, the hash covers the names of types and the sizes of numbers. It ignores the order of lists and maps,
 //! because two equal `HashSet`s have different orders.
 
 use super::{Error, Result};
@@ -14,7 +14,7 @@ use std::hash::{BuildHasher, Hash};
 /// The strings that belong to a type and are not data: the names of fields and variants.
 pub(super) type Names = HashSet<String>;
 
-/// What a value shows of its type.
+/// The names and the types that appear when a value is serialized.
 #[derive(Default)]
 pub(super) struct Shape {
     pub(super) names: Names,
@@ -57,22 +57,22 @@ pub(super) const fn mix(first: u64, second: u64) -> u64 {
 /// How much of a string, or of bytes, is in the hash.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Text {
-    /// All.
+    /// The hash covers each byte and its position.
     #[default]
     Exact,
-    /// The bytes without their order. The value has the type of a string.
+    /// The hash covers the bytes, but not their order. This applies to a value whose type is a string.
     Plain,
-    /// Whether it is empty. The value has another type, which computes the string.
+    /// The hash covers only whether the string is empty. This applies if another type computes the string.
     Computed,
-    /// The same, for all within a field with `serialize_with`.
+    /// Like `Computed`, for each value inside a field with `serialize_with`.
     Wrapped,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Digest<'a> {
-    /// Collects the shape, if it is set.
+    /// If set, the serializer records the value's shape here.
     shape: Option<&'a RefCell<Shape>>,
-    /// Whether the value is a name.
+    /// Whether the value is the name of a field or a variant.
     is_name: bool,
     text: Text,
 }
@@ -257,7 +257,7 @@ impl Items<'_> {
     }
 }
 
-/// Implements a trait for the items of a list or a map. The expression is the key of an item. In a tuple, that is all before it.
+/// Implements a trait for the items of a list or a map. The expression gives an item's key. In a tuple, the earlier items are the key.
 macro_rules! items {
     ($($trait:ident $method:ident($items:ident $(, $name:ident)?) $key:expr, { $($more:item)? })*) => {$(
         impl ser::$trait for Items<'_> {

@@ -30,10 +30,10 @@ pub(super) fn missing<'o, 'a>(
     fields.filter(|(field, place)| is_missing(field, place)).map(|(field, _)| field).collect()
 }
 
-/// Where a field is in its type. The positions in lists and the keys that are data do not count.
+/// Identifies a field within its type. List indexes and the keys of data maps are ignored.
 #[derive(Clone, Copy, Default)]
 struct Place {
-    /// A hash of the field's name, of the fields around it, and of the tags of the enums around it.
+    /// A hash of the path to the field: its name, and the names of the fields and enum variants that contain it.
     path: u64,
     /// A hash of the path, and of the names and the scalar values in the same map.
     content: u64,
@@ -54,7 +54,7 @@ fn places(outline: &Outline<'_>, bytes: &[u8], names: &Names) -> Vec<Place> {
             map.path = map.path.wrapping_add(mix(name, hash(tag)));
         }
     }
-    // Each map comes after the maps around it.
+    // An outer map is listed before the maps that it contains.
     for (at, parent) in outline.parents.iter().enumerate() {
         if let Some(parent) = parent.map(|it| &outline.fields[it]) {
             maps[at].path = mix(mix(maps[parent.map].path, of_type(parent.name)), maps[at].path);

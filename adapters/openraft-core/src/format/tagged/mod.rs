@@ -5,7 +5,7 @@
 //!
 //! Structs and enums have the shapes that they have in JSON. Numbers and lengths are varints.
 //!
-//! A type that is made for JSON may rely on what JSON loses. `choice` finds out whether it does.
+//! A type that is made for JSON may expect JSON's forms, such as a list of numbers for bytes. The module `choice` detects that.
 
 mod choice;
 mod digest;

@@ -1,4 +1,4 @@
-//! Lists what is in the bytes of a value, without its type.
+//! Lists the fields and collections in an encoded value, without knowing its type.
 
 use super::digest::{hash, mix};
 use super::read::Reader;
@@ -24,7 +24,7 @@ pub(super) type Doubt<'a> = (Style, &'a [u8]);
 /// A hash of the keys and indexes that lead to a value.
 pub(super) type Position = u64;
 
-/// The longest tuple of serde. The items of a longer list have one type.
+/// serde supports tuples up to this length. So all items of a longer list have the same type.
 pub(super) const TUPLE_MAX: usize = 16;
 
 pub(super) struct Collection {

@@ -2,7 +2,7 @@
 //!
 //! serde drops the fields of a tagged enum or a flattened struct from a buffer of its own. So the reader writes the value again.
 //! A field that is then missing is unknown, or has `skip_serializing_if` or an `alias`. To tell which, the reader replaces
-//! that field's value with nonsense. The type does not notice that in an unknown field.
+//! that field's value with nonsense, and decodes again. If this probe changes nothing, the type does not read the field.
 //!
 //! Each field gets a probe of its own, because two types may have fields that look alike. A probe leaves out the other items
 //! of long lists and maps. Otherwise a long list would take quadratic time.

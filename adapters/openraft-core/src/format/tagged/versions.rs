@@ -1,4 +1,4 @@
-//! Tests with the bytes of the first release, and with two versions of a type.
+//! Tests with the bytes of an earlier release, and with two versions of a type.
 //!
 //! The commit b50fa996 writes the bytes in this file. Never change them.
 
