@@ -1,0 +1,4 @@
+//! Counts allocations.
+
+#[doc(hidden)]
+pub mod allocator;
