@@ -18,8 +18,9 @@ fn main() -> io::Result<()> {
     let lock = if packaged { "Cargo.lock" } else { "../Cargo.lock" };
     println!("cargo::rerun-if-changed={lock}");
     let lock = fs::read_to_string(lock).unwrap_or_default();
-    for (crate_name, release, variable) in CONTENDERS {
-        if let Some(version) = locked(&lock, crate_name, release) {
+    for crate_name in ["prost", "tokio", "tokio-util", "tonic"] {
+        if let Some(version) = locked(&lock, crate_name) {
+            let variable = format!("RAFTWIRE_{}", crate_name.to_uppercase().replace('-', "_"));
             println!("cargo::rustc-env={variable}={crate_name} {version}");
         }
     }
@@ -53,23 +54,9 @@ fn main() -> io::Result<()> {
     fs::write(out.join("go_sources.rs"), format!("&[\n{list}]\n"))
 }
 
-/// The crates of the other contenders, how their versions begin, and the variables for their versions.
-const CONTENDERS: [(&str, &str, &str); 8] = [
-    ("hyper", "", "RAFTWIRE_HYPER"),
-    ("openraft", "0.10.", "RAFTWIRE_OPENRAFT"),
-    ("openraft", "0.9.", "RAFTWIRE_OPENRAFT_09"),
-    ("prost", "", "RAFTWIRE_PROST"),
-    ("raft", "", "RAFTWIRE_RAFT_RS"),
-    ("tokio", "", "RAFTWIRE_TOKIO"),
-    ("tokio-util", "", "RAFTWIRE_TOKIO_UTIL"),
-    ("tonic", "", "RAFTWIRE_TONIC"),
-];
-
-/// Returns the first version of a crate in the lock file that begins with `release`.
-fn locked<'a>(lock: &'a str, crate_name: &str, release: &str) -> Option<&'a str> {
-    let entry = format!("name = \"{crate_name}\"\nversion = \"");
-    let mut versions = lock.split(entry.as_str()).skip(1).filter_map(|rest| rest.split('"').next());
-    versions.find(|version| version.starts_with(release))
+/// Returns the first version of a crate in the lock file.
+fn locked<'a>(lock: &'a str, crate_name: &str) -> Option<&'a str> {
+    lock.split_once(&format!("name = \"{crate_name}\"\nversion = \""))?.1.split('"').next()
 }
 
 /// Returns the commit that `cargo package` has recorded, in the form of `git describe`.

@@ -33,7 +33,7 @@ enum Command {
     /// A database, started by `bench database`
     #[command(hide = true)]
     BenchDatabase,
-    /// A raft of another library, started by `bench embed`
+    /// A raft of another library. It runs the program `raftwire-embedded`, as `bench embed` does
     #[command(hide = true)]
     BenchEmbedded,
     Inspect(streams::InspectArgs),

@@ -41,7 +41,7 @@ use turn::Settings;
 
 pub(crate) use commit::member::run as run_member;
 pub(crate) use database::ours::run as run_database;
-pub(crate) use embed::node::run as run_embedded;
+pub(crate) use embed::program::run as run_embedded;
 pub(crate) use stream::end::{Args as EndArgs, run as run_end};
 
 /// Measures a cluster, the transport, the codec, and the database

@@ -446,7 +446,11 @@ fn a_member_says_why_it_cannot_answer() {
 #[test]
 fn measures_both_raft_libraries_on_each_network_and_the_groups() {
     let options = ["--proposers", "4", "--bytes", "65536", "--groups", "50", "--duration", "20ms"];
-    let report = measure("embed", &options);
+    let report = measure("embed", &[&options[..], &["--allocator", "mimalloc"]].concat());
+    let conditions = &report["parts"][0]["conditions"];
+    assert_eq!(conditions["allocator"], "mimalloc");
+    let libraries = text(conditions, "openraft, raft-rs");
+    assert!(libraries.starts_with("openraft 0.10.") && libraries.contains(", raft 0."));
     let rows = list(&report, "rows");
     let measured: Vec<_> = rows
         .iter()
@@ -477,5 +481,18 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
         );
         assert!(expect(row, "sent") > 2.0 * 65_536.0, "each follower gets each value: {row}");
         assert!(expect(row, "cpu_above_raft") < expect(row, "cpu"), "{row}");
+    }
+}
+
+#[test]
+fn embed_fails_if_a_follower_skips_a_value_or_its_program_is_missing() {
+    for (variable, value, code, said) in [
+        ("RAFTWIRE_PLANTED_SKIP", "3", 1, "node 3 has applied"),
+        ("RAFTWIRE_EMBEDDED", "/nowhere", 2, "RAFTWIRE_EMBEDDED names no usable program"),
+    ] {
+        let arguments = ["bench", "embed", "--duration", "2ms"];
+        let output = command().args(arguments).env(variable, value).output().unwrap();
+        assert!(stderr(&output).contains(said), "{}", stderr(&output));
+        assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0));
     }
 }

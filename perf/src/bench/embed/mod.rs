@@ -1,17 +1,13 @@
 //! Measures raftwire as the network of other raft libraries, and with many groups.
 
-mod bare;
-mod groups;
-mod grpc;
-pub(super) mod node;
-mod openraft;
-mod openraft_09;
-mod plain;
-mod raft_rs;
-mod socket;
+pub(super) mod program;
 
 use std::time::Duration;
 
+use raftwire_embedded::{
+    ANSWER_TIME_MAX, Applied, Await, Connect, Done, Kind, LEADER, Load, Network, Start, Url,
+    VALUE_BYTES_MAX, Writes,
+};
 use serde::de::DeserializeOwned;
 
 use super::error::BenchError;
@@ -23,8 +19,6 @@ use super::report::row::{
 };
 use super::report::{About, PartRun, Report};
 use super::turn::{Plan, Settings, Turn, summarize, take_turns};
-use node::{Connect, Done, Kind, Load, Network, Start, Url, VALUE_BYTES_MAX};
-use socket::Writes;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of embed")]
@@ -41,9 +35,6 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     groups: u32,
 }
-
-/// How long a node may take to answer, beyond the time of its load.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How many appends of the groups are on their way at a time.
 const GROUPS_WINDOW: usize = 256;
@@ -63,9 +54,8 @@ pub(crate) fn measure(
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
     let plan = settings.plan((3, Duration::from_millis(500)), (5, Duration::from_secs(3)));
-    let program = std::env::current_exe().map_err(|error| BenchError::io("this program", error))?;
-    let about = About::new(OURS, env!("CARGO_PKG_VERSION"), "its adapters with their defaults");
-    let contender = Contender { about, program, arguments: vec!["bench-embedded"] };
+    let failed = |reason| BenchError::Process { name: program::NAME.to_owned(), reason };
+    let (contender, built) = program::find(&mut report.notes).map_err(failed)?;
     let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
     let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, options.bytes);
     for (operation, kind, left_out) in [
@@ -90,25 +80,17 @@ pub(crate) fn measure(
     let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget };
     add_rows(&mut pairs, IN_GROUPS, &format!("{} groups", options.groups), load, plan, report)?;
 
-    let version = |version: Option<&str>| version.unwrap_or("unknown").to_owned();
-    let libraries = [
-        option_env!("RAFTWIRE_OPENRAFT"),
-        option_env!("RAFTWIRE_OPENRAFT_09"),
-        option_env!("RAFTWIRE_RAFT_RS"),
-    ];
-    let tonic = About::new(TONIC, &version(option_env!("RAFTWIRE_TONIC")), grpc::ABOUT);
-    let json =
-        About::new(JSON_HTTP, &version(option_env!("RAFTWIRE_HYPER")), openraft::json::ABOUT);
-    let tokio = version(option_env!("RAFTWIRE_TOKIO"));
-    let plain = About::new(PLAIN_SOCKET, &tokio, plain::ABOUT);
-    let bare = About::new(BARE_SOCKET, &tokio, bare::ABOUT);
+    let others = built.networks.iter().filter_map(|(network, version, about)| {
+        Some(About::new(NETWORKS.iter().find(|it| it.1 == *network)?.0, version, about))
+    });
+    let conditions = [("openraft, raft-rs", built.libraries), ("allocator", built.allocator)];
     Ok(PartRun {
         part: Part::Embed,
         elapsed_s: 0.0,
         repetitions: plan.repetitions,
         measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions: [("openraft, raft-rs".to_owned(), libraries.map(version).join(", "))].into(),
-        contenders: vec![contender.about, tonic, json, plain, bare],
+        conditions: conditions.map(|(name, value)| (name.to_owned(), value)).into(),
+        contenders: [contender.about].into_iter().chain(others).collect(),
     })
 }
 
@@ -123,8 +105,14 @@ fn add_rows(
 ) -> Result<(), BenchError> {
     let count = clusters.len();
     let mut run = |at: usize, load| {
-        let name = format!("{operation}, {}, {input}", clusters[at].name);
-        clusters[at].run(load).map_err(|reason| BenchError::Process { name, reason })
+        let cluster: &mut Cluster = &mut clusters[at];
+        let (contender, input) = (cluster.name, format!("{operation}, {input}"));
+        let failed = |reason| BenchError::Process { name: format!("{contender}, {input}"), reason };
+        let (turn, writes) = cluster.run(load).map_err(failed)?;
+        match cluster.find_skip(turn.operations).map_err(failed)? {
+            Some(skip) => Err(BenchError::wrong(contender, &input, skip)),
+            None => Ok((turn, writes)),
+        }
     };
     // Warm up, so that buffers and logs reach their usual size.
     take_turns(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
@@ -173,13 +161,16 @@ fn set_shares(rows: &mut [Row]) {
 struct Cluster {
     name: &'static str,
     processes: Vec<Process>,
+    /// How many values the leader has confirmed so far. The groups have no raft, and apply nothing.
+    confirmed: Option<u64>,
 }
 
 impl Cluster {
     fn start(contender: &Contender, name: &'static str, kind: Kind) -> Result<Self, BenchError> {
         let processes = Self::connect(contender, kind);
         let failed = |reason| BenchError::Process { name: name.to_owned(), reason };
-        Ok(Self { name, processes: processes.map_err(failed)? })
+        let confirmed = (!matches!(kind, Kind::Groups(_))).then_some(0);
+        Ok(Self { name, processes: processes.map_err(failed)?, confirmed })
     }
 
     fn connect(contender: &Contender, kind: Kind) -> Result<Vec<Process>, String> {
@@ -230,6 +221,26 @@ impl Cluster {
             fsyncs: None,
         };
         Ok((turn, [writes.next().unwrap_or_default(), writes.sum()]))
+    }
+
+    /// Checks that all nodes have applied the `operations` of the last turn. Describes the first node that has not.
+    fn find_skip(&mut self, operations: u64) -> Result<Option<String>, String> {
+        let Some(confirmed) = &mut self.confirmed else { return Ok(None) };
+        *confirmed += operations;
+        let mut leader: Option<Applied> = None;
+        for (id, at) in (LEADER..=3).zip((0..self.processes.len()).cycle()) {
+            let request = Await { id, index: leader.map_or(0, |it| it.index) };
+            let applied: Applied = self.processes[at].ask("applied", request, ANSWER_TIME_MAX)?;
+            if applied.count != *confirmed {
+                let count = applied.count;
+                return Ok(Some(format!("node {id} has applied {count} of {confirmed} values")));
+            }
+            if applied != *leader.get_or_insert(applied) {
+                let what = "has applied other values than the leader, or in another order";
+                return Ok(Some(format!("node {id} {what}")));
+            }
+        }
+        Ok(None)
     }
 }
 

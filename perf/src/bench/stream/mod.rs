@@ -10,7 +10,7 @@ mod protocol;
 pub(super) mod snapshot;
 mod stub;
 mod tls;
-pub(super) mod tonic;
+mod tonic;
 mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};

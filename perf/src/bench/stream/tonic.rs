@@ -10,12 +10,12 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::Stream;
 use raftwire::raftpb::plain::Message;
+use raftwire_embedded::tuned::{BATCH_BYTES, MESSAGE_BYTES_MAX, tuned_endpoint, tuned_server};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tonic::codec::{BufferSettings, Codec, Streaming};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Endpoint, Server};
 use tonic::{Request, Response, Status, body};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
@@ -28,30 +28,8 @@ pub(crate) const ABOUT: &str = "A bidirectional gRPC stream of messages generate
     MiB. Buffers of 64 KiB. Up to 1024 queued messages are sent together. One current-thread \
     runtime. It does not reconnect, drop messages or check the peer's identity.";
 
-const WINDOW_BYTES: u32 = 64 << 20;
-const HTTP2_FRAME_BYTES_MAX: u32 = 1 << 20;
-pub(crate) const MESSAGE_BYTES_MAX: usize = 512 << 20;
-pub(crate) const BATCH_BYTES: usize = 64 << 10;
 const BATCH_MESSAGES_MAX: usize = 1024;
 const PATH: &str = "/raftwire.bench.Raft/Messages";
-
-pub(crate) fn tuned_server() -> Server {
-    Server::builder()
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES)
-        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
-        .http2_adaptive_window(Some(false))
-}
-
-pub(crate) fn tuned_endpoint(url: &str) -> Result<Endpoint, String> {
-    Ok(Endpoint::from_shared(url.to_owned())
-        .map_err(|error| error.to_string())?
-        .tcp_nodelay(true)
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES)
-        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
-        .http2_adaptive_window(false))
-}
 
 #[derive(Debug)]
 pub(crate) struct Tonic {

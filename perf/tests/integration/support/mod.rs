@@ -3,6 +3,7 @@
 use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 /// Each dialect's name on the command line, and the vectors that etcd wrote in it.
@@ -81,7 +82,11 @@ pub(crate) fn empty_snapshot() -> Value {
 }
 
 pub(crate) fn command() -> Command {
-    process::command(env!("CARGO_BIN_EXE_raftwire"))
+    let program = Path::new(env!("CARGO_BIN_EXE_raftwire"));
+    let mut command = process::command(program);
+    // `cargo test --workspace` builds this program too. Without the variable, a test might start cargo.
+    command.env("RAFTWIRE_EMBEDDED", program.with_file_name("raftwire-embedded"));
+    command
 }
 
 /// Runs the command with `input` on its stdin.

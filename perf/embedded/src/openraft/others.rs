@@ -21,14 +21,15 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{BasicNode, RaftNetworkFactory};
+use raftwire_embedded::Network;
+use raftwire_embedded::tuned::tuned_endpoint;
 use tonic::transport::Channel;
 
 use super::frame::Frame;
 use super::{Raft, Types, failed, json};
-use crate::bench::embed::node::{Network, Outcome};
-use crate::bench::embed::socket::Connector;
-use crate::bench::embed::{bare, grpc, plain};
-use crate::bench::stream::tonic::tuned_endpoint;
+use crate::node::Outcome;
+use crate::socket::Connector;
+use crate::{bare, grpc, plain};
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
@@ -40,7 +41,7 @@ pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener
         return json::serve(raft, listener);
     }
     let answer = move |frames| stream::once(answer(raft.clone(), frames)).flatten().boxed();
-    match network.reader() {
+    match bare::reader(network) {
         Some(read) => bare::serve(listener, read, answer),
         None => grpc::serve(listener, answer),
     }

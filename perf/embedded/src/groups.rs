@@ -8,10 +8,11 @@ use futures_util::future::BoxFuture;
 use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire::transport::{GroupRouter, PeerStats, Transport, TransportConfig};
 use raftwire::{ClusterId, GroupId, MemberId};
+use raftwire_embedded::{LEADER, Load};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::node::{LEADER, Load, Node, Outcome, streams_open};
+use super::node::{Node, Outcome, streams_open, value};
 
 /// The groups take their turns with this stride, so that neighbours in memory do not follow each other.
 const STRIDE: u64 = 1_000_003;
@@ -108,7 +109,7 @@ impl Node for End {
                 to: shared.peer,
                 term: 5,
                 log_term: 5,
-                entries: vec![Entry { term: 5, data: Some(load.value()), ..Entry::default() }]
+                entries: vec![Entry { term: 5, data: Some(value(load)), ..Entry::default() }]
                     .into(),
                 ..Message::default()
             };

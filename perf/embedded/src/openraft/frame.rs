@@ -16,9 +16,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tonic::codec::EncodeBuf;
 
 use super::Types;
-use crate::bench::embed::bare::{self, Flat};
-use crate::bench::embed::grpc::Coded;
-use crate::bench::embed::node::Outcome;
+use crate::bare::{self, Flat};
+use crate::grpc::Coded;
+use crate::node::Outcome;
 
 /// A request or its answer.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]

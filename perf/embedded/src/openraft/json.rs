@@ -18,10 +18,10 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::frame::Frame;
 use super::{Raft, Types, failed};
-use crate::bench::embed::node::Outcome;
-use crate::bench::embed::socket::{self, Connector};
+use crate::node::Outcome;
+use crate::socket::{self, Connector};
 
-pub(in crate::bench::embed) const ABOUT: &str = "What the examples of openraft do: one POST with \
+pub(crate) const ABOUT: &str = "What the examples of openraft do: one POST with \
     serde_json for each call, on a kept connection, and the next append only after the answer. A value \
     is a JSON string. It does a little less than they do: it uses hyper's client without reqwest around \
     it, and hyper's server instead of the actix-web of the examples for 0.9. Its JSON has shorter keys, \
@@ -31,7 +31,7 @@ const JSON: &str = "application/json";
 const APPEND: &str = "/append";
 pub(super) const VOTE: &str = "/vote";
 
-pub(in crate::bench::embed) struct Client {
+pub(crate) struct Client {
     url: String,
     pool: legacy::Client<Connector, Full<Bytes>>,
 }

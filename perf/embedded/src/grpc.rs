@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
+use raftwire_embedded::tuned::{BATCH_BYTES, MESSAGE_BYTES_MAX, tuned_server};
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{BoxFuture, Service, http};
@@ -17,7 +18,6 @@ use tonic::{Request, Response, Status, body};
 
 use super::node::Outcome;
 use super::socket;
-use crate::bench::stream::tonic::{BATCH_BYTES, MESSAGE_BYTES_MAX, tuned_server};
 
 pub(super) const ABOUT: &str = "Streams of gRPC, with the settings of the part stream. Messages that \
     wait are written together, and received payloads are not copied again. openraft's appends are \

@@ -1,13 +1,11 @@
-//! A node of openraft 0.9 with typed commands, its log in memory, and a state machine that keeps nothing.
+//! A node of openraft 0.9 with typed commands, its log in memory, and a state machine that only counts.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
 
 use futures_util::StreamExt;
-use futures_util::future::{BoxFuture, try_join_all};
 use openraft_09::error::{
     Fatal, InstallSnapshotError, RPCError, RaftError, ReplicationClosed, StreamingError,
     Unreachable,
@@ -23,22 +21,21 @@ use openraft_09::{
     RaftNetworkFactory, RaftSnapshotBuilder, Snapshot, SnapshotMeta, SnapshotPolicy, StorageError,
     StoredMembership, Vote,
 };
-use raftwire::raftpb::Message;
-use raftwire::transport::{PeerStats, Transport};
-use raftwire_openraft_09::{GroupId, Host, MemoryLog, Serde, member_of};
+use raftwire_embedded::Network;
+use raftwire_openraft_09::{Forwarder, GroupId, Host, MemoryLog, Serde, member_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::node::{
-    ELECTION_MS, HEARTBEAT_MS, LEADER, Load, Network, Node, Outcome, host_settings, kept_entries,
-    streams_open,
-};
-use super::plain::Typed;
-use super::socket;
+use crate::ledger::Ledger;
+use crate::node::{Outcome, value};
+use crate::openraft_node::{define_node, host_settings, kept_entries};
+use crate::plain::Typed;
+use crate::socket;
 
 openraft_09::declare_raft_types!(Types: D = Command, R = ());
 
 type Raft = openraft_09::Raft<Types>;
+type Metrics = RaftMetrics<u64, BasicNode>;
 type Meta = SnapshotMeta<u64, BasicNode>;
 type Stored<T> = Result<T, StorageError<u64>>;
 type Failure<E = openraft_09::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
@@ -48,7 +45,7 @@ enum Command {
     Put { key: u64, value: String },
 }
 
-pub(super) struct Openraft(u64, Raft, Option<Transport<Message>>);
+define_node!();
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
@@ -58,23 +55,18 @@ pub(super) async fn start(
     network: Network,
     value_bytes: u32,
     listener: TcpListener,
+    ledger: Ledger,
 ) -> Outcome<Openraft> {
     let kept = kept_entries(value_bytes);
-    let config = Arc::new(Config {
-        heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.start,
-        election_timeout_max: ELECTION_MS.end,
-        max_in_snapshot_log_to_keep: kept,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(kept / 4),
-        ..Config::default()
-    });
-    let (log, machine) = (MemoryLog::new(), Machine::default());
+    let (config, log) = (config(id, kept), MemoryLog::new());
+    let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire = network {
         let host = Host::start(host_settings(member_of(&id), &listener)?, listener)?;
         let network = host.network_with(GroupId(0), Serde::STRICT);
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
-        return Ok(Openraft(id, raft, Some(host.transport().clone())));
+        let forwarder = network.forwarder(&raft, Serde).with_timeout(ANSWER_TIME_MAX);
+        return Ok(Openraft { id, raft, kept, ours: Some((host.transport().clone(), forwarder)) });
     }
     let raft = Raft::new(id, config, Factory(network), log, machine).await?;
     LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
@@ -84,52 +76,13 @@ pub(super) async fn start(
             tokio::spawn(serve(served.clone(), Typed::new(socket)));
         }
     });
-    Ok(Openraft(id, raft, None))
+    Ok(Openraft { id, raft, kept, ours: None })
 }
 
-impl Node for Openraft {
-    fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>> {
-        Box::pin(async move {
-            if let Self(LEADER, raft, _) = self {
-                let nodes = (1..).zip(urls.into_iter().map(BasicNode::new));
-                raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await?;
-                raft.wait(Some(super::ANSWER_TIME_MAX))
-                    .applied_index_at_least(Some(1), "the election")
-                    .await?;
-                streams_open(self).await;
-            }
-            Ok(())
-        })
-    }
-
-    fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
-        Box::pin(async move {
-            let (value, end) =
-                (String::from_utf8(load.value().into())?, Instant::now() + load.time);
-            let propose = |_| tokio::spawn(propose(self.1.clone(), value.clone(), end));
-            let counts = try_join_all((0..load.window).map(propose)).await?;
-            let all_have_it = |metrics: &RaftMetrics<u64, BasicNode>| {
-                let mut matched = metrics.replication.iter().flat_map(|all| all.values());
-                matched.all(|id| id.map(|id| id.index) == metrics.last_log_index)
-            };
-            self.1.wait(Some(super::ANSWER_TIME_MAX)).metrics(all_have_it, "the followers").await?;
-            counts.into_iter().sum()
-        })
-    }
-
-    fn peers(&self) -> Vec<PeerStats> {
-        self.2.iter().flat_map(Transport::stats).collect()
-    }
-}
-
-/// Writes one value after the other, and returns how many.
-async fn propose(raft: Raft, value: String, end: Instant) -> Outcome<u64> {
-    let mut key = 0;
-    while key == 0 || Instant::now() < end {
-        raft.client_write(Command::Put { key, value: value.clone() }).await?;
-        key += 1;
-    }
-    Ok(key)
+/// Returns a function that makes the command for a key.
+fn commands(load: Load) -> Outcome<impl Fn(u64) -> Command + Clone> {
+    let value = String::from_utf8(value(load).into())?;
+    Ok(move |key| Command::Put { key, value: value.clone() })
 }
 
 /// What the plain socket carries.
@@ -243,9 +196,9 @@ impl RaftNetwork<Types> for Client {
     }
 }
 
-/// The last entry and the last membership that were applied.
-#[derive(Clone, Default)]
-struct Machine(Meta);
+/// The last entry and the last membership that were applied, and the record of the values.
+#[derive(Clone)]
+struct Machine(Meta, Ledger);
 
 impl Machine {
     fn snapshot(&self) -> Snapshot<Types> {
@@ -269,8 +222,14 @@ impl RaftStateMachine<Types> for Machine {
         let mut responses = Vec::new();
         for Entry { log_id, payload } in entries {
             self.0.last_log_id = Some(log_id);
-            if let EntryPayload::Membership(members) = payload {
-                self.0.last_membership = StoredMembership::new(Some(log_id), members);
+            match payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(Command::Put { key, value }) => {
+                    self.1.apply(log_id.index, key, value.as_bytes());
+                }
+                EntryPayload::Membership(members) => {
+                    self.0.last_membership = StoredMembership::new(Some(log_id), members);
+                }
             }
             responses.push(());
         }

@@ -15,6 +15,8 @@ use raft::storage::MemStorage;
 use raft::{RawNode, StateRole};
 use raftwire::transport::{PeerStats, Transport};
 use raftwire::{ClusterId, MemberId};
+use raftwire_embedded::tuned::tuned_endpoint;
+use raftwire_embedded::{LEADER, Load, Network};
 use raftwire_raft_rs::{Inbox, Input};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
@@ -23,9 +25,9 @@ use tonic::codec::EncodeBuf;
 
 use super::bare::{self, Flat};
 use super::grpc::{self, Coded};
-use super::node::{HEARTBEAT_MS, LEADER, Load, Network, Node, Outcome, streams_open};
+use super::ledger::Ledger;
+use super::node::{HEARTBEAT_MS, Node, Outcome, streams_open, value};
 use super::socket::Connector;
-use crate::bench::stream::tonic::tuned_endpoint;
 
 /// How many entries a node applies between two compactions of its log.
 const COMPACT_ENTRIES: u64 = 4096;
@@ -114,7 +116,12 @@ fn deliver(messages: BoxStream<'static, Message>, work: UnboundedSender<Work>) {
     }));
 }
 
-pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome<RaftRs> {
+pub(super) fn start(
+    id: u64,
+    network: Network,
+    listener: TcpListener,
+    ledger: Ledger,
+) -> Outcome<RaftRs> {
     let (work, queued) = mpsc::unbounded_channel();
     let (sender, mut transport) = (work.clone(), None);
     let (answers, unsent) = outgoing();
@@ -132,7 +139,8 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
         })?,
         Network::Json => return Err("JSON over HTTP is a network for openraft only".into()),
         Network::PlainSocket | Network::BareSocket => {
-            let (mut unsent, read) = (Some(unsent), network.reader().ok_or("it is no socket")?);
+            let (mut unsent, read) =
+                (Some(unsent), bare::reader(network).ok_or("it is no socket")?);
             bare::serve(listener, read, move |messages| {
                 deliver(messages, sender.clone());
                 unsent.take().unwrap_or_else(|| stream::empty().boxed())
@@ -150,8 +158,8 @@ pub(super) fn start(id: u64, network: Network, listener: TcpListener) -> Outcome
     };
     let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
     let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))?;
-    let node =
-        Loop { raft, transport: transport.clone(), ways: Vec::new(), run: None, compacted: 0 };
+    let (ways, run) = (Vec::new(), None);
+    let node = Loop { raft, transport: transport.clone(), ways, run, ledger, compacted: 0 };
     tokio::spawn(async {
         if let Err(error) = node.run(queued).await {
             eprintln!("raft-rs: {error}");
@@ -176,7 +184,7 @@ impl RaftRs {
             tokio::spawn(grpc::call(channel, messages).await?.count());
             return Ok(Box::new(move |message| drop(sender.send(message))));
         }
-        if let Some(read) = self.network.reader() {
+        if let Some(read) = bare::reader(self.network) {
             // A follower sends only to the leader.
             let sender = if self.id == LEADER && id != LEADER {
                 let (sender, messages) = outgoing();
@@ -217,6 +225,10 @@ impl Node for RaftRs {
         Box::pin(async { Ok(count.await?) })
     }
 
+    fn announce_commit(&self) -> BoxFuture<'_, Outcome<()>> {
+        Box::pin(async { Ok(self.work.send(Work::Heartbeat).map_err(|_| "the node has ended")?) })
+    }
+
     fn peers(&self) -> Vec<PeerStats> {
         self.transport.iter().flat_map(Transport::stats).collect()
     }
@@ -228,6 +240,7 @@ struct Loop {
     transport: Option<Transport<Message>>,
     ways: Vec<Way>,
     run: Option<Run>,
+    ledger: Ledger,
     compacted: u64,
 }
 
@@ -254,7 +267,7 @@ impl Loop {
                         }
                     }
                     Work::Run(load, done) => {
-                        let (value, end) = (load.value(), Instant::now() + load.time);
+                        let (value, end) = (value(load), Instant::now() + load.time);
                         self.run = Some(Run { load, value, end, proposed: 0, done });
                     }
                 }
@@ -305,8 +318,10 @@ impl Loop {
             log.wl().set_hardstate(state.clone());
         }
         self.send(ready.take_persisted_messages());
+        self.apply(ready.committed_entries());
         let mut light = self.raft.advance(ready);
         self.send(light.take_messages());
+        self.apply(light.committed_entries());
         self.raft.advance_apply();
         let raft = &self.raft.raft;
         let matched = raft.prs().iter().map(|(_, it)| it.matched).filter(|_| raft.id == LEADER);
@@ -316,6 +331,13 @@ impl Loop {
             log.wl().compact(needed)?;
         }
         Ok(())
+    }
+
+    fn apply(&self, entries: &[Entry]) {
+        // The first entry of a leader has no value.
+        for entry in entries.iter().filter(|entry| !entry.data.is_empty()) {
+            self.ledger.apply(entry.index, 0, &entry.data);
+        }
     }
 
     fn send(&mut self, messages: Vec<Message>) {

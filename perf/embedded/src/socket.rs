@@ -3,7 +3,6 @@
 //! `/proc/PID/io` cannot serve, because it counts `writev` but not `send`.
 
 use std::io::{self, IoSlice};
-use std::iter::Sum;
 use std::pin::Pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,7 +12,7 @@ use futures_util::{Stream, stream};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
-use serde::{Deserialize, Serialize};
+use raftwire_embedded::Writes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::codegen::{BoxFuture, Service};
@@ -21,29 +20,9 @@ use tonic::codegen::{BoxFuture, Service};
 static CALLS: AtomicU64 = AtomicU64::new(0);
 static BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// The successful writes to sockets.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Writes {
-    pub(super) calls: u64,
-    pub(super) bytes: u64,
-}
-
-impl Writes {
-    /// Returns the writes of all [`Counted`] sockets of this process.
-    pub(super) fn counted() -> Self {
-        Self { calls: CALLS.load(Relaxed), bytes: BYTES.load(Relaxed) }
-    }
-
-    pub(super) const fn since(self, before: Self) -> Self {
-        Self { calls: self.calls - before.calls, bytes: self.bytes - before.bytes }
-    }
-}
-
-impl Sum for Writes {
-    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
-        let add = |a: Self, b: Self| Self { calls: a.calls + b.calls, bytes: a.bytes + b.bytes };
-        all.fold(Self::default(), add)
-    }
+/// Returns the writes of all [`Counted`] sockets of this process.
+pub(super) fn writes() -> Writes {
+    Writes { calls: CALLS.load(Relaxed), bytes: BYTES.load(Relaxed) }
 }
 
 /// A socket, or one half of it.

@@ -13,10 +13,12 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use prost::encoding::{decode_varint, encode_varint};
+use raftwire_embedded::{Network, VALUE_BYTES_MAX};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::node::{Outcome, VALUE_BYTE, VALUE_BYTES_MAX};
+use super::node::{Outcome, VALUE_BYTE};
+use super::plain;
 use super::socket::{self, Counted};
 
 pub(super) const ABOUT: &str = "The limit without deferred appends: the same raft in the same \
@@ -31,7 +33,7 @@ const GATHER_BYTES_MIN: usize = 4 << 10;
 /// The sender writes at the latest once it has this much.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// The part of the buffer that a read fills. It is not aligned to pages, for the reason in `stream/bare.rs`.
+/// The part of the buffer that a read fills. It is not aligned to pages, for the reason in `bare.rs` of `bench stream`.
 const READ_ROOM: Range<usize> = 1 << 10..250_000;
 
 /// A message whose head consists of numbers.
@@ -47,6 +49,15 @@ pub(super) trait Flat: Sized + Send + 'static {
 
 /// Turns a connection into its messages: [`read`], or that of the plain socket.
 pub(super) type Read<T> = fn(OwnedReadHalf) -> BoxStream<'static, T>;
+
+/// Returns the reader of the plain or the bare socket. Other networks have none.
+pub(super) fn reader<T: Flat>(network: Network) -> Option<Read<T>> {
+    match network {
+        Network::PlainSocket => Some(plain::read),
+        Network::BareSocket => Some(read),
+        _ => None,
+    }
+}
 
 pub(super) fn put<const N: usize>(numbers: [u64; N], head: &mut Vec<u8>) {
     numbers.into_iter().for_each(|number| encode_varint(number, head));
@@ -232,7 +243,7 @@ mod tests {
     #[tokio::test]
     async fn all_payloads_cross_the_socket_and_messages_keep_their_order() {
         echo(read).await;
-        echo(super::super::plain::read).await;
+        echo(plain::read).await;
     }
 
     async fn echo(read: Read<Vec<Bytes>>) {
@@ -245,10 +256,10 @@ mod tests {
             .iter()
             .map(|all| all.iter().map(|it| payload(*it).unwrap()).collect())
             .collect();
-        let before = socket::Writes::counted();
+        let before = socket::writes();
         let answers = call(&url, read, stream::iter(messages.clone())).await.unwrap();
         assert!(answers.collect::<Vec<_>>().await == messages);
-        let sent = socket::Writes::counted().since(before).bytes;
+        let sent = socket::writes().since(before).bytes;
         assert!(sent > 2 * lengths.concat().iter().sum::<u64>(), "{sent}");
     }
 }

@@ -1,0 +1,148 @@
+//! What the command `raftwire` shares with the program `raftwire-embedded`: the requests, and tonic's settings.
+//!
+//! Nothing here is for other programs, and all of it may change.
+
+#![doc(hidden)]
+
+pub mod tuned;
+
+use std::iter::Sum;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// A hash of the sources and the profile. The command compares its own with that of the program.
+pub const BUILD: &str = env!("RAFTWIRE_BUILD");
+
+/// The id of the node that leads, and proposes all values.
+pub const LEADER: u64 = 1;
+
+pub const VALUE_BYTES_MAX: u32 = 65_536;
+
+/// How long a node may take to answer, beyond the time of its load.
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// What the program tells about itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Built {
+    pub build: String,
+    pub allocator: String,
+    /// The versions of the raft libraries.
+    pub libraries: String,
+    /// The version and the description of each other network.
+    pub networks: Vec<(Network, String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Network {
+    Raftwire,
+    Tonic,
+    /// Only for openraft.
+    Json,
+    PlainSocket,
+    BareSocket,
+    /// All nodes are in this process, and call each other.
+    None,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Kind {
+    /// The number is the length of a value. It decides how many entries the log keeps.
+    Openraft(Network, u32),
+    Openraft09(Network, u32),
+    RaftRs(Network),
+    /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
+    Groups(u32),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Start {
+    pub id: u64,
+    pub kind: Kind,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Url {
+    pub url: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Connect {
+    pub id: u64,
+    /// The addresses of all nodes, in the order of their ids.
+    pub urls: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Load {
+    /// How many values are on their way at a time.
+    pub window: usize,
+    pub bytes: u32,
+    pub time: Duration,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Done {
+    pub operations: u64,
+    pub seconds: f64,
+}
+
+/// Asks a node what it has applied, once it has reached the entry `index`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Await {
+    pub id: u64,
+    pub index: u64,
+}
+
+/// The values that a node has applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Applied {
+    /// The index of the last one.
+    pub index: u64,
+    pub count: u64,
+    /// Covers the index, key and length of each value, and their order. Hashing all bytes would outweigh the networks.
+    pub checksum: u64,
+}
+
+impl Applied {
+    #[inline]
+    pub fn add(&mut self, index: u64, key: u64, value: &[u8]) {
+        // This is FNV-1a on whole numbers.
+        let mix = |sum: u64, number: u64| u64::wrapping_mul(sum ^ number, 0x100_0000_01b3);
+        let checksum = [index, key, value.len() as u64].into_iter().fold(self.checksum, mix);
+        *self = Self { index, count: self.count + 1, checksum };
+    }
+}
+
+/// The successful writes to sockets.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Writes {
+    pub calls: u64,
+    pub bytes: u64,
+}
+
+impl Writes {
+    pub const fn since(self, before: Self) -> Self {
+        Self { calls: self.calls - before.calls, bytes: self.bytes - before.bytes }
+    }
+}
+
+impl Sum for Writes {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        let add = |a: Self, b: Self| Self { calls: a.calls + b.calls, bytes: a.bytes + b.bytes };
+        all.fold(Self::default(), add)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_checksum_depends_on_the_order() {
+        let [mut first, mut second] = [Applied::default(); 2];
+        [1, 2, 3].into_iter().for_each(|index| first.add(index, 0, b"v"));
+        [2, 1, 3].into_iter().for_each(|index| second.add(index, 0, b"v"));
+        assert_ne!(first, second);
+    }
+}

@@ -1,0 +1,139 @@
+//! What the nodes of both releases of openraft share. Their types differ, but have the same names and methods.
+
+use std::net::TcpListener;
+use std::ops::Range;
+use std::time::Duration;
+
+use raftwire::transport::TransportConfig;
+use raftwire::{ClusterId, MemberId};
+
+use crate::node::Outcome;
+
+/// On a busy machine, the default timeout would cause elections.
+pub(super) const ELECTION_MS: Range<u64> = 20_000..21_000;
+
+/// How often the leader removes entries from its log under load.
+pub(super) const PURGE_PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) fn host_settings(id: MemberId, listener: &TcpListener) -> Outcome<TransportConfig> {
+    let mut settings = TransportConfig::new(id, ClusterId(1));
+    settings.urls = vec![format!("http://{}", listener.local_addr()?).parse()?];
+    Ok(settings)
+}
+
+/// Returns how many applied entries a node keeps.
+pub(super) fn kept_entries(value_bytes: u32) -> u64 {
+    20_000.min((256 << 20) / u64::from(value_bytes.max(1)))
+}
+
+/// Defines `config` and the node `Openraft`. The module needs a function `commands`, and the names of its release.
+macro_rules! define_node {
+    () => {
+        use futures_util::future::{BoxFuture, try_join_all};
+        use raftwire::raftpb::Message;
+        use raftwire::transport::{PeerStats, Transport};
+        use raftwire_embedded::{ANSWER_TIME_MAX, LEADER, Load};
+        use std::time::Instant;
+        use $crate::node::{HEARTBEAT_MS, Node, streams_open};
+        use $crate::openraft_node::{ELECTION_MS, PURGE_PAUSE};
+
+        pub(super) struct Openraft {
+            id: u64,
+            raft: Raft,
+            kept: u64,
+            /// Only the contender `raftwire` has them.
+            ours: Option<(Transport<Message>, Forwarder<Types>)>,
+        }
+
+        fn config(id: u64, kept: u64) -> Arc<Config> {
+            Arc::new(Config {
+                heartbeat_interval: HEARTBEAT_MS,
+                election_timeout_min: ELECTION_MS.start,
+                election_timeout_max: ELECTION_MS.end,
+                // A follower that got a snapshot would skip entries. So the leader purges only in `purge`.
+                max_in_snapshot_log_to_keep: if id == LEADER { u64::MAX } else { kept },
+                snapshot_policy: SnapshotPolicy::LogsSinceLast(kept / 4),
+                ..Config::default()
+            })
+        }
+
+        impl Node for Openraft {
+            fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>> {
+                Box::pin(async move {
+                    if self.id == LEADER {
+                        let nodes = (1..).zip(urls.into_iter().map(BasicNode::new));
+                        self.raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await?;
+                        let wait = self.raft.wait(Some(ANSWER_TIME_MAX));
+                        wait.applied_index_at_least(Some(1), "the election").await?;
+                        streams_open(self).await;
+                    }
+                    Ok(())
+                })
+            }
+
+            fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
+                Box::pin(async move {
+                    let (command, end) = (commands(load)?, Instant::now() + load.time);
+                    let propose = |_| tokio::spawn(self.propose(command.clone(), end));
+                    let counts = tokio::select! {
+                        counts = try_join_all((0..load.window).map(propose)) => counts?,
+                        Err(error) = self.purge() => return Err(error),
+                    };
+                    let wait = self.raft.wait(Some(ANSWER_TIME_MAX));
+                    wait.metrics(|it| at_all_nodes(it) == it.last_log_index, "the followers")
+                        .await?;
+                    counts.into_iter().sum()
+                })
+            }
+
+            fn announce_commit(&self) -> BoxFuture<'_, Outcome<()>> {
+                Box::pin(async { Ok(self.raft.trigger().heartbeat().await?) })
+            }
+
+            fn peers(&self) -> Vec<PeerStats> {
+                self.ours.iter().flat_map(|(transport, _)| transport.stats()).collect()
+            }
+        }
+
+        impl Openraft {
+            /// Returns a task that writes one value after the other, and counts them.
+            fn propose<F>(&self, command: F, end: Instant) -> BoxFuture<'static, Outcome<u64>>
+            where
+                F: Fn(u64) -> Command + Send + 'static,
+            {
+                let raft = self.raft.clone();
+                let forwarder = self.ours.as_ref().map(|it| it.1.clone());
+                Box::pin(async move {
+                    let mut count = 0;
+                    while count == 0 || Instant::now() < end {
+                        let command = command(count);
+                        match &forwarder {
+                            Some(forwarder) => forwarder.write(command).await?,
+                            None => raft.client_write(command).await?,
+                        };
+                        count += 1;
+                    }
+                    Ok(count)
+                })
+            }
+
+            /// Removes old entries that all followers have, again and again.
+            async fn purge(&self) -> Outcome<()> {
+                loop {
+                    let metrics = self.raft.wait(None).metrics(|_| true, "any metrics").await?;
+                    if let Some(last) = at_all_nodes(&metrics).filter(|last| *last > self.kept) {
+                        self.raft.trigger().purge_log(last - self.kept).await?;
+                    }
+                    tokio::time::sleep(PURGE_PAUSE).await;
+                }
+            }
+        }
+
+        /// Returns the index of the last entry that all nodes have.
+        fn at_all_nodes(leader: &Metrics) -> Option<u64> {
+            leader.replication.as_ref()?.values().map(|id| id.map(|id| id.index)).min()?
+        }
+    };
+}
+
+pub(super) use define_node;
