@@ -11,7 +11,7 @@ pub(crate) enum BenchError {
     Io { path: PathBuf, source: io::Error },
     #[error("{}: invalid capture: {reason}", path.display())]
     Capture { path: PathBuf, reason: String },
-    #[error("{}: cannot compare with it: {reason}", path.display())]
+    #[error("{}: cannot use it as a report: {reason}", path.display())]
     Report { path: PathBuf, reason: String },
     /// A contender that returns wrong answers has no valid time.
     #[error("{contender} gave a wrong answer for {input}: {what}")]
@@ -65,6 +65,12 @@ impl Fault {
 impl From<String> for Fault {
     fn from(reason: String) -> Self {
         Self::Failed(reason)
+    }
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 

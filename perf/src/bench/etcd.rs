@@ -12,6 +12,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::Deserialize;
 
 use super::process::Contender;
+use super::release;
 use super::report::About;
 use super::turn::Settings;
 
@@ -21,9 +22,9 @@ const VERSIONS: [(&str, &str); 2] = [("etcd 3.6", "3.6"), ("etcd 3.7", "3.7")];
 /// The names and contents of the files in `perf/peers/go`. An installed command has no checkout.
 static SOURCES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/go_sources.rs"));
 
-/// Returns the program `kind` of each version that has one, if the command line asks for etcd.
+/// Returns the contenders that the command line adds to a part.
 ///
-/// If the programs cannot be built, a note says why.
+/// The last release comes first. The program `kind` of each version of etcd follows. If etcd's programs cannot be built, a note says why.
 pub(crate) fn contenders(
     settings: &Settings,
     kind: &str,
@@ -31,8 +32,9 @@ pub(crate) fn contenders(
     about: &str,
     notes: &mut Vec<String>,
 ) -> Vec<Contender> {
+    let release = settings.last_release.as_ref().and_then(|it| release::contender(it, kind, notes));
     if !settings.against_etcd() {
-        return Vec::new();
+        return Vec::from_iter(release);
     }
     let contender = |folder: &Path, (name, version): (&str, &str)| {
         let program = folder.join(format!("{kind}-{version}"));
@@ -47,12 +49,13 @@ pub(crate) fn contenders(
             .map(|of| contender(&folder, of))
             .collect()
     });
-    found.unwrap_or_else(|reason: String| {
+    let etcds = found.unwrap_or_else(|reason: String| {
         let note = format!("{kind} of etcd not measured: {reason}");
         eprintln!("{note}");
         notes.push(note);
         Vec::new()
-    })
+    });
+    release.into_iter().chain(etcds).collect()
 }
 
 /// Builds all programs, and returns their folder.

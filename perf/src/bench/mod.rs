@@ -18,6 +18,7 @@ mod objects;
 mod pace;
 pub(crate) mod process;
 mod progress;
+mod release;
 pub(crate) mod report;
 pub(crate) mod room;
 pub(crate) mod scratch;
@@ -26,7 +27,6 @@ mod shape;
 mod stream;
 mod syscalls;
 mod turn;
-mod usage;
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -71,6 +71,10 @@ pub(crate) struct Args {
     /// Write report.html and report.json into this directory
     #[arg(long, global = true, value_name = "DIR")]
     out: Option<PathBuf>,
+
+    /// Measure nothing, and show this report. Its losses follow today's rule
+    #[arg(long, value_name = "REPORT.json", conflicts_with_all = ["full", "against", "last_release"])]
+    from: Option<PathBuf>,
 
     /// Print the change since this report, and exit with 1 if raftwire is worse or no row is in both
     #[arg(long, global = true, value_name = "OLD.json")]
@@ -149,6 +153,42 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
         create(folder)?;
     }
 
+    let report = match (&args.from, &args.part) {
+        (Some(_), Some(_)) => return Err(BenchError::Usage("--from shows a whole report; name no part")),
+        (Some(path), None) => Report::read(path)?,
+        (None, _) => measure_parts(args)?,
+    };
+    let change = old.map(|old| compare(&old, &report, args.threshold));
+    if let Some(folder) = &args.out {
+        report.write(change.as_ref(), folder)?;
+    }
+    let mut out = std::io::stdout().lock();
+    let printed = if args.json {
+        serde_json::to_writer(&mut out, &report).map_err(Into::into).and_then(|()| writeln!(out))
+    } else {
+        let view = match args.part {
+            _ if args.verbose => View::Everything,
+            Some(_) => View::Tables,
+            None => View::Answers,
+        };
+        out.write_all(report.text(view, change.as_ref()).as_bytes()).and_then(|()| {
+            match &args.out {
+                Some(folder) => {
+                    writeln!(out, "Written: {}/report.html and report.json", folder.display())
+                }
+                None => Ok(()),
+            }
+        })
+    };
+    printed.map_err(|source| BenchError::io("standard output", source))?;
+    if change.as_ref().is_some_and(|change| change.compared == 0) {
+        eprintln!("raftwire bench: the old report has none of these rows; repeat its options");
+        return Ok(ExitCode::FAILURE);
+    }
+    Ok(ExitCode::from(u8::from(change.is_some_and(|change| change.worse > 0))))
+}
+
+fn measure_parts(args: &Args) -> Result<Report, BenchError> {
     let (began, time) = (Instant::now(), ProcessorTime::now());
     let settings = &args.settings;
     let mut report = begin(settings);
@@ -185,35 +225,7 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
     report.run.elapsed_s = began.elapsed().as_secs_f64();
     report.run.used_by_others = ProcessorTime::now().used_by_others_since(time);
     report.conclude();
-
-    let change = old.map(|old| compare(&old, &report, args.threshold));
-    if let Some(folder) = &args.out {
-        report.write(change.as_ref(), folder)?;
-    }
-    let mut out = std::io::stdout().lock();
-    let printed = if args.json {
-        serde_json::to_writer(&mut out, &report).map_err(Into::into).and_then(|()| writeln!(out))
-    } else {
-        let view = match args.part {
-            _ if args.verbose => View::Everything,
-            Some(_) => View::Tables,
-            None => View::Answers,
-        };
-        out.write_all(report.text(view, change.as_ref()).as_bytes()).and_then(|()| {
-            match &args.out {
-                Some(folder) => {
-                    writeln!(out, "Written: {}/report.html and report.json", folder.display())
-                }
-                None => Ok(()),
-            }
-        })
-    };
-    printed.map_err(|source| BenchError::io("standard output", source))?;
-    if change.as_ref().is_some_and(|change| change.compared == 0) {
-        eprintln!("raftwire bench: the old report has none of these rows; repeat its options");
-        return Ok(ExitCode::FAILURE);
-    }
-    Ok(ExitCode::from(u8::from(change.is_some_and(|change| change.worse > 0))))
+    Ok(report)
 }
 
 fn create(folder: &Path) -> Result<(), BenchError> {

@@ -7,20 +7,22 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::ops::{Add, Div, Sub};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, ExitCode, Stdio};
+use std::process::{ExitCode, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::error::BenchError;
 use super::report::About;
+use super::report::row::ETCD;
 use crate::allocator;
+use crate::member::usage::memory_bytes;
+use crate::member::{Kind, Program, process};
 
 /// A program that is measured.
 #[derive(Clone, Debug)]
@@ -31,30 +33,29 @@ pub(crate) struct Contender {
 }
 
 impl Contender {
-    /// Returns the command that starts this contender, with its standard error in `log`.
-    pub(crate) fn command(&self, log: Option<&Path>) -> Result<Command, String> {
-        let mut command = supervised(&self.program);
-        command.args(&self.arguments);
-        if let Some(log) = log {
-            let file = File::create(log).map_err(|error| format!("{}: {error}", log.display()))?;
-            command.stderr(file);
-        }
-        Ok(command)
+    /// Returns a hidden subcommand of this program.
+    pub(crate) fn built_in(
+        name: &str,
+        settings: &str,
+        command: &'static str,
+    ) -> Result<Self, BenchError> {
+        let program =
+            std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
+        let about = About::new(name, env!("CARGO_PKG_VERSION"), settings);
+        Ok(Self { about, program, arguments: vec![command] })
     }
-}
 
-/// Returns a command for a process that cannot outlive this one.
-///
-/// The process has a process group of its own, so that ctrl-c reaches only this command. The
-/// kernel kills it when the calling thread ends.
-pub(crate) fn supervised(program: &Path) -> Command {
-    let mut command = Command::new(program);
-    command.process_group(0);
-    // SAFETY: the closure makes one system call. It takes no lock and allocates nothing.
-    unsafe {
-        command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
+    /// Returns the program of a contender that takes etcd's flags.
+    pub(crate) fn as_member(&self) -> Program {
+        let label = self.about.contender.clone();
+        let kind = if label.starts_with(ETCD) { Kind::Etcd } else { Kind::Raftwire };
+        Program {
+            kind,
+            label,
+            path: self.program.clone(),
+            subcommand: self.arguments.first().copied(),
+        }
     }
-    command
 }
 
 /// A process that does not stop within this time is killed.
@@ -65,9 +66,7 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 #[derive(Debug)]
 pub(crate) struct Process {
-    child: Child,
-    /// Closed to end a process that does not know the request `stop`.
-    requests: Option<ChildStdin>,
+    process: process::Process,
     answers: Receiver<String>,
 }
 
@@ -91,28 +90,31 @@ impl Process {
     /// Starts a contender, with its standard error in `log`.
     pub(crate) fn start(contender: &Contender, log: Option<&Path>) -> Result<Self, String> {
         let program = contender.program.display();
-        let mut command = contender.command(log)?;
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().map_err(|error| format!("{program}: {error}"))?;
-        let (Some(requests), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err(format!("{program}: its input and output are not connected"));
-        };
+        let mut command = process::command(&contender.program);
+        command.args(&contender.arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
+        if let Some(log) = log {
+            command
+                .stderr(File::create(log).map_err(|error| format!("{}: {error}", log.display()))?);
+        }
+        let process = process::Process::start(&mut command);
+        let mut process = process.map_err(|error| format!("{program}: {error}"))?;
+        let output = process.child.stdout.take().ok_or("its output is not connected")?;
         // A pipe has no timeout, so a thread reads the answers.
         let (lines, answers) = mpsc::channel();
         thread::spawn(move || {
             let mut read = BufReader::new(output).lines().map_while(Result::ok);
             read.try_for_each(|line| lines.send(line))
         });
-        Ok(Self { child, requests: Some(requests), answers })
+        Ok(Self { process, answers })
     }
 
     pub(crate) fn id(&self) -> u32 {
-        self.child.id()
+        self.process.id()
     }
 
     pub(crate) fn send(&mut self, op: &str, body: impl Serialize) -> Result<(), String> {
         let line = serde_json::to_string(&Line { op, body }).map_err(|error| error.to_string())?;
-        let Some(requests) = &mut self.requests else { return Err("it is ending".to_owned()) };
+        let requests = self.process.child.stdin.as_mut().ok_or("it is ending")?;
         writeln!(requests, "{line}").map_err(|error| format!("its input: {error}"))
     }
 
@@ -151,28 +153,15 @@ impl Process {
     }
 }
 
-/// Returns the memory that a process holds now, without files that it maps.
-pub(crate) fn anonymous_memory_bytes(process: u32) -> u64 {
-    memory_bytes(process, "RssAnon:")
-}
-
-fn memory_bytes(process: u32, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let found = status.lines().find_map(|line| line.strip_prefix(field));
-    let kib = found.and_then(|found| found.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.unwrap_or(0) * 1024
-}
-
 impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.ask::<Nothing>("stop", Nothing {}, STOP_TIME_MAX);
-        self.requests = None;
+        // The end of its input stops a process that does not know this request.
+        self.process.child.stdin = None;
         let asked = Instant::now();
-        while matches!(self.child.try_wait(), Ok(None)) && asked.elapsed() < STOP_TIME_MAX {
+        while self.process.status().is_none() && asked.elapsed() < STOP_TIME_MAX {
             thread::sleep(Duration::from_millis(1));
         }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -16,6 +16,7 @@ use crate::bench::error::BenchError;
 use crate::bench::leftovers::{PREFIX, remove, remove_leftovers};
 use crate::bench::medium::{DISK, TMPFS, expect_medium, folder_on_disk};
 use crate::bench::room::{expect_room, free_bytes};
+use crate::member::log;
 
 /// A run fails when one of its folders has less free space than this.
 const FREE_BYTES_MIN: u64 = 32 << 20;
@@ -117,18 +118,14 @@ impl Scratch {
         &self.path
     }
 
-    /// Returns the file for the standard error of a member.
-    pub(crate) fn log_of(&self, member: u64) -> PathBuf {
-        self.path.join(format!("member-{member}.log"))
-    }
-
     /// Adds the last lines of the members' logs, which are empty if all is well.
     pub(crate) fn explain(&self, mut reason: String) -> String {
-        let logs = (1..).map_while(|id| Some((id, fs::read_to_string(self.log_of(id)).ok()?)));
-        for (id, log) in logs {
-            if let Some(last) = log.lines().rev().find(|line| !line.trim().is_empty()) {
-                let last: String = last.chars().take(300).collect();
-                reason += &format!("; the log of member {id} ends with: {last}");
+        let paths = (1..).map(|id| (id, log::path(&self.path, id)));
+        for (id, path) in paths.take_while(|(_, path)| path.exists()) {
+            let tail = log::tail(&path);
+            // The reason may quote this log already.
+            if !reason.contains(&tail) {
+                reason += &format!("\nThe log of member {id} says:{tail}");
             }
         }
         reason

@@ -12,6 +12,7 @@ use super::report::row::{
     FOLLOWER_MEMORY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, MAX, MEMORY,
     P50, P99, P999, RATE, Row,
 };
+use crate::member::Program;
 
 /// The options that all parts have.
 #[derive(Clone, Debug, clap::Args)]
@@ -39,6 +40,11 @@ pub(crate) struct Settings {
     /// Also measure this contender, alternating with the others
     #[arg(long, global = true, value_enum)]
     against: Option<Against>,
+
+    /// Also measure an older raftwire, alternating with the others: the path of its program
+    /// raftwire, or of raftwire-etcd for the rows with whole members only. Not in codec and embed
+    #[arg(long, global = true, value_name = "PATH", value_parser = super::release::program)]
+    pub(super) last_release: Option<Program>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -5,10 +5,10 @@ use super::command::{Command, HELP};
 use super::member::Member;
 use super::screen::Screen;
 use super::{ClusterError, Stopped};
-use crate::grpc::Channel;
+use crate::member::wait::status;
 use crate::member::{Addresses, founder_flags};
 use futures_util::future::try_join_all;
-use raftwire_etcd::messages::{StatusRequest, StatusResponse};
+use raftwire_etcd::messages::StatusResponse;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io;
@@ -48,9 +48,8 @@ impl Group {
     pub(super) fn new(dir: &ClusterDir, screen: &Arc<Screen>) -> Self {
         let Description { members, peer_auto_tls, token } = &dir.description;
         let scheme = if *peer_auto_tls { "https" } else { "http" };
-        let flags = founder_flags(members, scheme, |number| dir.of_member(number));
+        let flags = founder_flags(members, [scheme, "http"], token, |number| dir.of_member(number));
         let slot = |(number, (at, mut flags)): (u64, (&Addresses, Vec<String>))| {
-            flags.push(format!("--initial-cluster-token={token}"));
             flags.extend(peer_auto_tls.then(|| "--peer-auto-tls".to_owned()));
             (
                 number,
@@ -154,11 +153,7 @@ impl Group {
     async fn status(&self, number: u64) -> Option<StatusResponse> {
         self.running(number)?;
         let address = self.members.get(&number)?.address;
-        let asked = async {
-            let channel = Channel::connect(address).await?;
-            channel.ask("Maintenance/Status", &StatusRequest {}).await
-        };
-        timeout(STATUS, asked).await.ok()?.ok()
+        Some(timeout(STATUS, status(address.into())).await.ok()?.ok()?.1)
     }
 
     pub(super) async fn execute(&mut self, command: Command) {

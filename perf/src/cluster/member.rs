@@ -1,15 +1,16 @@
 //! The process of a member.
 //!
-//! A thread copies its log to a file. The process has its own process group, so ctrl-c only reaches this command. See
-//! [`crate::member`] for how the member stops.
+//! A thread copies its log to a file. Unlike a measured member, this one gets the user's `ETCD_` variables. If this command
+//! is killed, the member stops cleanly, as [`crate::member::run`] explains.
 
 use super::log_file::LogFile;
 use super::screen::Screen;
 use crate::member::COMMAND;
+use crate::member::process::Process;
+use rustix::process::Signal;
 use std::io::{self, BufRead, BufReader, Read};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, ChildStderr, ChildStdin, Command, ExitStatus, Stdio};
+use std::process::{ChildStderr, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use tokio::sync::watch;
@@ -23,9 +24,8 @@ const LINE_BYTES_MAX: u64 = 64 << 10;
 pub(super) struct Member {
     number: u64,
     pub(super) pid: u32,
-    child: Mutex<Child>,
-    /// `None` once the process was told to end.
-    stdin: Mutex<Option<ChildStdin>>,
+    /// Its input is closed once it was told to end.
+    process: Mutex<Process>,
     progress: watch::Receiver<Progress>,
 }
 
@@ -46,18 +46,11 @@ impl Member {
         screen: &Arc<Screen>,
     ) -> io::Result<Arc<Self>> {
         let file = LogFile::open(log_path)?;
-        let mut child = Command::new(std::env::current_exe()?)
-            .arg(COMMAND)
-            .args(flags)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .spawn()?;
+        let mut command = Command::new(std::env::current_exe()?);
+        let mut process = Process::start_member(command.arg(COMMAND).args(flags), Stdio::piped())?;
         let (progresses, progress) = watch::channel(Progress::Starting);
-        let (pid, stdin, stderr) = (child.id(), child.stdin.take(), child.stderr.take());
-        let (child, stdin) = (Mutex::new(child), Mutex::new(stdin));
-        let member = Arc::new(Self { number, pid, child, stdin, progress });
+        let (pid, stderr) = (process.id(), process.child.stderr.take());
+        let member = Arc::new(Self { number, pid, process: process.into(), progress });
         let (reader, screen) = (member.clone(), screen.clone());
         thread::Builder::new().spawn(move || reader.read(stderr, file, &progresses, &screen))?;
         Ok(member)
@@ -82,14 +75,13 @@ impl Member {
 
     /// Stops the member by closing its input.
     pub(super) fn close(&self) {
-        drop(lock(&self.stdin).take());
+        self.process().child.stdin = None;
     }
 
     /// Kills the process.
     pub(super) fn kill(&self) {
         self.close();
-        // An error means that it has already ended.
-        let _ = lock(&self.child).kill();
+        self.process().signal(Signal::KILL);
     }
 
     /// Copies the log to its file until the process ends.
@@ -120,29 +112,27 @@ impl Member {
             std::mem::swap(&mut line, &mut last_line);
             line.clear();
         }
-        let status = lock(&self.child).wait();
+        // `wait` closes the input, so look at it before.
+        let is_unexpected = self.process().child.stdin.is_some();
+        let (number, status) = (self.number, self.process().wait().unwrap_or_default());
         // Print the report while `progress` is locked. A script may type `start` as soon as it reads
         // the report, and the member must count as ended by then.
         progress.send_modify(|progress| {
             *progress = Progress::Ended;
-            if lock(&self.stdin).is_some() {
+            if is_unexpected {
                 // A member that exits by itself has logged the reason.
-                if status.as_ref().is_ok_and(|status| status.code().is_some_and(|code| code != 0)) {
+                if status.code().is_some_and(|code| code != 0) {
                     let (path, text) = (file.path().display(), String::from_utf8_lossy(&last_line));
                     screen.complain(format_args!("{path} ends with: {}", text.trim_end()));
                 }
-                self.report_death(status.ok(), screen);
+                screen.say(format_args!(
+                    "member {number} died ({status}); start {number} starts it again"
+                ));
             }
         });
     }
 
-    /// Prints that the process ended unexpectedly.
-    fn report_death(&self, status: Option<ExitStatus>, screen: &Screen) {
-        let (number, status) = (self.number, status.unwrap_or_default());
-        screen.say(format_args!("member {number} died ({status}); start {number} starts it again"));
+    fn process(&self) -> MutexGuard<'_, Process> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,9 +8,10 @@ use raftwire_mvcc::messages::{KeyValue, RangeRequest, RangeResponse};
 
 use super::error::ReplaceError;
 use super::load::{key, value};
-use super::member::{Member, patiently};
 use super::screen::Screen;
 use super::timeline::{Put, Timeline};
+use crate::member::Member;
+use crate::member::wait::patiently;
 
 /// How many keys one request reads.
 const PAGE_KEYS: usize = 4096;
@@ -47,11 +48,7 @@ pub(crate) async fn writes(member: &Member, timeline: &Timeline) -> Result<(), R
     Ok(())
 }
 
-async fn read(
-    member: &Member,
-    key: Bytes,
-    range_end: Bytes,
-) -> Result<Vec<KeyValue>, ReplaceError> {
+async fn read(member: &Member, key: Bytes, range_end: Bytes) -> Result<Vec<KeyValue>, String> {
     let request = RangeRequest { key, range_end, ..RangeRequest::default() };
     let attempt = async || {
         let answer: RangeResponse = member.connect().await?.0.ask("KV/Range", &request).await?;

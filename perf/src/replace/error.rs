@@ -1,12 +1,9 @@
 //! The errors of the command, and their exit status.
 
 use std::io;
-use std::path::Path;
 
 use crate::bench::error::BenchError;
-
-/// A message quotes at most this much of a line that another program wrote.
-const QUOTED_CHARS_MAX: usize = 400;
+use crate::member::log::printable;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReplaceError {
@@ -24,10 +21,6 @@ pub(crate) enum ReplaceError {
 }
 
 impl ReplaceError {
-    pub(super) fn system(error: io::Error) -> Self {
-        Self::Setup(error.to_string())
-    }
-
     pub(super) fn exit_status(&self) -> u8 {
         match self {
             Self::Member(_) | Self::Check(_) => 1,
@@ -43,20 +36,14 @@ impl From<BenchError> for ReplaceError {
     }
 }
 
-/// Escapes control characters, so that a text cannot steer the terminal. Shortens a long text.
-pub(super) fn printable(text: &str) -> String {
-    let mut printable = String::new();
-    for (count, char) in text.chars().enumerate() {
-        match char {
-            _ if count == QUOTED_CHARS_MAX => return printable + "...",
-            '"' | '\'' | '\\' => printable.push(char),
-            _ => printable.extend(char.escape_debug()),
-        }
+impl From<io::Error> for ReplaceError {
+    fn from(error: io::Error) -> Self {
+        Self::Setup(error.to_string())
     }
-    printable
 }
 
-/// Returns a path for a message.
-pub(super) fn quoted(path: &Path) -> String {
-    printable(&path.to_string_lossy())
+impl From<String> for ReplaceError {
+    fn from(reason: String) -> Self {
+        Self::Member(reason)
+    }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::programs::Kind;
 use super::screen::milliseconds;
 use super::timeline::{Figures, MEMBERS, Stage, Timeline};
+use crate::member::Kind;
 
 /// How many members run raftwire, and which program leads.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -21,15 +21,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::error::{ReplaceError, printable};
+use super::QUOTA;
+use super::error::ReplaceError;
 use super::goals::verdict;
-use super::member::{Member, PATIENCE, PAUSE, leadership, patiently, while_alive};
-use super::programs::{Program, Programs};
+use super::programs::Programs;
 use super::screen::Screen;
 use crate::bench::machine::Machine;
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::Scratch;
-use crate::member::{Addresses, founder_flags};
+use crate::member::log::printable;
+use crate::member::wait::{PATIENCE, PAUSE, leadership, patiently, while_alive};
+use crate::member::{Addresses, Member, Program, founder_flags};
 
 /// The goals for the time and for the processor time, relative to etcd's.
 const GOALS: [(&str, f64); 2] = [("time until it serves", 1.0), ("CPU time", 0.5)];
@@ -80,8 +82,8 @@ pub(super) async fn measure(
     let screen = Screen::new();
     screen.introduce(programs, &scratch);
     screen.say(&Machine::here().to_string());
-    let mut founders = Member::founders(1, &scratch)?;
-    founders[0].flags.push(format!("--snapshot-count={SNAPSHOT_ENTRIES}"));
+    let flags = [QUOTA.into(), format!("--snapshot-count={SNAPSHOT_ENTRIES}")];
+    let founders = Member::founders(1, scratch.path(), "http", &flags)?;
     let leader = &founders[0];
     leader.start(&programs.etcd)?;
 
@@ -111,7 +113,7 @@ pub(super) async fn measure(
                 figures[at].push([time, cpu]);
             }
         }
-        Ok(figures)
+        Ok::<_, ReplaceError>(figures)
     };
     let mut figures = while_alive(&founders, rounds).await?;
 
@@ -134,7 +136,7 @@ pub(super) async fn measure(
 }
 
 /// Fills the leader, and makes it forget the start of its log. Returns the keys and the bytes.
-async fn fill(leader: &Member, options: &Options) -> Result<(i64, i64), ReplaceError> {
+async fn fill(leader: &Member, options: &Options) -> Result<(i64, i64), String> {
     let value: Bytes = (0..options.value_bytes).map(|_| fastrand::u8(..)).collect();
     let puts = (TXN_BYTES_MAX / value.len()).clamp(1, TXN_PUTS_MAX);
     let keys = Cell::new(0);
@@ -187,7 +189,7 @@ async fn join(
     time_max: Duration,
     scratch: &Scratch,
 ) -> Result<[f64; 2], ReplaceError> {
-    let addresses = Addresses::find(1).map_err(ReplaceError::system)?[0];
+    let addresses = Addresses::find(1)?[0];
     let request = MemberAddRequest {
         peer_urls: vec![format!("http://{}", addresses.peer)],
         is_learner: true,
@@ -198,9 +200,12 @@ async fn join(
         Ok(added.member.ok_or("the answer has no member")?.id)
     };
     let id = patiently("etcd adds no member", add).await?;
-    let both = founder_flags(&[leader.addresses, addresses], "http", |_| Member::data_dir(number));
-    let flags = [&both[1][..], &["--initial-cluster-state=existing".to_owned()]].concat();
-    let member = Member::new(number, id, addresses, flags, scratch);
+    // A member that joins ignores the token.
+    let both = founder_flags(&[leader.addresses, addresses], ["http"; 2], "none", |_| {
+        Member::data_dir(number)
+    });
+    let flags = [&both[1][..], &[QUOTA.into(), "--initial-cluster-state=existing".into()]].concat();
+    let member = Member::new(number, id, addresses, flags, scratch.path());
 
     let began = Instant::now();
     member.start(program)?;
@@ -211,7 +216,7 @@ async fn join(
             }
         });
         let late = format!("{} does not serve after {time_max:?}", program.kind);
-        served.await.map_err(|_| ReplaceError::Member(late))?;
+        served.await.map_err(|_| late)?;
         let time = began.elapsed();
         sleep(SETTLE_TIME).await;
         let cpu = member.cpu();
@@ -234,8 +239,7 @@ async fn join(
     // A number is encoded like a `MemberRemoveRequest`.
     let remove = async || leader.connect().await?.0.ask::<()>("Cluster/MemberRemove", &id).await;
     patiently("etcd removes no member", remove).await?;
-    fs::remove_dir_all(scratch.path().join(Member::data_dir(number)))
-        .map_err(ReplaceError::system)?;
+    fs::remove_dir_all(scratch.path().join(Member::data_dir(number)))?;
     Ok(figures)
 }
 
@@ -261,10 +265,7 @@ async fn expect_snapshot(leader: &Member, id: u64) -> Result<(), ReplaceError> {
     };
     let metrics = timeout(PATIENCE, read).await.unwrap_or_else(|late| Err(late.into()));
     let metrics = metrics.map_err(|error| {
-        ReplaceError::Member(format!(
-            "cannot read etcd's metrics: {}",
-            printable(&error.to_string())
-        ))
+        format!("cannot read etcd's metrics: {}", printable(&error.to_string()))
     })?;
     if metrics.contains(&format!("etcd_network_snapshot_send_success{{To=\"{id:x}\"}}")) {
         return Ok(());

@@ -13,10 +13,11 @@ use prost::Message;
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::error::{ReplaceError, printable};
-use super::member::{Member, patiently};
 use super::timeline::{MEMBERS, Put, Timeline};
 use crate::grpc::{Method, frame};
+use crate::member::Member;
+use crate::member::log::printable;
+use crate::member::wait::patiently;
 
 /// A put fails after this time. That is how a client notices a put that an old leader has dropped.
 const PUT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -67,7 +68,7 @@ impl Load {
         &self,
         members: &[Member],
         timeline: &RefCell<Timeline>,
-    ) -> Result<(), ReplaceError> {
+    ) -> Result<(), String> {
         let clients = (0..self.clients()).zip(members.iter().cycle());
         let clients = clients.map(|(client, member)| self.run_client(client, member, timeline));
         try_join_all(clients).await.map(drop)
@@ -78,7 +79,7 @@ impl Load {
         client: usize,
         member: &Member,
         timeline: &RefCell<Timeline>,
-    ) -> Result<(), ReplaceError> {
+    ) -> Result<(), String> {
         let period = Duration::from_secs_f64(self.clients() as f64 / f64::from(self.rate));
         let (mut method, mut due) = (connect(member).await?, Instant::now());
         for count in 0.. {
@@ -116,7 +117,7 @@ impl fmt::Display for Load {
     }
 }
 
-async fn connect(member: &Member) -> Result<Method, ReplaceError> {
+async fn connect(member: &Member) -> Result<Method, String> {
     let failure = format!("member {} does not serve clients", member.number);
     patiently(&failure, async || member.connect().await?.0.method("KV/Put")).await
 }

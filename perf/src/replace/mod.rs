@@ -1,14 +1,12 @@
 //! `raftwire replace`: replaces the members of a real etcd cluster under load, and puts etcd back.
 //!
 //! One thread runs the steps, the clients and the screen. Each member is a process. `bench failover` uses the
-//! members, the clients and the checks too.
+//! clients and the checks too.
 //!
 //! | file | content |
 //! |---|---|
 //! | `error.rs` | the errors, and their exit status |
-//! | `process.rs` | a process, and its processor time |
-//! | `programs.rs` | finds etcd, and checks its version |
-//! | `member.rs` | a member whose program can change |
+//! | `programs.rs` | finds etcd and raftwire |
 //! | `timeline.rs` | all that is measured |
 //! | `load.rs` | the clients |
 //! | `check.rs` | checks the writes and the hashes |
@@ -23,10 +21,8 @@ pub(crate) mod error;
 mod goals;
 mod join;
 pub(crate) mod load;
-pub(crate) mod member;
 pub(crate) mod plot;
-pub(crate) mod process;
-pub(crate) mod programs;
+mod programs;
 mod screen;
 mod steps;
 pub(crate) mod timeline;
@@ -43,14 +39,19 @@ use crate::bench::medium::folder_on_disk;
 use crate::bench::report::USED_BY_OTHERS_MAX;
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{self, Scratch};
+use crate::member::log::quoted;
+use crate::member::wait::{make_leader, while_alive};
+use crate::member::{Member, Program};
 use error::ReplaceError;
 use load::Load;
-use member::Member;
 use plot::PlotFile;
 use programs::Programs;
 use screen::Screen;
 use steps::Steps;
 use timeline::{MEMBERS, Timeline};
+
+/// No run reaches this quota.
+const QUOTA: &str = "--quota-backend-bytes=68719476736";
 
 /// Replaces the members of an etcd cluster with raftwire under load, and puts etcd back
 ///
@@ -110,7 +111,7 @@ enum Part {
 pub(crate) fn run(args: &Args) -> ExitCode {
     let work = async {
         // The handlers exist before any process. Dropping the work ends all processes.
-        let interruption = scratch::interruption().map_err(ReplaceError::system)?;
+        let interruption = scratch::interruption()?;
         let work = async {
             let programs = Programs::find(args.etcd.as_deref(), args.raftwire.as_deref()).await?;
             let folder = folder_on_disk(args.disk.as_deref())?;
@@ -126,7 +127,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     };
     let before = ProcessorTime::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(ReplaceError::system).and_then(|runtime| runtime.block_on(work)) {
+    match runtime.map_err(ReplaceError::from).and_then(|runtime| runtime.block_on(work)) {
         Ok(are_goals_met) => {
             // The members have ended, so their time counts as that of this command.
             let others = ProcessorTime::now().used_by_others_since(before);
@@ -145,6 +146,17 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     }
 }
 
+/// Starts a new cluster, and waits until its first member leads.
+pub(crate) async fn found(
+    program: &Program,
+    scratch: &Scratch,
+) -> Result<Vec<Member>, ReplaceError> {
+    let members = Member::founders(MEMBERS as u64, scratch.path(), "http", &[QUOTA.into()])?;
+    members.iter().try_for_each(|member| member.start(program).map(drop))?;
+    while_alive(&members, make_leader(&members, 0)).await?;
+    Ok(members)
+}
+
 /// Replaces all members there and back. Returns whether all figures meet their goals.
 async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool, ReplaceError> {
     let plot_file = PlotFile::reserve(&args.out, "--out")?;
@@ -152,7 +164,6 @@ async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool
     let data_bytes = puts * load::STORED_BYTES * MEMBERS as u64;
     expect_room_for_data(folder, MEMBERS as u64, data_bytes)?;
     let scratch = Scratch::inside(folder)?;
-    let members = Member::founders(MEMBERS as u64, &scratch)?;
     let load = Load::new(args.clients.into(), args.rate);
     let about = [
         format!("{} and {}. {load}", programs.etcd.label, programs.raftwire.label),
@@ -162,8 +173,7 @@ async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool
     screen.introduce(programs, &scratch);
     screen.say(&format!("{load}\n{}", about[1]));
 
-    members.iter().try_for_each(|member| member.start(&programs.etcd))?;
-    member::while_alive(&members, member::make_leader(&members, 0)).await?;
+    let members = found(&programs.etcd, &scratch).await?;
     let timeline = RefCell::new(Timeline::new(load.clients()));
     let phase = Duration::from_secs(args.seconds.into());
     let steps = Steps { members: &members, programs, timeline: &timeline, screen: &screen, phase };
@@ -171,23 +181,24 @@ async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool
         let steps = async {
             steps.run().await?;
             load.stop();
-            Ok(())
+            Ok::<_, ReplaceError>(())
         };
+        let clients = async { Ok(load.run(&members, &timeline).await?) };
         tokio::select! {
-            done = async { tokio::try_join!(steps, load.run(&members, &timeline)) } => done,
+            done = async { tokio::try_join!(steps, clients) } => done,
             never = screen.follow(&members, &timeline) => match never {},
         }
     };
-    member::while_alive(&members, measure).await?;
+    while_alive(&members, measure).await?;
     screen.clear();
 
     let timeline = timeline.into_inner();
-    let checked = member::while_alive(&members, check::all(&members, &timeline, &screen)).await;
+    let checked = while_alive(&members, check::all(&members, &timeline, &screen)).await;
     let (goals, are_goals_met) = goals::report(&timeline);
     screen.say(&goals);
     let written = plot_file.write(&plot::draw(&timeline, &about));
     if written.is_ok() {
-        screen.say(&format!("\nWritten: {}", error::quoted(&args.out)));
+        screen.say(&format!("\nWritten: {}", quoted(&args.out)));
     }
     checked.and(written).map(|()| are_goals_met)
 }

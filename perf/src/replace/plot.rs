@@ -4,9 +4,10 @@ use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::error::{ReplaceError, quoted};
-use super::programs::Kind;
+use super::error::ReplaceError;
 use super::timeline::{MEMBERS, Sample, Timeline};
+use crate::member::Kind;
+use crate::member::log::quoted;
 use crate::svg::{Span, Svg};
 
 const WIDTH: f64 = 900.0;

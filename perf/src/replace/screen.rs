@@ -12,11 +12,12 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::time::sleep;
 
-use super::error::{ReplaceError, quoted};
-use super::member::Member;
+use super::error::ReplaceError;
 use super::programs::Programs;
 use super::timeline::{Figures, MEMBERS, Sample, Timeline};
 use crate::bench::scratch::Scratch;
+use crate::member::Member;
+use crate::member::log::quoted;
 
 const SAMPLE_TIME: Duration = Duration::from_millis(500);
 

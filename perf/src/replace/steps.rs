@@ -11,10 +11,11 @@ use tokio::time::sleep;
 
 use super::check;
 use super::error::ReplaceError;
-use super::member::{Leadership, Member, leadership, make_leader, patiently};
-use super::programs::{Kind, Program, Programs};
+use super::programs::Programs;
 use super::screen::{Screen, milliseconds};
 use super::timeline::{Figures, MEMBERS, Stage, Timeline};
+use crate::member::wait::{Leadership, leadership, make_leader, patiently};
+use crate::member::{Kind, Member, Program};
 
 /// The number of steps.
 pub(super) const COUNT: u64 = 8;
@@ -105,7 +106,7 @@ impl Steps<'_> {
     }
 
     /// Waits until each client has an answer to a new put.
-    async fn wait_for_clients(&self) -> Result<(), ReplaceError> {
+    async fn wait_for_clients(&self) -> Result<(), String> {
         let since = Some(self.timeline.borrow().now());
         let are_served = async || {
             let timeline = self.timeline.borrow();

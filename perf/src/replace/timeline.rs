@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use super::programs::Kind;
+use crate::member::Kind;
 
 pub(crate) const MEMBERS: usize = 3;
 

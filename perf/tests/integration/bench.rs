@@ -249,6 +249,27 @@ fn measures_a_cluster_through_its_api() {
 }
 
 #[test]
+fn the_last_release_takes_turns_and_is_no_rival() {
+    // This build stands in for the release.
+    let common = ["--last-release", env!("CARGO_BIN_EXE_raftwire"), "--duration=10ms"];
+    for (part, load) in [("client", "--operation=keep-alive"), ("commit", "--proposers=1")] {
+        let report = measure_on_disk(part, &[&common[..], &[load]].concat());
+        let row = list(&report, "rows").iter().find(|row| row["contender"] == "last release");
+        assert_eq!(list(&row.unwrap()["metrics"]["rate"], "repetitions").len(), 2);
+        assert!(list(&report, "losses").is_empty() && list(&report, "unclear_losses").is_empty());
+    }
+    let output = run(["bench", "--last-release", "/bin/true"], b"");
+    assert!(stderr(&output).contains("/bin/true is not raftwire"), "{}", stderr(&output));
+}
+
+#[test]
+fn shows_an_old_report_with_its_losses() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-25.json");
+    let text = String::from_utf8(run(["bench", "--from", path, "--verbose"], b"").stdout).unwrap();
+    assert!(text.contains("x the bytes allocated of etcd") && text.contains("by chance"), "{text}");
+}
+
+#[test]
 fn measures_what_kubernetes_does() {
     let options = ["--operation", "kubernetes,list", "--objects", "600", "--duration", "100ms"];
     let report = measure_on_disk("client", &options);

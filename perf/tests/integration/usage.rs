@@ -47,7 +47,11 @@ fn explains_how_to_correct_the_command_line() {
         (vec!["craft", dir], usage, "a file is needed, not a directory"),
         (vec!["craft", &file], malformed, "line 1: column 1: invalid JSON"),
         (vec!["bench", "codec", "--out", &file], usage, "a file; --out needs a directory"),
-        (vec!["bench", "codec", "--compare", &new], usage, "cannot compare with it: No such file"),
+        (
+            vec!["bench", "codec", "--compare", &new],
+            usage,
+            "cannot use it as a report: No such file",
+        ),
     ] {
         let output = run(arguments.iter().copied(), b"");
         let error = stderr(&output);

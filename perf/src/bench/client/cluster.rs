@@ -1,15 +1,13 @@
 //! A cluster of three members, each a process that serves clients.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use raftwire::tls::Tls;
-use raftwire_etcd::messages::{HashKvRequest, HashKvResponse, StatusRequest, StatusResponse};
+use raftwire_etcd::messages::{HashKvRequest, HashKvResponse};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::clients::{Clients, Length, Tally};
 use super::figures::Measured;
@@ -20,14 +18,13 @@ use crate::bench::error::{BenchError, Fault};
 use crate::bench::objects::Objects;
 use crate::bench::process::Contender;
 use crate::bench::scratch::Scratch;
-use crate::bench::server::Server;
 use crate::bench::shape::USUAL_MEMBERS;
-use crate::bench::usage::{MemoryWatch, Usage};
 use crate::grpc::{Channel, Target};
-use crate::member::{Addresses, founder_flags};
+use crate::member::Member;
+use crate::member::process::Process;
+use crate::member::usage::{MemoryWatch, Usage};
+use crate::member::wait::{agreed, patiently, while_alive};
 
-const START_TIME_MAX: Duration = Duration::from_secs(40);
-const START_PAUSE: Duration = Duration::from_millis(10);
 /// Beyond the time of the run itself.
 const TURN_TIME_MAX: Duration = Duration::from_secs(120);
 
@@ -52,14 +49,11 @@ impl AnyClients {
 pub(super) struct Cluster {
     name: String,
     load: Load,
-    members: Vec<(Server, SocketAddr)>,
-    /// TLS for the clients of a secure cluster.
-    tls: Option<Tls>,
+    /// Once the authentication is on, their targets have the token of root.
+    members: Vec<Member>,
     certificate: Option<PathBuf>,
     /// The program with etcd's Go client, if the load uses it.
     go_client: Option<Contender>,
-    /// The token of root, once the authentication is on.
-    root: Option<String>,
     /// Empty unless the load is one of Kubernetes.
     objects: Rc<Objects>,
     /// The revision at which the members were compared last.
@@ -81,17 +75,14 @@ impl Cluster {
             name: contender.about.contender.clone(),
             load: *load,
             members: Vec::new(),
-            tls: None,
             certificate: None,
             go_client: go_client.filter(|_| load.is_go).cloned(),
-            root: None,
             objects: Rc::new(Objects::new(load.objects as usize, seed)),
             // The revision of a store without changes.
             compared: 1,
             scratch: Scratch::inside(folder)?,
         };
-        let started = cluster.start_members(contender);
-        started.map_err(|reason| cluster.failed(Fault::Failed(reason)))?;
+        cluster.start_members(contender).map_err(|fault| cluster.failed(fault))?;
         Ok(cluster)
     }
 
@@ -99,24 +90,17 @@ impl Cluster {
         self.scratch.path()
     }
 
-    fn start_members(&mut self, contender: &Contender) -> Result<(), String> {
-        let members = Addresses::find(USUAL_MEMBERS.into()).map_err(|error| error.to_string())?;
-        let folder = self.scratch.path();
-        let scheme = if self.load.has_tls() { "https" } else { "http" };
-        let mut flags = founder_flags(&members, scheme, |id| folder.join(format!("member-{id}")));
+    fn start_members(&mut self, contender: &Contender) -> Result<(), Fault> {
+        let (mut scheme, mut flags, mut tls) = ("http", Vec::new(), None);
         if self.load.has_tls() {
-            let (tls, certificate, more) = security::tls(folder)?;
-            (self.tls, self.certificate) = (Some(tls), Some(certificate));
-            for flags in &mut flags {
-                flags
-                    .iter_mut()
-                    .for_each(|flag| *flag = flag.replace("urls=http://", "urls=https://"));
-                flags.extend(more.clone());
-            }
+            let (for_clients, certificate, more) = security::tls(self.folder())?;
+            (scheme, flags, tls, self.certificate) =
+                ("https", more, Some(for_clients), Some(certificate));
         }
-        for ((id, at), flags) in (1..).zip(&members).zip(flags) {
-            let server = Server::start(contender, &flags, &self.scratch.log_of(id))?;
-            self.members.push((server, at.clients));
+        self.members = Member::founders(USUAL_MEMBERS.into(), self.folder(), scheme, &flags)?;
+        for member in &mut self.members {
+            member.target.tls.clone_from(&tls);
+            member.start(&contender.as_member())?;
         }
         Ok(())
     }
@@ -190,7 +174,8 @@ impl Cluster {
         let mut token = None;
         if self.load.has_users {
             let member = Channel::connect(self.targets(None).swap_remove(0)).await?;
-            self.root = Some(security::log_in(&member, security::ROOT).await?);
+            let root = security::log_in(&member, security::ROOT).await?;
+            self.members.iter_mut().for_each(|member| member.target.token = Some(root.clone()));
             token = Some(security::log_in(&member, security::CLIENT).await?);
         }
         let members = self.leader_first().await?;
@@ -206,41 +191,22 @@ impl Cluster {
     }
 
     fn processes(&self) -> Vec<u32> {
-        self.members.iter().map(|(server, _)| server.id()).collect()
+        self.members.iter().filter_map(|member| member.with_process(Process::id)).collect()
     }
 
     fn targets(&self, token: Option<&String>) -> Vec<Target> {
-        let target = |(_, address): &(Server, SocketAddr)| Target {
-            address: *address,
-            tls: self.tls.clone(),
-            token: token.cloned(),
-        };
+        let target = |member: &Member| Target { token: token.cloned(), ..member.target.clone() };
         self.members.iter().map(target).collect()
     }
 
     /// Waits until all members serve clients. Moves the leader to the front.
     async fn leader_first(&mut self) -> Result<Vec<Channel>, String> {
-        let began = Instant::now();
-        loop {
-            match self.try_leader_first().await {
-                Err(_) if began.elapsed() < START_TIME_MAX => sleep(START_PAUSE).await,
-                result => return result,
-            }
-        }
-    }
-
-    async fn try_leader_first(&mut self) -> Result<Vec<Channel>, String> {
-        let channels = self.targets(self.root.as_ref()).into_iter().map(Channel::connect);
-        let mut channels = try_join_all(channels).await?;
-        revision(&channels).await?;
-        let status = channels
-            .iter()
-            .map(|channel| channel.ask::<StatusResponse>("Maintenance/Status", &StatusRequest {}));
-        let leader = try_join_all(status)
-            .await?
-            .iter()
-            .position(StatusResponse::is_leader)
-            .ok_or("there is no leader")?;
+        let serve = async || {
+            let (now, channels) = agreed(&self.members).await?;
+            revision(&channels).await.map(|_| (now.leader, channels))
+        };
+        let served = patiently("the members do not serve clients", serve);
+        let (leader, mut channels) = while_alive(&self.members, served).await?;
         self.members.rotate_left(leader);
         channels.rotate_left(leader);
         Ok(channels)

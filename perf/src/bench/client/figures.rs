@@ -10,7 +10,7 @@ use crate::bench::report::row::{
     CEILING, OURS, Part, Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, THREAD_CPU, THREADS, WRITTEN,
 };
 use crate::bench::turn::{FEW_SAMPLES_BEYOND_MIN, Turn, set_percentiles, summarize};
-use crate::bench::usage::Used;
+use crate::member::usage::Used;
 
 /// The name of the threads whose number grows with the cores of the host.
 const MULTIPLIED: &str = "clients";

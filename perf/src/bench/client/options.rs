@@ -8,7 +8,9 @@ use super::clients::COUNT_BYTES;
 use super::kubernetes::PAGE_OBJECTS;
 use crate::bench::error::BenchError;
 use crate::bench::objects::OBJECT_BYTES;
-use crate::bench::report::row::{KEEP_ALIVE, KUBERNETES, LIST, MIXED, PUT, RANGE, WATCH};
+use crate::bench::report::row::{
+    GO_CLIENT, KEEP_ALIVE, KUBERNETES, LIST, MIXED, PUT, RANGE, WATCH,
+};
 use crate::bench::scratch::Folders;
 use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name};
 
@@ -178,7 +180,7 @@ impl Load {
         }
         name + if self.has_tls() { ", TLS" } else { "" }
             + if self.has_users { " and users" } else { "" }
-            + if self.is_go { ", Go client" } else { "" }
+            + if self.is_go { GO_CLIENT } else { "" }
             + if self.storing_step() > 1 { ", scattered" } else { "" }
     }
 

@@ -20,11 +20,11 @@ pub(super) const CLIENT: &str = "client";
 const PASSWORD: &str = "bench";
 
 /// Generates a certificate in `folder`. Returns TLS for clients, the certificate's file, and the flags for the members.
-pub(super) fn tls(folder: &Path) -> Result<(Tls, PathBuf, [String; 3]), String> {
+pub(super) fn tls(folder: &Path) -> Result<(Tls, PathBuf, Vec<String>), String> {
     let mut config =
         TlsConfig::self_signed(folder, &["127.0.0.1"], 1).map_err(|error| error.to_string())?;
     config.protocols = vec!["h2".to_owned()];
-    let flags = [
+    let flags = vec![
         format!("--cert-file={}", config.certificate.certificate.display()),
         format!("--key-file={}", config.certificate.key.display()),
         "--peer-auto-tls".to_owned(),

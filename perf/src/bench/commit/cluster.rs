@@ -11,11 +11,12 @@ use super::protocol::{
     Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Started, Usage,
 };
 use super::trace::Paths;
-use crate::bench::error::BenchError;
+use crate::bench::error::{BenchError, Fault};
 use crate::bench::process::{Consumed, Contender, Nothing, Process};
 use crate::bench::scratch::Scratch;
 use crate::bench::syscalls::Counter;
 use crate::bench::turn::Turn;
+use crate::member::log;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -75,7 +76,7 @@ impl Cluster {
     fn found(&mut self, contender: &Contender, members: u64) -> Result<(), String> {
         let mut founders = Vec::new();
         for id in 1..=members {
-            self.members.push(Process::start(contender, Some(&self.scratch.log_of(id)))?);
+            self.members.push(Process::start(contender, Some(&log::path(self.folder(), id)))?);
             let dir = self.scratch.path().join(format!("member-{id}"));
             let start = Start {
                 id,
@@ -248,8 +249,7 @@ impl Cluster {
     }
 
     fn failed(&self, reason: String) -> BenchError {
-        let name = format!("{}, {}", self.name, self.load);
-        BenchError::Process { name, reason: self.scratch.explain(reason) }
+        Fault::Failed(reason).of(&self.name, &self.load, &self.scratch)
     }
 }
 

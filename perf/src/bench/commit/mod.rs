@@ -16,7 +16,7 @@ use super::etcd::contenders;
 use super::process::Contender;
 use super::progress::Progress;
 use super::report::row::{COMMIT, LEADER_SYSCALLS, OURS, Part, Row, SYSCALLS, TRACED};
-use super::report::{About, PartRun, Report};
+use super::report::{PartRun, Report};
 use super::room::{self, Clusters};
 use super::scratch;
 use super::syscalls::Counter;
@@ -49,7 +49,11 @@ pub(super) fn measure(
     let places = options.folders.places(options.member_count(), &mut report.notes)?;
     scratch::remove_on_signals()?;
     let plan = settings.plan(if settings.against_etcd() { AGAINST } else { QUICK }, FULL);
-    let mut all = ours()?.to_vec();
+    let about = "its member in its default configuration, but with longer timeouts; values are \
+                 proposed by tasks on the leader's thread";
+    let traced = "as raftwire, but members record when they did what with sampled entries";
+    let ours = |name, about| Contender::built_in(name, about, "bench-member");
+    let mut all = vec![ours(OURS, about)?, ours(TRACED, traced)?];
     let about = "its own raft, WAL and rafthttp in their default configuration, without gRPC and \
                  the backend; values are proposed by goroutines in the leader";
     all.extend(contenders(settings, "commit", &[], about, &mut report.notes));
@@ -74,20 +78,6 @@ pub(super) fn measure(
         conditions: scratch::conditions(&places).chain([syscalls]).collect(),
         contenders: all.into_iter().map(|it| it.about).chain([limit::about()]).collect(),
     })
-}
-
-/// Returns raftwire, and raftwire that records its commits. Each member is this program.
-fn ours() -> Result<[Contender; 2], BenchError> {
-    let program =
-        std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
-    let settings = "its member in its default configuration, but with longer timeouts; values are \
-     proposed by tasks on the leader's thread";
-    let traced = "as raftwire, but members record when they did what with sampled entries";
-    Ok([(OURS, settings), (TRACED, traced)].map(|(name, settings)| Contender {
-        about: About::new(name, env!("CARGO_PKG_VERSION"), settings),
-        program: program.clone(),
-        arguments: vec!["bench-member"],
-    }))
 }
 
 /// Measures all contenders under one load.

@@ -13,10 +13,9 @@ use crate::bench::process::Contender;
 use crate::bench::report::row::{CPU, FIRST_READ, MEMORY, Row};
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::Scratch;
-use crate::bench::server::Server;
-use crate::bench::usage::{MemoryWatch, Usage};
 use crate::grpc::Channel;
-use crate::member::{Addresses, founder_flags};
+use crate::member::usage::{MemoryWatch, Usage};
+use crate::member::{self, Program};
 
 /// Transactions with this many objects fill a member faster than single puts.
 pub(super) const BATCH_OBJECTS: usize = 16;
@@ -47,20 +46,18 @@ fn empty_cache(path: &Path) -> io::Result<()> {
 
 /// A cluster of one member.
 #[derive(Debug)]
-pub(super) struct Member<'a> {
-    contender: &'a Contender,
-    flags: Vec<String>,
-    server: Option<Server>,
-    pub(super) addresses: Addresses,
+pub(super) struct Member {
+    program: Program,
+    pub(super) server: member::Member,
     pub(super) objects: Objects,
     // Dropped after the process has ended.
     pub(super) scratch: Scratch,
 }
 
-impl<'a> Member<'a> {
+impl Member {
     /// Prepares a member with its data inside `folder`.
     pub(super) fn new(
-        contender: &'a Contender,
+        contender: &Contender,
         folder: &Path,
         objects: Objects,
     ) -> Result<Self, BenchError> {
@@ -68,17 +65,15 @@ impl<'a> Member<'a> {
         let room_bytes = 3 * objects.count() as u64 * u64::from(OBJECT_BYTES);
         expect_room_for_data(folder, 1, room_bytes)?;
         let scratch = Scratch::inside(folder)?;
-        let addresses =
-            Addresses::find(1).map_err(|source| BenchError::io("a free port", source))?;
-        let mut flags =
-            founder_flags(&addresses, "http", |_| scratch.path().join("member")).concat();
-        flags.push(format!("--quota-backend-bytes={}", room_bytes + (2 << 30)));
-        Ok(Self { contender, flags, server: None, addresses: addresses[0], objects, scratch })
+        let quota = format!("--quota-backend-bytes={}", room_bytes + (2 << 30));
+        let founders = member::Member::founders(1, scratch.path(), "http", &[quota]);
+        let server = founders.map_err(|source| BenchError::io("a free port", source))?.remove(0);
+        Ok(Self { program: contender.as_member(), server, objects, scratch })
     }
 
     /// Starts the member, and stores all objects.
-    pub(super) async fn fill(&mut self) -> Result<Channel, Fault> {
-        self.start()?;
+    pub(super) async fn fill(&self) -> Result<Channel, Fault> {
+        self.server.start(&self.program)?;
         let (channel, _) = self.first_read().await?;
         let count = self.objects.count();
         let batched = count.saturating_sub(SINGLE_OBJECTS);
@@ -89,7 +84,7 @@ impl<'a> Member<'a> {
 
     /// Kills the member and starts it again, several times. Adds the figures to `row`.
     pub(super) async fn restart(
-        &mut self,
+        &self,
         repetitions: u32,
         cache: Cache,
         row: &mut Row,
@@ -100,13 +95,13 @@ impl<'a> Member<'a> {
         for _ in 0..repetitions {
             // The first read must return this put, which the member has only in its log so far.
             self.objects.put(&mut channel.method("KV/Put")?, last).await?;
-            self.server = None;
+            self.server.kill();
             if cache == Cache::Emptied {
-                let emptied = empty_cache(&self.scratch.path().join("member"));
+                let emptied = empty_cache(&self.scratch.path().join(member::Member::data_dir(1)));
                 emptied.map_err(|error| format!("cannot empty the page cache: {error}"))?;
             }
             let began = Instant::now();
-            let process = self.start()?;
+            let process = self.server.start(&self.program)?;
             let memory = MemoryWatch::start(vec![process]);
             let read;
             (channel, read) = self.first_read().await?;
@@ -125,25 +120,18 @@ impl<'a> Member<'a> {
         Ok(())
     }
 
-    fn start(&mut self) -> Result<u32, String> {
-        let server = Server::start(self.contender, &self.flags, &self.scratch.log_of(1))?;
-        Ok(self.server.insert(server).id())
-    }
-
     /// Tries a linearizable read of the last object until the member answers it.
-    async fn first_read(&mut self) -> Result<(Channel, RangeResponse), String> {
+    async fn first_read(&self) -> Result<(Channel, RangeResponse), String> {
         let request =
             RangeRequest { key: key(self.objects.count() - 1).into(), ..Default::default() };
         let read = async {
             loop {
-                if let Ok(channel) = Channel::connect(self.addresses.clients).await
+                if let Ok(channel) = Channel::connect(self.server.addresses.clients).await
                     && let Ok(response) = channel.ask("KV/Range", &request).await
                 {
                     return Ok((channel, response));
                 }
-                if self.server.as_mut().is_none_or(Server::has_ended) {
-                    return Err("the member has ended".to_owned());
-                }
+                self.server.expect_alive()?;
                 sleep(START_PAUSE).await;
             }
         };

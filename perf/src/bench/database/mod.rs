@@ -16,18 +16,19 @@ use super::error::{BenchError, Fault};
 use super::etcd::contenders;
 use super::medium::{DISK, folder_on_disk};
 use super::objects::Objects;
-use super::process::{Consumed, Contender, Process, anonymous_memory_bytes};
+use super::process::{Consumed, Contender, Process};
 use super::progress::Progress;
 use super::report::row::{
     ALLOCATED, ALLOCATIONS, BOLT_COMPACTION, BOLT_OPEN, BOLT_PUT, COLD_RESTART, CPU, MEMORY,
     MVCC_PUT, MVCC_RANGE, MVCC_SCAN, MVCC_WATCH, OURS, Part, RESTART, Row,
 };
-use super::report::{About, PartRun, Report};
+use super::report::{PartRun, Report};
 use super::room::expect_room_for_data;
 use super::scratch::{Scratch, remove_on_signals};
 use super::server;
 use super::shape::Shape;
 use super::turn::{Plan, Settings, take_turns};
+use crate::member::usage::anonymous_memory_bytes;
 use member::{Cache, Member};
 use options::Data;
 pub(crate) use options::Options;
@@ -76,12 +77,9 @@ pub(super) fn measure(
     let folder = folder_on_disk(options.disk.as_deref())?;
     remove_on_signals()?;
     let plan = settings.plan(QUIET_PUTS, QUIET_PUTS);
-    let program =
-        std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
     let about = "raftwire-bolt and raftwire-mvcc. Like etcd, the store commits after 100 ms or \
                  10 000 changes.";
-    let about = About::new(OURS, env!("CARGO_PKG_VERSION"), about);
-    let mut all = vec![Contender { about, program, arguments: vec!["bench-database"] }];
+    let mut all = vec![Contender::built_in(OURS, about, "bench-database")?];
     let about = "bbolt 1.5 and mvcc with etcd's settings, without raft and gRPC";
     all.extend(contenders(settings, "mvcc", &[], about, &mut report.notes));
 
@@ -147,7 +145,7 @@ fn measure_member(
         progress.show(format!("{operation} {}, {name}", data.name));
         Row::new(Part::Database, operation, &data.name, DISK, name)
     };
-    let mut member = Member::new(contender, folder, Objects::new(data.objects, plan.seed))?;
+    let member = Member::new(contender, folder, Objects::new(data.objects, plan.seed))?;
     let measured = server::runtime()?.block_on(async {
         progress.show(format!("storing {}, {name}", data.name));
         let channel = member.fill().await?;

@@ -55,7 +55,7 @@ impl Upkeep {
     /// Adds the latencies of the puts of all repetitions to `row`.
     pub(super) async fn measure(
         self,
-        member: &Member<'_>,
+        member: &Member,
         channel: &Channel,
         plan: &Plan,
         row: &mut Row,
@@ -83,7 +83,9 @@ impl Upkeep {
                 match self {
                     Self::Nothing => tokio::time::sleep(plan.budget).await,
                     Self::FirstCompaction | Self::Compaction => channel.compact(revision).await?,
-                    Self::Snapshot => download(member.addresses.clients, objects.count()).await?,
+                    Self::Snapshot => {
+                        download(member.server.addresses.clients, objects.count()).await?
+                    }
                 }
                 Ok(())
             };

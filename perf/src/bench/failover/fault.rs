@@ -8,9 +8,9 @@ use std::{fmt, fs, io};
 use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 
-use crate::replace::error::ReplaceError;
-use crate::replace::member::{Member, PAUSE};
-use crate::replace::process::{self, Process};
+use crate::member::Member;
+use crate::member::process::{self, Process};
+use crate::member::wait::PAUSE;
 
 /// raftwire syncs its log with `pwritev2` and `RWF_DSYNC`.
 const SYNCS: &str = "fsync,fdatasync,pwritev2";
@@ -43,16 +43,14 @@ impl fmt::Display for Fault {
 
 impl Fault {
     /// Causes the fault. If it returns a process, the fault lasts until that is dropped.
-    pub(super) async fn cause(self, leader: &Member) -> Result<Option<Process>, ReplaceError> {
+    pub(super) async fn cause(self, leader: &Member) -> Result<Option<Process>, String> {
         let signal = match self {
             Self::Kill => Signal::KILL,
             Self::Stop => Signal::TERM,
             Self::Pause => Signal::STOP,
             Self::HungLog => {
                 let hung = leader.with_process(Process::id).map(hang_syncs);
-                let hung =
-                    hung.ok_or_else(|| ReplaceError::Member("the leader has ended".into()))?;
-                return hung.await.map(Some).map_err(ReplaceError::Setup);
+                return hung.ok_or("the leader has ended")?.await.map(Some);
             }
         };
         leader.with_process(|process| process.signal(signal));

@@ -1,6 +1,6 @@
 //! `bench failover`: what the clients of the healthy members notice when the leader fails.
 //!
-//! The members, the clients and the checks are those of `raftwire replace`.
+//! The clients and the checks are those of `raftwire replace`.
 //!
 //! | file | content |
 //! |---|---|
@@ -21,14 +21,13 @@ use super::error::BenchError;
 use super::medium::{DISK, folder_on_disk};
 use super::process::Contender;
 use super::progress::Progress;
-use super::report::row::{FAILED, FAILOVER, GAP, OURS, Part, Row, SLOWEST};
+use super::report::row::{FAILED, FAILOVER, GAP, Part, Row, SLOWEST};
 use super::report::{PartRun, Report};
 use super::room::expect_room_for_data;
 use super::turn::{Settings, take_turns};
 use super::{scratch, server};
 use crate::replace::error::ReplaceError;
 use crate::replace::plot::PlotFile;
-use crate::replace::programs::{Kind, Program};
 use crate::replace::timeline::MEMBERS;
 use fault::Fault;
 use outage::Outage;
@@ -77,7 +76,7 @@ pub(super) fn measure(
     let (progress, mut plotted) = (Progress::new(faults.len()), Vec::new());
     for fault in faults {
         let turns = take_turns(all.len(), plan.repetitions, |at| {
-            let (name, program) = (&all[at].about.contender, program_of(&all[at]));
+            let (name, program) = (&all[at].about.contender, all[at].as_member());
             progress.show(format!("{name}: {fault}"));
             let outage = runtime.block_on(Outage::measure(&program, fault, &folder, plan.budget));
             outage.map_err(|error| failed(name, &fault.to_string(), error))
@@ -104,15 +103,6 @@ pub(super) fn measure(
         conditions: [(DISK.to_owned(), folder.display().to_string())].into(),
         contenders,
     })
-}
-
-fn program_of(Contender { about, program, arguments }: &Contender) -> Program {
-    Program {
-        kind: if about.contender == OURS { Kind::Raftwire } else { Kind::Etcd },
-        label: about.contender.clone(),
-        path: program.clone(),
-        subcommand: arguments.first().copied(),
-    }
 }
 
 fn row(fault: Fault, contender: &Contender, turns: &[Outage]) -> Row {

@@ -9,12 +9,12 @@ use tokio::time::sleep;
 
 use super::fault::Fault;
 use crate::bench::scratch::Scratch;
-use crate::replace::check;
+use crate::member::Program;
+use crate::member::wait::{leadership, make_leader, patiently, while_alive};
 use crate::replace::error::ReplaceError;
 use crate::replace::load::{Load, STORED_BYTES};
-use crate::replace::member::{Member, leadership, make_leader, patiently, while_alive};
-use crate::replace::programs::Program;
 use crate::replace::timeline::{MEMBERS, Put, Timeline};
+use crate::replace::{check, found};
 
 /// How long the load runs before the fault.
 pub(super) const BEFORE: Duration = Duration::from_secs(1);
@@ -48,9 +48,7 @@ impl Outage {
         time: Duration,
     ) -> Result<Self, ReplaceError> {
         let scratch = Scratch::inside(folder)?;
-        let members = Member::founders(MEMBERS as u64, &scratch)?;
-        members.iter().try_for_each(|member| member.start(program))?;
-        while_alive(&members, make_leader(&members, 0)).await?;
+        let members = found(program, &scratch).await?;
         let (leader, healthy, load) = (&members[0], &members[1..], load());
         let timeline = RefCell::new(Timeline::new(load.clients()));
         let disturb = async {

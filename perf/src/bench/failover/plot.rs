@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fault::Fault;
 use super::outage::{BEFORE, Outage};
 use crate::bench::report::About;
-use crate::bench::report::row::OURS;
+use crate::bench::report::row::ETCD;
 use crate::svg::{Span, Svg};
 
 const WIDTH: f64 = 900.0;
@@ -38,7 +38,7 @@ pub(super) fn draw(
         let left = LEFT + width * column as f64;
         let heading = r#"font-size="14" font-weight="600""#;
         svg.text(left, TOP - 8.0, heading, &contender.contender);
-        let class = if contender.contender == OURS { "raftwire" } else { "etcd" };
+        let class = if contender.contender.starts_with(ETCD) { "etcd" } else { "raftwire" };
         let mut panel = Panel { x: left..left + width - COLUMN_GAP, y: 0.0..0.0, time };
         for (row, (fault, outages)) in faults.iter().enumerate() {
             let top = TOP + ROW_HEIGHT * row as f64;
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn draws_a_bar_for_each_time_with_puts_and_a_cross_for_each_failure() {
-        let contenders = [OURS, "etcd 3.7"].map(|name| About::new(name, "", ""));
+        let contenders = ["raftwire", "etcd 3.7"].map(|name| About::new(name, "", ""));
         let ours = outage(&[(500..500, true), (990..1030, true), (1000..1031, true)]);
         let faults = [(Fault::Kill, vec![ours, outage(&[(990..11_000, false)])])];
         let plot = draw(&contenders, &faults, Duration::from_secs(8), &Default::default());

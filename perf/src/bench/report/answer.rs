@@ -3,14 +3,21 @@
 //! The screen and the page show the same answers.
 
 use super::row::{
-    ALLOCATIONS, COMMIT, DECODE, ENCODE, ETCD, EVERY, KUBERNETES, LIMIT, Measure, OURS, P50,
-    PHASES, PHASES_MEAN, PLAIN, PUT, RATE, ROUND_TRIP, Row, THROUGHPUT, TONIC, best,
+    ALLOCATIONS, COMMIT, DECODE, ENCODE, ETCD, EVERY, GO_CLIENT, KUBERNETES, LAST_RELEASE, LIMIT,
+    Measure, OURS, P50, PHASES, PHASES_MEAN, PLAIN, PUT, RATE, ROUND_TRIP, Row, THROUGHPUT, TONIC,
+    best,
 };
 use crate::bench::medium::TMPFS;
 
 /// The contenders side by side: the beginning of their names, and their headings.
-pub(super) const CONTENDERS: [(&str, &str); 5] =
-    [(OURS, OURS), (ETCD, ETCD), (TONIC, TONIC), (PLAIN, PLAIN), (LIMIT, "limit")];
+pub(super) const CONTENDERS: [(&str, &str); 6] = [
+    (OURS, OURS),
+    (ETCD, ETCD),
+    (TONIC, TONIC),
+    (PLAIN, PLAIN),
+    (LIMIT, "limit"),
+    (LAST_RELEASE, "release"),
+];
 
 pub(super) const LIMIT_NOTE: &str =
     "The limit is a bare socket, or a bare write and fsync, of the same bytes.";
@@ -35,8 +42,9 @@ const QUESTIONS: [(&str, &[Wanted]); 4] = [
         ("us for a commit, 1 proposer", COMMIT, DIVIDED, &P50),
     ]),
     ("What do clients get from three members?", &[
-        ("puts/s, 256 clients", PUT, "256 clients", &RATE),
-        ("Kubernetes updates/s, 64 clients", KUBERNETES, "64 clients of 4KiB, TLS", &RATE),
+        ("puts/s, 256 Rust clients", PUT, "256 clients", &RATE),
+        ("Kubernetes updates/s, 64 Rust clients", KUBERNETES, "64 clients of 4KiB, TLS", &RATE),
+        ("Kubernetes updates/s, 64 Go clients", KUBERNETES, "64 clients of 4KiB, TLS, Go client", &RATE),
     ]),
 ];
 
@@ -70,7 +78,9 @@ pub(super) fn answers(rows: &[Row]) -> Vec<Answer> {
         same.find(|row| row.is_ours() && row.medium != TMPFS)
     };
     let line = |&(label, operation, input, measure): &Wanted| {
-        let row = ours(operation, input)?;
+        // If a load has also run with etcd's Go client, only that row is shown.
+        let in_go = ours(operation, &format!("{input}{GO_CLIENT}"));
+        let row = ours(operation, input).filter(|_| in_go.is_none())?;
         let mut figures = CONTENDERS.map(|(name, _)| Some(best(rows, row, measure, name)?.value));
         // Not the best of raftwire's variants, but the default.
         figures[0] = Some(row.value(measure)?);
@@ -102,7 +112,7 @@ mod tests {
             let row = rows.iter().find(|row| row.operation == ROUND_TRIP && row.contender == name);
             row.unwrap().value(&P50)
         };
-        let expected = [trip(OURS), trip("etcd 3.6"), trip(TONIC), trip(PLAIN), None];
+        let expected = [trip(OURS), trip("etcd 3.6"), trip(TONIC), trip(PLAIN), None, None];
         assert_eq!(answers[1].lines[2].figures, expected);
         assert_eq!(answers[0].lines[1].figures[0], Some(0.0));
     }

@@ -1,14 +1,17 @@
 //! The headline of a report, and its sentences on the goals and the machine.
 
 use super::Report;
-use super::row::{Better, COMMIT, ENCODE, EVERY, Measure, OURS, PUT, RATE, Row, TIME};
+use super::row::{
+    Better, COMMIT, ENCODE, EVERY, GO_CLIENT, KUBERNETES, Measure, OURS, PUT, Part, RATE, Row, TIME,
+};
 use super::table::figure;
 use super::verdict::Outcome;
 
 /// The candidates, the most interesting first.
 ///
 /// Operation, input, metric, and the words before and after the figure.
-const HEADLINES: [(&str, &str, &Measure, &str, &str); 4] = [
+const HEADLINES: [(&str, &str, &Measure, &str, &str); 5] = [
+    (KUBERNETES, "64 clients of 4KiB, TLS, Go client", &RATE, "serves", "Kubernetes updates/s"),
     (PUT, "256 clients", &RATE, "serves", "puts per second"),
     (COMMIT, "256 proposers", &RATE, "commits", "values per second"),
     (EVERY, "1x1KiB", &RATE, "sends", "messages per second"),
@@ -24,17 +27,17 @@ struct Headline<'a> {
 }
 
 /// Chooses the first headline that compares contenders, or else the first one.
+///
+/// Rows of etcd's Go client come first, because Kubernetes uses that client.
 fn headline(rows: &[Row]) -> Option<Headline<'_>> {
     let mut candidates = Vec::new();
     for (operation, input, measure, verb, unit) in HEADLINES {
         for row in rows.iter().filter(|row| row.contender == OURS && row.operation == operation) {
             let same = |other: &&Row| {
-                other.is_same_test(row)
-                    && (other.contender == OURS || !other.is_ours())
-                    && !other.is_limit()
+                other.is_same_test(row) && (other.contender == OURS || other.rival().is_some())
             };
             let same: Vec<&Row> = rows.iter().filter(same).collect();
-            let rank = (same.len() > 1, row.input == input);
+            let rank = (same.len() > 1, row.input.contains(GO_CLIENT), row.input == input);
             candidates.push((rank, Headline { measure, rows: same, verb, unit }));
         }
     }
@@ -63,7 +66,12 @@ pub(super) fn title(report: &Report) -> String {
         };
         format!(", {} times as fast as {name}", figure(speed))
     });
-    format!("{doubt}raftwire {verb} {} {unit}{relation}", figure(ours))
+    let client = match rows[0].part {
+        Part::Client if rows[0].input.contains(GO_CLIENT) => " to etcd's Go client",
+        Part::Client => " to its own Rust client",
+        _ => "",
+    };
+    format!("{doubt}raftwire {verb} {} {unit}{client}{relation}", figure(ours))
 }
 
 /// Returns a sentence that says how many of the measured goals are met.
@@ -88,6 +96,7 @@ pub(super) fn doubt(report: &Report) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::super::tests::report;
+    use super::super::{View, row::LAST_RELEASE};
     use super::*;
 
     #[test]
@@ -105,6 +114,26 @@ mod tests {
         assert_eq!(title(&report), "raftwire encodes a message in 20.0 nanoseconds");
         report.rows.clear();
         assert_eq!(title(&report), "raftwire bench");
+    }
+
+    #[test]
+    fn prefers_the_go_client_and_names_any_other() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-29.json");
+        let mut report = Report::read(path.as_ref()).unwrap();
+        let screen = |report: &Report| report.text(View::Answers, None);
+        let text = screen(&report);
+        assert!(
+            text.contains("2 040 Kubernetes updates/s to etcd's Go client, 2.63 times"),
+            "{text}"
+        );
+        assert!(text.contains("64 Go clients") && !text.contains("64 Rust clients"), "{text}");
+        report.rows.retain(|row| !row.input.contains(GO_CLIENT));
+        let text = screen(&report);
+        assert!(text.contains("to its own Rust client, 3.89") && text.contains("64 Rust clients"));
+        for row in report.rows.iter_mut().filter(|row| row.rival().is_some()) {
+            LAST_RELEASE.clone_into(&mut row.contender);
+        }
+        assert_eq!(title(&report), "raftwire serves 19 600 puts per second to its own Rust client");
     }
 
     #[test]

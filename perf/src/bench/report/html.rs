@@ -21,11 +21,11 @@ pub(super) fn page(report: &Report, change: Option<&Comparison>) -> String {
     if report.rows.iter().any(Row::is_limit) {
         body += &format!("<small>{LIMIT_NOTE}</small>\n");
     }
-    if !report.losses.is_empty() {
-        body += &format!(
-            "<h2>Where raftwire loses</h2>\n{}",
-            list(loss::lines(&report.losses).into_iter())
-        );
+    if let Some(left_out) = report.left_out() {
+        let [clear, unclear] = [&report.losses, &report.unclear_losses]
+            .map(|losses| list(loss::lines(losses, usize::MAX).into_iter()));
+        body += &format!("<h2>Where raftwire loses clearly</h2>\n{clear}<p>{}</p>\n", loss::RULE);
+        body += &details(&left_out, &unclear);
     }
     let verdicts = report.verdicts.iter().map(|verdict| verdict.line(report.is_reliable()));
     body += &details(&goals(report).unwrap_or_else(|| "Goals".to_owned()), &list(verdicts));

@@ -1,14 +1,15 @@
-//! The places where another contender is better than raftwire.
+//! The figures in which a rival is better than raftwire.
+//!
+//! There is no list of the figures or the rivals to compare. So a new one cannot be forgotten.
+
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::row::{
-    ALLOCATIONS, Better, CPU, ETCD, FIRST_READ, JSON_HTTP, MEMORY, Measure, Metric, OURS, P50, P99,
-    PLAIN, PLAIN_SOCKET, Part, RATE, Row, SAME_WORK_MEMORY, SYSCALLS, TIME, TONIC, WRITTEN, best,
-};
+use super::row::{Better, Metric, OURS, Part, Row, best_by_name};
 use super::table::figure;
 
-/// A figure in which raftwire is clearly worse than another contender.
+/// A figure in which raftwire is worse than a rival.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Loss {
     pub(crate) part: Part,
@@ -20,68 +21,62 @@ pub(crate) struct Loss {
     pub(crate) theirs: f64,
 }
 
-/// Each compared metric, its name in sentences, and the smallest factor that counts as a real difference.
-const COMPARED: [(&Measure, &str, f64); 11] = [
-    (&TIME, "time", 1.05),
-    (&RATE, "rate", 1.05),
-    (&FIRST_READ, "time", 1.05),
-    (&P50, "p50", 1.05),
-    (&P99, "p99", 1.1),
-    (&CPU, "CPU", 1.05),
-    (&ALLOCATIONS, "allocations", 1.0),
-    // The number of system calls varies by chance, with the bytes that each call finds.
-    (&SYSCALLS, "system calls", 1.1),
-    (&WRITTEN, "bytes written", 1.05),
-    (&SAME_WORK_MEMORY, "memory", 1.05),
-    (&MEMORY, "memory", 1.05),
-];
+/// Says in words what [`is_clear`] does. The screen, the page and the published tables quote it.
+pub(super) const RULE: &str = "A loss is clear from a factor of 1.25. If the repetitions of the two \
+    contenders do not overlap, it is clear from 1.05, or from 1.1 for p99 and system calls. \
+    Allocations count from 0.01 more for an operation. The slowest single pass of a codec, and less \
+    than 512 bytes written, are never a clear loss.";
 
-/// Medians that differ by more than this factor count even if the ranges overlap.
-const LARGE_FACTOR: f64 = 1.25;
-
-/// The smallest difference in allocations that counts. A pool may grow once more by chance.
-const ALLOCATIONS_SPREAD: f64 = 0.01;
-
-/// Compares raftwire with each other contender of the run, and with the better version of etcd.
-pub(super) fn losses(rows: &[Row]) -> Vec<Loss> {
-    let mut losses = Vec::new();
+/// Returns the clear losses and all others. Of etcd, the better version counts.
+pub(super) fn losses(rows: &[Row]) -> (Vec<Loss>, Vec<Loss>) {
+    let rivals: BTreeSet<&str> = rows.iter().filter_map(Row::rival).collect();
+    let (mut clear, mut unclear) = (Vec::new(), Vec::new());
     for row in rows.iter().filter(|row| row.contender == OURS) {
-        for against in [ETCD, TONIC, PLAIN, PLAIN_SOCKET, JSON_HTTP] {
-            losses.extend(COMPARED.iter().filter_map(|&(measure, _, spread)| {
-                // Memory is compared only with etcd, which stores the same data. Rows of clients use the memory for the same work.
-                if *measure == MEMORY && (against != ETCD || row.get(&SAME_WORK_MEMORY).is_some()) {
-                    return None;
+        for against in &rivals {
+            for (name, ours) in &row.metrics {
+                let Some(theirs) = best_by_name(rows, row, name, against) else { continue };
+                let (high, low) =
+                    if ours.better == Better::Lower { (ours, theirs) } else { (theirs, ours) };
+                if high.value <= low.value {
+                    continue;
                 }
-                let (ours, theirs) = (row.get(measure)?, best(rows, row, measure, against)?);
-                let is_worse = match measure.better {
-                    _ if *measure == ALLOCATIONS => ours.value > theirs.value + ALLOCATIONS_SPREAD,
-                    // A load that only reads writes nothing, except for what is left from before.
-                    _ if *measure == WRITTEN && theirs.value < 256.0 => false,
-                    Better::Lower => exceeds(ours, theirs, spread),
-                    Better::Higher => exceeds(theirs, ours, spread),
-                };
-                is_worse.then(|| Loss {
+                let list = if is_clear(name, high, low) { &mut clear } else { &mut unclear };
+                list.push(Loss {
                     part: row.part,
                     operation: row.operation.clone(),
                     place: row.place(),
-                    against: against.to_owned(),
-                    metric: measure.name.to_owned(),
+                    against: (*against).to_owned(),
+                    metric: name.to_string(),
                     ours: ours.value,
                     theirs: theirs.value,
-                })
-            }));
+                });
+            }
         }
     }
-    losses
+    (clear, unclear)
 }
 
-/// Returns true if `high` is clearly above `low`.
-fn exceeds(high: &Metric, low: &Metric, spread: f64) -> bool {
-    high.value > low.value * if high.min > low.max { spread } else { LARGE_FACTOR }
+/// Returns true if chance does not explain that `high` is above `low`. Keep [`RULE`] the same.
+fn is_clear(metric: &str, high: &Metric, low: &Metric) -> bool {
+    let factor = match metric {
+        // One interruption by the scheduler sets this figure.
+        "pass_max" => return false,
+        // A load that only reads still writes what earlier puts have left.
+        "written" if high.value < 512.0 => return false,
+        // A pool may grow once more.
+        _ if metric.ends_with("allocations") => return high.value > low.value + 0.01,
+        _ if high.min <= low.max => 1.25,
+        // The number of system calls varies with the bytes that each call finds.
+        "p99" | "syscalls" | "leader_syscalls" => 1.1,
+        _ => 1.05,
+    };
+    high.value > low.value * factor
 }
 
 /// Returns one line for each place and contender, the largest loss first.
-pub(super) fn lines(losses: &[Loss]) -> Vec<String> {
+///
+/// A line names at most `figures_max` figures, the worst first.
+pub(super) fn lines(losses: &[Loss], figures_max: usize) -> Vec<String> {
     let same = |a: &Loss, b: &Loss| {
         (&a.operation, &a.place, &a.against) == (&b.operation, &b.place, &b.against)
     };
@@ -91,7 +86,9 @@ pub(super) fn lines(losses: &[Loss]) -> Vec<String> {
     places.sort_by(|a, b| largest(b).total_cmp(&largest(a)));
     let line = |place: &[Loss]| {
         let Loss { operation, place: name, against, .. } = &place[0];
-        let figures: Vec<String> = place.iter().map(Loss::words).collect();
+        let mut worst: Vec<&Loss> = place.iter().collect();
+        worst.sort_by(|a, b| factor(b).total_cmp(&factor(a)));
+        let figures: Vec<String> = worst.into_iter().take(figures_max).map(Loss::words).collect();
         format!("{operation}, {name}: {} of {against}", figures.join(", "))
     };
     places.into_iter().map(line).collect()
@@ -99,10 +96,12 @@ pub(super) fn lines(losses: &[Loss]) -> Vec<String> {
 
 impl Loss {
     fn words(&self) -> String {
-        let known = COMPARED.iter().find(|(measure, ..)| measure.name == self.metric);
-        let name = known.map_or(&*self.metric, |(_, name, _)| name);
-        if self.theirs == 0.0 {
-            return format!("{} more than the {name}", figure(self.ours));
+        let name = match &*self.metric {
+            "allocated" | "copied" | "sent" | "written" => format!("bytes {}", self.metric),
+            other => other.replace('_', " ").replace("cpu", "CPU"),
+        };
+        if self.theirs <= 0.0 {
+            return format!("{} more than the {name}", figure(self.ours - self.theirs));
         }
         format!("{:.2} x the {name}", self.ours / self.theirs)
     }
@@ -111,17 +110,41 @@ impl Loss {
 #[cfg(test)]
 mod tests {
     use super::super::row::tests::row;
-    use super::super::row::{BARE_SOCKET, EVERY, PUT};
+    use super::super::row::{BARE_SOCKET, CPU, EVERY, LAST_RELEASE, PUT, RATE, TONIC, WRITTEN};
+    use super::super::{Report, tests::published};
     use super::*;
 
+    fn counts(rows: &[Row]) -> (usize, usize) {
+        let (clear, unclear) = losses(rows);
+        (clear.len(), unclear.len())
+    }
+
     #[test]
-    fn worse_means_beyond_the_range_of_both() {
-        let lost = |rate, other| {
-            lines(&losses(&[row(EVERY, OURS, &RATE, rate), row(EVERY, other, &RATE, 5e5)])).concat()
-        };
-        assert_eq!(lost(4.6e5, TONIC), "");
-        assert_eq!(lost(3e5, TONIC), "send, 1x64: 0.60 x the rate of tonic");
-        assert_eq!(lost(3e5, BARE_SOCKET), "", "a limit is no contender");
+    fn each_figure_can_be_lost_even_a_new_one_against_a_new_rival() {
+        let mut metrics: std::collections::BTreeMap<_, _> =
+            published().rows.into_iter().flat_map(|row| row.metrics).collect();
+        metrics.insert("new".into(), metrics["rate"].clone());
+        assert!(metrics.len() > 30);
+        for (name, metric) in metrics {
+            let of = |contender, value| {
+                let metric = Metric { value, min: value, max: value, ..metric.clone() };
+                Row { metrics: [(name.clone(), metric)].into(), ..row(PUT, contender, &CPU, 0.0) }
+            };
+            let [good, bad] = if metric.better == Better::Lower { [1e3, 2e3] } else { [2e3, 1e3] };
+            let expected = if name == "pass_max" { (0, 1) } else { (1, 0) };
+            assert_eq!(counts(&[of(OURS, bad), of("newcomer", good)]), expected, "{name}");
+            assert_eq!(counts(&[of(OURS, good), of("newcomer", bad)]), (0, 0), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_loss_within_the_range_of_both_is_not_clear() {
+        let lost =
+            |rate, other| counts(&[row(EVERY, OURS, &RATE, rate), row(EVERY, other, &RATE, 5e5)]);
+        assert_eq!([5e5, 4.6e5, 3e5].map(|rate| lost(rate, TONIC)), [(0, 0), (0, 1), (1, 0)]);
+        for no_rival in [BARE_SOCKET, LAST_RELEASE, "raftwire, polling"] {
+            assert_eq!(lost(3e5, no_rival), (0, 0), "{no_rival}");
+        }
     }
 
     #[test]
@@ -129,9 +152,9 @@ mod tests {
         let lost = |median| {
             let mut ours = row(PUT, OURS, &CPU, 0.0);
             ours.set(&CPU, [9.0, median, 20.0]);
-            losses(&[ours, row(PUT, "etcd 3.6", &CPU, 10.0)]).len()
+            counts(&[ours, row(PUT, "etcd 3.6", &CPU, 10.0)])
         };
-        assert_eq!([12.0, 14.0].map(lost), [0, 1]);
+        assert_eq!([12.0, 14.0].map(lost), [(0, 1), (1, 0)]);
     }
 
     #[test]
@@ -139,13 +162,25 @@ mod tests {
         let put = |contender, cpu, written| {
             let mut row = row(PUT, contender, &CPU, cpu);
             row.set(&WRITTEN, [written]);
-            row.set(&MEMORY, [written]);
-            row.set(&SAME_WORK_MEMORY, [1.0]);
             row
         };
         let rows =
             [put(OURS, 30.0, 900.0), put("etcd 3.6", 20.0, 900.0), put("etcd 3.7", 25.0, 300.0)];
-        let expected = "put, 1x64: 1.50 x the CPU, 3.00 x the bytes written of etcd";
-        assert_eq!(lines(&losses(&rows)), [expected]);
+        let expected = "put, 1x64: 3.00 x the bytes written, 1.50 x the CPU of etcd";
+        assert_eq!(lines(&losses(&rows).0, 2), [expected]);
+    }
+
+    #[test]
+    fn the_committed_reports_are_judged_by_this_rule() {
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/reports")).unwrap();
+        // The first report has no losses. Tests need it as it is.
+        let is_judged = |path: &String| path.ends_with(".json") && !path.ends_with("12-25.json");
+        let paths = files.map(|file| file.unwrap().path().display().to_string());
+        let paths: Vec<_> = paths.filter(is_judged).collect();
+        assert!(!paths.is_empty());
+        for path in paths {
+            let stored: Report = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            assert!(stored == Report::read(path.as_ref()).unwrap(), "run publish.sh for {path}");
+        }
     }
 }

@@ -46,6 +46,11 @@ pub(crate) struct Report {
     pub(crate) verdicts: Vec<Verdict>,
     #[serde(default)]
     pub(crate) losses: Vec<Loss>,
+    /// The losses that chance may explain.
+    #[serde(default)]
+    pub(crate) unclear_losses: Vec<Loss>,
+    #[serde(default)]
+    pub(crate) loss_rule: String,
     pub(crate) notes: Vec<String>,
 }
 
@@ -97,8 +102,23 @@ impl Report {
     /// Derives the verdicts, the losses and the last notes, once all rows are there.
     pub(crate) fn conclude(&mut self) {
         self.verdicts = verdict::verdicts(&self.rows);
-        self.losses = loss::losses(&self.rows);
+        self.find_losses();
         self.notes.extend(baseline::notes(&self.rows));
+    }
+
+    fn find_losses(&mut self) {
+        (self.losses, self.unclear_losses) = loss::losses(&self.rows);
+        loss::RULE.clone_into(&mut self.loss_rule);
+    }
+
+    /// Returns a sentence on what the list of clear losses leaves out, if the run has rivals.
+    fn left_out(&self) -> Option<String> {
+        let count = self.unclear_losses.len();
+        self.rows.iter().find_map(Row::rival).map(|_| {
+            format!(
+                "Left out: {count} figures that are worse by less than 1.25, or may be by chance."
+            )
+        })
     }
 
     pub(crate) fn is_reliable(&self) -> bool {
@@ -123,7 +143,7 @@ impl Report {
             .map_err(|source| BenchError::io(&page, source))
     }
 
-    /// Reads a report of this schema, or of an older one.
+    /// Reads a report of this schema, or of an older one. Its losses follow today's rule.
     pub(crate) fn read(path: &Path) -> Result<Self, BenchError> {
         let refuse = |reason: String| BenchError::Report { path: path.to_owned(), reason };
         let text = std::fs::read(path).map_err(|error| refuse(error.to_string()))?;
@@ -139,7 +159,9 @@ impl Report {
                 )));
             }
         };
-        read.map_err(|error| refuse(error.to_string()))
+        let mut report: Self = read.map_err(|error| refuse(error.to_string()))?;
+        report.find_losses();
+        Ok(report)
     }
 
     /// Describes the machine and the settings.

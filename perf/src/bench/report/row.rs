@@ -15,6 +15,8 @@ pub(crate) const TONIC: &str = "tonic";
 pub(crate) const JSON_HTTP: &str = "JSON over HTTP";
 /// The beginning of every etcd's name: `etcd 3.6`, `etcd 3.7`.
 pub(crate) const ETCD: &str = "etcd";
+/// An older build of raftwire. It counts neither as raftwire nor as a rival.
+pub(crate) const LAST_RELEASE: &str = "last release";
 /// The beginning of the name of each limit. A limit moves the same bytes, and does nothing else.
 pub(crate) const LIMIT: &str = "bare";
 pub(crate) const BARE_SOCKET: &str = "bare socket";
@@ -61,6 +63,9 @@ pub(crate) const LIST: &str = "list";
 pub(crate) const FAILOVER: &str = "put while the leader fails";
 /// The processor time of the leader's threads for one put.
 pub(crate) const THREADS: &str = "threads of the leader";
+
+/// Follows the input of a load whose clients use etcd's Go client.
+pub(crate) const GO_CLIENT: &str = ", Go client";
 
 /// The medium of connections with TLS over loopback.
 pub(crate) const TLS: &str = "TLS";
@@ -287,6 +292,12 @@ impl Row {
         self.contender.starts_with(LIMIT)
     }
 
+    /// Returns the name of the contender if raftwire can lose against it. All etcds have one name.
+    pub(crate) fn rival(&self) -> Option<&str> {
+        let is_rival = !self.is_ours() && !self.is_limit() && self.contender != LAST_RELEASE;
+        is_rival.then_some(if self.contender.starts_with(ETCD) { ETCD } else { &self.contender })
+    }
+
     /// Returns true if both rows measure the same thing, whoever the contender is.
     pub(crate) fn is_same_test(&self, other: &Self) -> bool {
         (&self.operation, &self.input, &self.medium)
@@ -325,6 +336,16 @@ pub(crate) fn best<'a>(
     measure: &Measure,
     against: &str,
 ) -> Option<&'a Metric> {
+    best_by_name(rows, row, measure.name, against)
+}
+
+/// Returns the [`best`] figure of a metric that is known only by its name.
+pub(super) fn best_by_name<'a>(
+    rows: &'a [Row],
+    row: &Row,
+    metric: &str,
+    against: &str,
+) -> Option<&'a Metric> {
     // etcd's decoder always copies out of a reader, so both ways to decode are compared with that.
     let is_copied = row.operation == DECODE && against.starts_with(ETCD);
     let test = (if is_copied { DECODE_COPIED } else { &row.operation }, &row.input, &row.medium);
@@ -332,11 +353,9 @@ pub(crate) fn best<'a>(
         other.contender.starts_with(against)
             && (&*other.operation, &other.input, &other.medium) == test
     });
-    let figures = others.filter_map(|other| other.get(measure));
-    match measure.better {
-        Better::Lower => figures.min_by(|a, b| a.value.total_cmp(&b.value)),
-        Better::Higher => figures.max_by(|a, b| a.value.total_cmp(&b.value)),
-    }
+    let badness = |it: &Metric| if it.better == Better::Lower { it.value } else { -it.value };
+    let figures = others.filter_map(|other| other.metrics.get(metric));
+    figures.min_by(|a, b| badness(a).total_cmp(&badness(b)))
 }
 
 /// Divides a figure of `row` by the [`best`] figure of other contenders.

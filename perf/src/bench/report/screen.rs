@@ -14,7 +14,7 @@ const BAR_COLUMNS: f64 = 72.0;
 const BAR_SIGNS: [char; 6] = ['.', '>', 'w', '#', '<', '+'];
 
 /// More lines of losses would push the answers off the screen.
-const LOSSES_MAX: usize = 10;
+const LOSSES_MAX: usize = 9;
 
 /// How much of a report is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,17 +56,26 @@ impl Report {
     }
 
     fn lost(&self, view: View) -> String {
-        let mut lines = loss::lines(&self.losses);
-        if lines.is_empty() {
-            let has_others = self.rows.iter().any(|row| !row.is_ours() && !row.is_limit());
-            return if has_others { "No other contender is clearly better.\n" } else { "" }
-                .to_owned();
-        }
+        let Some(left_out) = self.left_out() else { return String::new() };
+        let list = |title: &str, lines: Vec<String>| match &lines[..] {
+            [] => format!("{title}: nowhere\n"),
+            _ => format!("{title}\n  {}\n", lines.join("\n  ")),
+        };
+        let figures_max = if view == View::Answers { 1 } else { usize::MAX };
+        let mut lines = loss::lines(&self.losses, figures_max);
         if view == View::Answers && lines.len() > LOSSES_MAX {
             let more = lines.drain(LOSSES_MAX - 1..).count();
-            lines.push(format!("and in {more} places by less, which --verbose lists"));
+            lines.push(format!("and in {more} places by less"));
         }
-        format!("Where raftwire loses\n  {}\n", lines.join("\n  "))
+        let clear = list("Where raftwire loses clearly", lines);
+        if view != View::Everything {
+            return format!("{clear}{left_out} --verbose lists all.\n");
+        }
+        let unclear = list(
+            "Where it loses by less, or by chance",
+            loss::lines(&self.unclear_losses, figures_max),
+        );
+        format!("{clear}{unclear}{}", wrapped(&self.loss_rule))
     }
 
     fn closing(&self, view: View) -> String {
@@ -135,7 +144,7 @@ fn bar(steps: &[(&str, f64)]) -> String {
     let (mut bar, mut legend, mut end) = (String::new(), String::new(), 0.0);
     for ((name, us), sign) in steps.iter().zip(BAR_SIGNS) {
         end += us / whole * BAR_COLUMNS;
-        while (bar.len() as f64) < end.round() {
+        while (bar.len() as f64) < end.round().min(BAR_COLUMNS) {
             bar.push(sign);
         }
         legend += &format!("  {sign} {name} {:.0} %", us / whole * 100.0);

@@ -8,12 +8,12 @@ use super::row::{
     ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_RAFT, BARE_SOCKET, CEILING, CLOSED_BY_LEADER,
     COLD_RESTART, COPIED, CPU, CPU_ABOVE_RAFT, DURING_COMPACTION, DURING_FIRST_COMPACTION,
     DURING_SNAPSHOT, ETCD, FAILED, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, FOLLOWER_WRITES,
-    GAP, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LATENCY, LEADER_ALLOCATIONS, LEADER_CPU,
-    LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES, MAX, MEMORY, Measure, Metric,
-    OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN, PLAIN_SOCKET,
-    Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU, SHARE_OF_TONIC, SLOWEST,
-    SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations,
-    ratio,
+    GAP, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LAST_RELEASE, LATENCY, LEADER_ALLOCATIONS,
+    LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES, MAX, MEMORY, Measure,
+    Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN,
+    PLAIN_SOCKET, Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU,
+    SHARE_OF_TONIC, SLOWEST, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC,
+    UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -237,9 +237,17 @@ fn ratios(rows: &[Row]) -> Table {
     let mut groups = Vec::new();
     for row in rows.iter().filter(|row| row.contender == OURS) {
         let mut group = Vec::new();
-        for against in
-            [ETCD, TONIC, PLAIN, PLAIN_SOCKET, JSON_HTTP, BARE_SOCKET, BARE_FSYNC, BARE_RAFT]
-        {
+        for against in [
+            ETCD,
+            TONIC,
+            PLAIN,
+            PLAIN_SOCKET,
+            JSON_HTTP,
+            BARE_SOCKET,
+            BARE_FSYNC,
+            BARE_RAFT,
+            LAST_RELEASE,
+        ] {
             let figures = RATIOS.map(|(_, measure)| ratio(rows, row, measure, against));
             if figures.iter().any(Option::is_some) {
                 let mut cells = vec![row.operation.clone(), row.place(), against.to_owned()];

@@ -1,20 +1,27 @@
 //! A process that ends with its owner.
 
 use std::io;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 
-use crate::bench::process::supervised;
+use super::usage::cpu_ns;
 
 /// Variables that would configure a member, or make it report to a service manager.
 const FOREIGN_VARIABLES: [&str; 3] = ["ETCD_", "RAFTWIRE_CLUSTER_VERSION", "NOTIFY_SOCKET"];
 
 /// Returns a command for `program` without the user's settings for other clusters.
+///
+/// The kernel kills the process when the calling thread ends, so it cannot outlive this one.
 pub(crate) fn command(program: &Path) -> Command {
-    let mut command = supervised(program);
+    let mut command = Command::new(program);
+    // SAFETY: the closure makes one system call. It takes no lock and allocates nothing.
+    unsafe {
+        command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
+    }
     for (name, _) in std::env::vars_os() {
         let bytes = name.as_encoded_bytes();
         if FOREIGN_VARIABLES.iter().any(|prefix| bytes.starts_with(prefix.as_bytes())) {
@@ -24,9 +31,10 @@ pub(crate) fn command(program: &Path) -> Command {
     command
 }
 
-/// A process. Dropping it kills its process group.
+/// A process with a group of its own, so that ctrl-c does not reach it. Dropping it kills the group.
+#[derive(Debug)]
 pub(crate) struct Process {
-    child: Child,
+    pub(crate) child: Child,
     /// Once this is set, another process may have the same id.
     status: Option<ExitStatus>,
     cpu: Duration,
@@ -34,15 +42,16 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(command: &mut Command) -> io::Result<Self> {
-        Ok(Self { child: command.spawn()?, status: None, cpu: Duration::ZERO })
+        Ok(Self { child: command.process_group(0).spawn()?, status: None, cpu: Duration::ZERO })
+    }
+
+    /// Starts a member that writes its log to `log`. The built-in one stops when its input is closed.
+    pub(crate) fn start_member(command: &mut Command, log: impl Into<Stdio>) -> io::Result<Self> {
+        Self::start(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log))
     }
 
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
-    }
-
-    pub(super) fn take_stdout(&mut self) -> Option<ChildStdout> {
-        self.child.stdout.take()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -60,10 +69,16 @@ impl Process {
         self.status
     }
 
+    /// Waits for the end of the process.
+    pub(crate) fn wait(&mut self) -> Option<ExitStatus> {
+        self.status = self.child.wait().ok();
+        self.status
+    }
+
     /// Returns the processor time of all threads, also of those that have ended.
     pub(super) fn cpu(&mut self) -> Duration {
         if self.status.is_none() {
-            self.cpu = cpu_of(Pid::from_child(&self.child)).unwrap_or(self.cpu);
+            self.cpu = cpu_ns(self.id()).map_or(self.cpu, Duration::from_nanos);
         }
         self.cpu
     }
@@ -72,18 +87,6 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
-        let _ = self.child.wait();
+        self.wait();
     }
-}
-
-/// Reads the clock of a process. `/proc` has the same time only in steps of 10 ms.
-fn cpu_of(process: Pid) -> Option<Duration> {
-    let (mut clock, mut time) = (0, libc::timespec::default());
-    // SAFETY: the function only writes to `clock`, which outlives the call.
-    let found = unsafe { libc::clock_getcpuclockid(process.as_raw_pid(), &raw mut clock) };
-    // SAFETY: the function only writes to `time`, which outlives the call.
-    if found != 0 || unsafe { libc::clock_gettime(clock, &raw mut time) } != 0 {
-        return None;
-    }
-    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
 }

@@ -6,8 +6,6 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use super::process::anonymous_memory_bytes;
-
 const MEMORY_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a process has used since it began.
@@ -80,7 +78,7 @@ impl Usage {
 }
 
 /// Reads the processor clock of a process. `/proc/PID/stat` counts only in steps of 10 ms.
-fn cpu_ns(process: u32) -> io::Result<u64> {
+pub(super) fn cpu_ns(process: u32) -> io::Result<u64> {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
     // SAFETY: the pointer is to a local variable of the type that the call writes.
     let error = unsafe { libc::clock_getcpuclockid(process.cast_signed(), &raw mut clock) };
@@ -92,6 +90,19 @@ fn cpu_ns(process: u32) -> io::Result<u64> {
         return Err(io::Error::last_os_error());
     }
     Ok(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
+}
+
+/// Returns the memory that a process holds now, without files that it maps.
+pub(crate) fn anonymous_memory_bytes(process: u32) -> u64 {
+    memory_bytes(process, "RssAnon:")
+}
+
+/// Returns a field of `/proc/PID/status`, or 0 if the kernel does not tell.
+pub(crate) fn memory_bytes(process: u32, field: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let found = status.lines().find_map(|line| line.strip_prefix(field));
+    let kib = found.and_then(|found| found.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    kib.unwrap_or(0) * 1024
 }
 
 /// Finds the peak of the anonymous memory of some processes.

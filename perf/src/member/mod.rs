@@ -1,0 +1,182 @@
+//! Starts, watches and stops the members of `cluster`, `replace` and `bench`. Each is a process.
+
+mod built_in;
+mod flags;
+pub(crate) mod log;
+pub(crate) mod process;
+mod program;
+pub(crate) mod usage;
+pub(crate) mod wait;
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use raftwire::transport::PeerUrl;
+use raftwire_etcd::messages::StatusResponse;
+use raftwire_etcd::program::member_id;
+use rustix::process::Signal;
+
+use crate::grpc::{Channel, Target};
+pub(crate) use built_in::run;
+pub(crate) use flags::{Addresses, founder_flags};
+use process::Process;
+pub(crate) use program::{Kind, Program};
+use wait::patiently;
+
+/// The name of the hidden subcommand that runs the built-in member.
+pub(crate) const COMMAND: &str = "member";
+
+/// A member that is measured. It keeps its data when its program changes. Dropping it kills its process.
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) number: u64,
+    id: u64,
+    pub(crate) addresses: Addresses,
+    /// How this command reaches the member.
+    pub(crate) target: Target,
+    flags: Vec<String>,
+    /// The working directory. It contains the data directory.
+    folder: PathBuf,
+    /// The program that runs, or that ran last.
+    kind: Cell<Kind>,
+    process: RefCell<Option<Process>>,
+    is_stopping: Cell<bool>,
+    /// The processor time of earlier processes.
+    cpu_before: Cell<Duration>,
+}
+
+impl Member {
+    /// Returns the members of a new cluster, which do not run yet. Each gets the flags `more` too.
+    pub(crate) fn founders(
+        count: u64,
+        folder: &Path,
+        scheme: &str,
+        more: &[String],
+    ) -> io::Result<Vec<Self>> {
+        let addresses = Addresses::find(count)?;
+        // The token makes the ids unique, so that no other member can be mistaken for one of these.
+        let token = format!("measured-{:x}", fastrand::u64(..));
+        let flags = founder_flags(&addresses, [scheme; 2], &token, Self::data_dir);
+        let founder = |((number, at), flags): ((u64, Addresses), Vec<String>)| {
+            let url: PeerUrl =
+                format!("{scheme}://{}", at.peer).parse().map_err(io::Error::other)?;
+            Ok(Self::new(number, member_id(&[url], &token).0, at, [&flags, more].concat(), folder))
+        };
+        (1..).zip(addresses).zip(flags).map(founder).collect()
+    }
+
+    pub(crate) fn new(
+        number: u64,
+        id: u64,
+        addresses: Addresses,
+        flags: Vec<String>,
+        folder: &Path,
+    ) -> Self {
+        Self {
+            number,
+            id,
+            addresses,
+            flags,
+            target: addresses.clients.into(),
+            folder: folder.to_owned(),
+            kind: Cell::new(Kind::Etcd),
+            process: RefCell::new(None),
+            is_stopping: Cell::new(false),
+            cpu_before: Cell::default(),
+        }
+    }
+
+    /// Returns the data directory. The path is relative, because a flag must be valid UTF-8.
+    pub(crate) fn data_dir(number: u64) -> PathBuf {
+        format!("member-{number}").into()
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind.get()
+    }
+
+    /// Returns the processor time of all programs that have run as this member.
+    pub(crate) fn cpu(&self) -> Duration {
+        self.cpu_before.get()
+            + self.process.borrow_mut().as_mut().map_or(Duration::ZERO, Process::cpu)
+    }
+
+    /// Starts a program as this member, and returns the id of its process.
+    pub(crate) fn start(&self, program: &Program) -> io::Result<u32> {
+        let failed = |path, error| io::Error::other(format!("{}: {error}", log::quoted(path)));
+        let path = log::path(&self.folder, self.number);
+        let log = File::create(&path).map_err(|error| failed(&path, error))?;
+        let mut command = process::command(&program.path);
+        command.args(program.subcommand).args(&self.flags).arg("--log-level=error");
+        let process = Process::start_member(command.current_dir(&self.folder), log);
+        let process = process.map_err(|error| failed(&program.path, error))?;
+        let id = process.id();
+        self.cpu_before.set(self.cpu());
+        self.process.replace(Some(process));
+        self.kind.set(program.kind);
+        self.is_stopping.set(false);
+        Ok(id)
+    }
+
+    /// Sends SIGKILL, and waits for the end of the process.
+    pub(crate) fn kill(&self) {
+        self.cpu_before.set(self.cpu());
+        self.process.take();
+    }
+
+    /// Calls `act` with the process, if one was started.
+    pub(crate) fn with_process<T>(&self, act: impl FnOnce(&Process) -> T) -> Option<T> {
+        self.process.borrow().as_ref().map(act)
+    }
+
+    /// Stops the member with SIGTERM, as a service manager does.
+    pub(crate) async fn stop(&self) -> Result<(), String> {
+        self.expect_alive()?;
+        self.is_stopping.set(true);
+        self.process.borrow().iter().for_each(|process| process.signal(Signal::TERM));
+        let ended = async || self.exit_status().ok_or_else(|| "it still runs".to_owned());
+        let status = patiently(&format!("member {} does not stop", self.number), ended).await?;
+        // etcd ends by sending itself the signal again.
+        if status.success() || status.signal() == Some(Signal::TERM.as_raw()) {
+            return Ok(());
+        }
+        Err(self.failed(&format!("failed while it stopped ({status})")))
+    }
+
+    fn exit_status(&self) -> Option<ExitStatus> {
+        self.process.borrow_mut().as_mut()?.status()
+    }
+
+    /// Fails if the member has ended by itself.
+    pub(crate) fn expect_alive(&self) -> Result<(), String> {
+        match self.exit_status() {
+            Some(status) if !self.is_stopping.get() => {
+                Err(self.failed(&format!("died ({status})")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns an error that ends with the member's log.
+    fn failed(&self, what: &str) -> String {
+        let log = log::tail(&log::path(&self.folder, self.number));
+        let log = if log.is_empty() { "is empty".to_owned() } else { format!("says:{log}") };
+        format!("member {} ({}) {what}. Its log {log}", self.number, self.kind())
+    }
+
+    /// Connects to the member, and returns its status too.
+    ///
+    /// Fails if another member has taken the port, so that no request goes to another cluster.
+    pub(crate) async fn connect(&self) -> Result<(Channel, StatusResponse), String> {
+        let (channel, status) = wait::status(self.target.clone()).await?;
+        if status.header.is_none_or(|header| header.member_id != self.id) {
+            return Err(format!("another member answers at {}", self.target.address));
+        }
+        Ok((channel, status))
+    }
+}
