@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::process::CommandExt;
 
 use raftwire_count::allocator::{Counting, VARIABLE, name};
-pub(crate) use raftwire_count::allocator::{pause, resume, take, total};
+pub(crate) use raftwire_count::allocator::{resume, total};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;

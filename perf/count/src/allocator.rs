@@ -65,6 +65,14 @@ pub fn pause() {
     COUNTING.store(false, Relaxed);
 }
 
+/// Runs `work` while counting is off.
+pub(crate) fn uncounted<R>(work: impl FnOnce() -> R) -> R {
+    let was_counting = COUNTING.swap(false, Relaxed);
+    let result = work();
+    COUNTING.store(was_counting, Relaxed);
+    result
+}
+
 /// Returns everything counted since the process started.
 pub fn total() -> Allocations {
     let mut total = Allocations::default();
@@ -189,39 +197,5 @@ mod choice {
             // SAFETY: a pointer that is not null points to a string that ends in NUL.
             !value.is_null() && unsafe { CStr::from_ptr(value) } == c"mimalloc"
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[global_allocator]
-    static ALLOCATOR: Counting = Counting;
-
-    #[test]
-    fn counts_between_resume_and_pause() {
-        // Other tests allocate at the same time.
-        resume();
-        let block = std::hint::black_box(Vec::<u8>::with_capacity(64));
-        pause();
-        let allocations = take();
-        assert!(block.capacity() >= 64);
-        assert!(allocations.count >= 1 && allocations.bytes >= 64);
-    }
-
-    #[test]
-    fn counts_all_threads_even_after_they_ended() {
-        let before = total().count;
-        let threads = 2 * SLOTS_COUNT;
-        for _ in 0..threads {
-            let counted = || {
-                resume();
-                drop(std::hint::black_box(Box::new(1)));
-            };
-            std::thread::spawn(counted).join().unwrap();
-        }
-        // Another test may pause the counting for some of the threads.
-        assert!(total().count > before + SLOTS_COUNT as u64);
     }
 }

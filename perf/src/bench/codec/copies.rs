@@ -8,12 +8,10 @@ use raftwire::MemberId;
 use raftwire::buf::{Pool, ReceiveBuffer, Space};
 use raftwire::codec::{CodecConfig, msgappv2};
 use raftwire::raftpb::Message;
+use raftwire_count::{contender::Codec, load::Load, ours::Ours};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-use super::contender::Codec;
-use super::load::Load;
-use super::ours::Ours;
 use crate::bench::error::BenchError;
 use crate::bench::report::row::OURS;
 use crate::bench::shape::Shape;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use raftwire_count::contender::{Operation, Timed, Used};
+use raftwire_count::load::Load;
 use serde::{Deserialize, Serialize};
 
-use super::contender::{Operation, Timed, Used, histogram};
-use super::load::Load;
 use crate::bench::error::BenchError;
 use crate::bench::process::{Contender, Nothing, Process};
 use crate::bench::shape::{FIRST_INDEX, TERM};
@@ -86,11 +86,7 @@ impl Etcd {
             let what = format!("{} bytes a message, not {longest}", ran.stream_bytes_per_message);
             return Err(BenchError::wrong(&self.name, &load.input, what));
         }
-        let timed = Timed {
-            messages: ran.messages,
-            ns_per_message: ran.ns_per_message,
-            passes_ns: histogram(),
-        };
+        let timed = Timed { messages: ran.messages, ns_per_message: ran.ns_per_message };
         let used = Used {
             allocations: ran.allocs_per_message,
             allocated_bytes: ran.alloc_bytes_per_message,

@@ -1,14 +1,12 @@
 //! The messages that all codecs encode and decode.
 
 use std::ops::Range;
-use std::path::Path;
 
 use bytes::Bytes;
 use raftwire::raftpb::plain::{ConfState, Entry, Message, Snapshot, SnapshotMetadata};
 
-use super::wire::{self, StreamKind};
-use crate::bench::error::BenchError;
-use crate::bench::shape::{FIRST_INDEX, Shape, TERM};
+use crate::shape::{FIRST_INDEX, Shape, TERM};
+use crate::wire::{self, StreamKind};
 
 /// A pass repeats the same messages.
 ///
@@ -21,65 +19,77 @@ const PASS_MESSAGES_MAX: usize = 256;
 const QUEUE_BYTES: usize = 256 << 10;
 const QUEUE_MESSAGES_MAX: usize = 64;
 
+/// The limits for counting allocations and copies.
+const COUNTED_BYTES: usize = 64 << 20;
+const COUNTED_MESSAGES_MAX: u64 = 100_000;
+
 /// Sums of a pass, which are compared with what the load contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
-    pub(crate) messages: u64,
-    pub(crate) entries: u64,
-    pub(crate) payload_bytes: u64,
+pub struct Tally {
+    pub messages: u64,
+    pub entries: u64,
+    pub payload_bytes: u64,
 }
 
 impl Tally {
-    pub(crate) fn of(messages: &[Message]) -> Self {
+    pub fn of(messages: &[Message]) -> Self {
         let mut tally = Self::default();
         for message in messages {
-            tally.add(message.entries.iter().map(|entry| &entry.data));
+            tally.add(message.entries.iter().map(|entry| entry.data().len()));
         }
         tally
     }
 
-    /// Adds a message with this data in its entries.
+    /// Adds a message whose entries have so many bytes of data.
     #[inline]
-    pub(crate) fn add<'a>(&mut self, entries: impl ExactSizeIterator<Item = &'a Option<Bytes>>) {
+    pub(crate) fn add(&mut self, entries: impl ExactSizeIterator<Item = usize>) {
         self.messages += 1;
         self.entries += entries.len() as u64;
-        self.payload_bytes +=
-            entries.map(|data| data.as_ref().map_or(0, Bytes::len) as u64).sum::<u64>();
+        self.payload_bytes += entries.sum::<usize>() as u64;
     }
 }
 
 /// Messages, and the stream that they make.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub struct Load {
     /// The shape, or the name of the captured file.
-    pub(crate) input: String,
-    pub(crate) shape: Option<Shape>,
-    pub(crate) kind: StreamKind,
-    pub(crate) messages: Vec<Message>,
+    pub input: String,
+    pub shape: Option<Shape>,
+    pub kind: StreamKind,
+    pub messages: Vec<Message>,
     /// The first messages synchronize both ends. They are never timed.
-    pub(crate) lead: usize,
-    pub(crate) stream: Bytes,
-    pub(crate) lead_bytes: usize,
+    pub lead: usize,
+    pub stream: Bytes,
+    pub lead_bytes: usize,
     /// What the messages after the lead contain.
-    pub(crate) expected: Tally,
+    pub expected: Tally,
     queue_messages: usize,
 }
 
 impl Load {
     /// Creates AppEntries of one shape after a MsgApp that sets the state of the stream.
-    pub(crate) fn steady(shape: Shape, seed: u64) -> Self {
-        let Shape { entries, bytes } = shape;
+    pub fn steady(shape: Shape, seed: u64) -> Self {
         let payloads = shape.payloads(seed);
+        Self::appends(shape, |_| payloads.clone())
+    }
+
+    /// Gives each message other data, so that a check notices a codec that mixes messages up.
+    pub(crate) fn varied(shape: Shape) -> Self {
+        Self::appends(shape, |at| shape.payloads(at as u64))
+    }
+
+    fn appends(shape: Shape, payloads: impl Fn(usize) -> Vec<Bytes>) -> Self {
+        let Shape { entries, bytes } = shape;
         let pass_messages = (PASS_BYTES / (entries * (bytes + 24) + 17))
             .clamp(PASS_MESSAGES_MIN, PASS_MESSAGES_MAX);
         let mut messages = vec![msg_app(FIRST_INDEX - 1, Vec::new())];
         for at in 0..pass_messages {
             let index = FIRST_INDEX - 1 + (at * entries) as u64;
-            let entries = payloads.iter().zip(index + 1..).map(|(data, index)| Entry {
+            let entries = payloads(at).into_iter().zip(index + 1..).map(|(data, index)| Entry {
                 r#type: Some(0),
                 term: Some(TERM),
                 index: Some(index),
-                data: Some(data.clone()),
+                data: Some(data),
             });
             messages.push(msg_app(index, entries.collect()));
         }
@@ -89,13 +99,10 @@ impl Load {
     }
 
     /// Reads a captured stream. A short one is repeated.
-    pub(crate) fn captured(path: &Path, kind: StreamKind) -> Result<Self, BenchError> {
-        let mut stream: Bytes =
-            std::fs::read(path).map_err(|source| BenchError::io(path, source))?.into();
-        let refuse = |reason: String| BenchError::Capture { path: path.to_owned(), reason };
-        let mut messages = wire::decode_stream(kind, &stream).map_err(refuse)?;
+    pub fn captured(input: String, kind: StreamKind, mut stream: Bytes) -> Result<Self, String> {
+        let mut messages = wire::decode_stream(kind, &stream)?;
         if messages.is_empty() {
-            return Err(refuse("it contains no message".to_owned()));
+            return Err("it contains no message".to_owned());
         }
         // A pass of a microsecond would measure the clock. A stream can be repeated unless it
         // begins with an AppEntries frame, which depends on the message before it.
@@ -105,7 +112,6 @@ impl Load {
             stream = stream.repeat(times).into();
             messages = vec![messages; times].concat();
         }
-        let input = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
         Ok(Self::new(input, None, kind, messages, 0, stream))
     }
 
@@ -125,13 +131,20 @@ impl Load {
     }
 
     /// Returns the messages after the lead in groups that are flushed together.
-    pub(crate) fn batches(&self) -> impl Iterator<Item = Range<usize>> + use<> {
+    pub fn batches(&self) -> impl Iterator<Item = Range<usize>> + use<> {
         let (end, step) = (self.messages.len(), self.queue_messages);
         (self.lead..end).step_by(step).map(move |start| start..end.min(start + step))
     }
 
+    /// Returns over how many messages allocations and copies are counted.
+    pub fn counted_messages(&self, followers: usize) -> u64 {
+        let pass_bytes = (self.stream.len() - self.lead_bytes).max(1);
+        let passes = (COUNTED_BYTES / pass_bytes / followers).max(1) as u64;
+        (passes * self.expected.messages).min(COUNTED_MESSAGES_MAX)
+    }
+
     /// Returns the mean length of a timed message on the wire.
-    pub(crate) fn bytes_per_message(&self) -> f64 {
+    pub fn bytes_per_message(&self) -> f64 {
         (self.stream.len() - self.lead_bytes) as f64 / self.expected.messages as f64
     }
 }

@@ -1,21 +1,18 @@
 //! Measures one codec: its time, its allocations and the bytes it copies.
 
+use std::fmt::Debug;
 use std::hint::black_box;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hdrhistogram::Histogram;
 
-use super::load::{Load, Tally};
 use crate::allocator;
-use crate::bench::error::BenchError;
-use crate::bench::report::About;
-use crate::bench::report::row::{DECODE, DECODE_COPIED, ENCODE};
+use crate::load::{Load, Tally};
 
 /// What is timed. Everything that a pass creates is dropped inside the timed section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub enum Operation {
     /// Encodes messages into a queue, gathers it as for a vectored write, and clears it.
     Encode,
     /// Decodes bytes that a socket read left in the buffer. Making room for the next read is timed.
@@ -25,20 +22,20 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    pub(crate) const ALL: [Self; 3] = [Self::Encode, Self::Decode, Self::DecodeCopied];
+    pub const ALL: [Self; 3] = [Self::Encode, Self::Decode, Self::DecodeCopied];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
-            Self::Encode => ENCODE,
-            Self::Decode => DECODE,
-            Self::DecodeCopied => DECODE_COPIED,
+            Self::Encode => "encode",
+            Self::Decode => "decode",
+            Self::DecodeCopied => "decode with copy",
         }
     }
 }
 
 /// A codec in this process.
-pub(crate) trait Codec {
-    fn about(&self) -> About;
+pub trait Codec: Debug {
+    fn name(&self) -> &str;
 
     /// Resets the codec for the messages of `load`.
     fn load(&mut self, load: &Load) -> Result<(), String>;
@@ -63,32 +60,47 @@ pub(crate) trait Codec {
 
     /// Returns how many bytes the codec has copied since [`load`](Self::load).
     fn copied_bytes(&self) -> u64;
+
+    /// Returns true if the codec need not write the bytes of the load's stream.
+    fn has_own_format(&self) -> bool {
+        false
+    }
+
+    /// Replaces the messages that the last pass of encoding has consumed. This is not timed.
+    fn refill(&mut self) {}
+
+    /// Returns the lead and the rest of the stream for a pass of decoding. This is not timed.
+    fn stream(&mut self, load: &Load) -> Result<[Bytes; 2], String> {
+        Ok([load.stream.slice(..load.lead_bytes), load.stream.slice(load.lead_bytes..)])
+    }
+
+    /// Turns on checks and counts that are too slow for a timed pass, or turns them off.
+    fn watch(&mut self, _is_on: bool) {}
 }
 
 /// A codec that has loaded its messages and encodes them correctly.
-pub(crate) struct Prepared<'a> {
+#[derive(Debug)]
+pub struct Prepared<'a> {
     codec: &'a mut dyn Codec,
     load: &'a Load,
     /// What one pass encodes.
-    encoded_bytes: usize,
+    pub(crate) encoded_bytes: usize,
 }
 
 /// One repetition of a measurement.
-#[derive(Clone, Debug)]
-pub(crate) struct Timed {
-    pub(crate) messages: u64,
-    pub(crate) ns_per_message: f64,
-    /// Nanoseconds of single passes. Empty for etcd, which returns only means.
-    pub(crate) passes_ns: Histogram<u64>,
+#[derive(Clone, Copy, Debug)]
+pub struct Timed {
+    pub messages: u64,
+    pub ns_per_message: f64,
 }
 
 /// What one message takes besides time.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Used {
-    pub(crate) allocations: f64,
-    pub(crate) allocated_bytes: f64,
+pub struct Used {
+    pub allocations: f64,
+    pub allocated_bytes: f64,
     /// Missing for etcd, which does not count.
-    pub(crate) copied_bytes: Option<f64>,
+    pub copied_bytes: Option<f64>,
 }
 
 /// Passes for a tenth of the time, and at least two, come first and are not timed.
@@ -114,40 +126,35 @@ impl Stopwatch {
 
 impl<'a> Prepared<'a> {
     /// Loads the codec, and compares its encoding with the load's stream.
-    pub(crate) fn new(codec: &'a mut dyn Codec, load: &'a Load) -> Result<Self, BenchError> {
-        let name = codec.about().contender;
-        let encode = |codec: &mut dyn Codec| {
-            codec.load(load)?;
-            codec.encode(0..load.lead)?;
-            let mut streams: Vec<Vec<u8>> = codec.take().into_iter().map(Vec::from).collect();
-            let lead_bytes: usize = streams.iter().map(Vec::len).sum();
-            for batch in load.batches() {
-                codec.encode(batch)?;
-                for (stream, bytes) in streams.iter_mut().zip(codec.take()) {
-                    stream.extend_from_slice(&bytes);
-                }
+    pub fn new(codec: &'a mut dyn Codec, load: &'a Load) -> Result<Self, String> {
+        codec.load(load)?;
+        codec.refill();
+        codec.encode(0..load.lead)?;
+        let mut streams: Vec<Vec<u8>> = codec.take().into_iter().map(Vec::from).collect();
+        let lead_bytes: usize = streams.iter().map(Vec::len).sum();
+        for batch in load.batches() {
+            codec.encode(batch)?;
+            for (stream, bytes) in streams.iter_mut().zip(codec.take()) {
+                stream.extend_from_slice(&bytes);
             }
-            Ok((streams.iter().map(Vec::len).sum::<usize>() - lead_bytes, streams))
-        };
-        let encoded: Result<_, String> = encode(codec);
-        let (encoded_bytes, streams) =
-            encoded.map_err(|error| BenchError::wrong(&name, &load.input, error))?;
+        }
+        let encoded_bytes = streams.iter().map(Vec::len).sum::<usize>() - lead_bytes;
         // A captured stream may hold messages in another form than its encoder's first choice.
-        let is_checked = load.shape.is_some();
+        let is_checked = load.shape.is_some() && !codec.has_own_format();
         if let Some(wrong) = streams.iter().find(|stream| is_checked && **stream != load.stream) {
             let at = wrong.iter().zip(&load.stream).take_while(|(a, b)| a == b).count();
-            let what = format!("the encoded stream differs at offset {at}");
-            return Err(BenchError::wrong(&name, &load.input, what));
+            return Err(format!("the encoded stream differs at offset {at}"));
         }
         Ok(Self { codec, load, encoded_bytes })
     }
 
-    /// Repeats passes until `budget` was spent in timed sections.
-    pub(crate) fn time(
+    /// Repeats passes until `budget` was spent in timed sections. Tells `record` each pass's time.
+    pub fn time(
         &mut self,
         operation: Operation,
         budget: Duration,
-    ) -> Result<Timed, BenchError> {
+        mut record: impl FnMut(Duration),
+    ) -> Result<Timed, String> {
         let started = Instant::now();
         let mut warmed = 0;
         while warmed < WARM_UP_PASSES_MIN || started.elapsed() < budget / WARM_UP_PART {
@@ -156,24 +163,20 @@ impl<'a> Prepared<'a> {
         }
         let started = Instant::now();
         let (mut total, mut passes) = (Duration::ZERO, 0);
-        let mut passes_ns = histogram();
         while passes == 0 || (total < budget && started.elapsed() < budget * WALL_PER_BUDGET_MAX) {
             let time = self.pass(operation, |_| ())?;
             total += time;
             passes += 1;
-            passes_ns.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
+            record(time);
         }
         let messages = passes * self.load.expected.messages;
         let ns_per_message = total.as_nanos() as f64 / messages as f64;
-        Ok(Timed { messages, ns_per_message, passes_ns })
+        Ok(Timed { messages, ns_per_message })
     }
 
     /// Counts allocations of the whole process and copied bytes, over at least `messages`.
-    pub(crate) fn count(
-        &mut self,
-        operation: Operation,
-        messages: u64,
-    ) -> Result<Used, BenchError> {
+    pub fn count(&mut self, operation: Operation, messages: u64) -> Result<Used, String> {
+        self.codec.watch(true);
         for _ in 0..WARM_UP_PASSES_MIN {
             self.pass(operation, |_| ())?;
         }
@@ -194,6 +197,7 @@ impl<'a> Prepared<'a> {
             }
         }
         let allocations = allocator::take();
+        self.codec.watch(false);
         let per_message = |total: u64| total as f64 / counted as f64;
         Ok(Used {
             allocations: per_message(allocations.count),
@@ -207,19 +211,17 @@ impl<'a> Prepared<'a> {
         &mut self,
         operation: Operation,
         begin_steady: impl FnOnce(&dyn Codec),
-    ) -> Result<Duration, BenchError> {
+    ) -> Result<Duration, String> {
         let passed = match operation {
             Operation::Encode => self.encode(begin_steady),
             Operation::Decode | Operation::DecodeCopied => self.decode(operation, begin_steady),
         };
-        passed.map_err(|error| {
-            let what = format!("{}: {error}", operation.name());
-            BenchError::wrong(&self.codec.about().contender, &self.load.input, what)
-        })
+        passed.map_err(|error| format!("{}: {error}", operation.name()))
     }
 
     fn encode(&mut self, begin_steady: impl FnOnce(&dyn Codec)) -> Result<Duration, String> {
         let Self { codec, load, encoded_bytes } = self;
+        codec.refill();
         codec.encode(0..load.lead)?;
         codec.flush();
         begin_steady(*codec);
@@ -230,7 +232,7 @@ impl<'a> Prepared<'a> {
                 Ok::<_, String>(encoded + codec.flush())
             })
         })?;
-        if encoded != *encoded_bytes {
+        if encoded != *encoded_bytes && !codec.has_own_format() {
             return Err(format!("{encoded} bytes instead of {encoded_bytes}"));
         }
         Ok(clock.0)
@@ -242,8 +244,7 @@ impl<'a> Prepared<'a> {
         begin_steady: impl FnOnce(&dyn Codec),
     ) -> Result<Duration, String> {
         let Self { codec, load, .. } = self;
-        let mut rest = load.stream.clone();
-        let mut lead = rest.split_to(load.lead_bytes);
+        let [mut lead, mut rest] = codec.stream(load)?;
         while !lead.is_empty() {
             codec.make_room()?;
             codec.read(&mut lead)?;
@@ -271,23 +272,17 @@ impl<'a> Prepared<'a> {
             }
         }
         if black_box(tally) != load.expected {
-            return Err(format!("{tally:?} instead of {:?}", load.expected));
+            return Err(format!("the decoder returned {tally:?} instead of {:?}", load.expected));
         }
         Ok(clock.0)
     }
 }
 
-/// Returns a histogram from a nanosecond to a minute, with buckets of at most 1 %.
-pub(crate) fn histogram() -> Histogram<u64> {
-    let histogram = Histogram::new_with_bounds(1, 60_000_000_000, 2);
-    histogram.unwrap_or_else(|_| unreachable!("the bounds are valid"))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::ours::Ours;
-    use super::super::plain::Plain;
     use super::*;
+    use crate::ours::Ours;
+    use crate::plain::Plain;
 
     #[test]
     fn every_codec_sees_the_whole_load_in_every_operation() {
@@ -298,11 +293,9 @@ mod tests {
             for mut codec in codecs {
                 let mut prepared = Prepared::new(codec.as_mut(), &load).unwrap();
                 for operation in Operation::ALL {
-                    let timed = prepared.time(operation, Duration::from_micros(1)).unwrap();
-                    assert_eq!(
-                        (timed.messages, timed.passes_ns.len()),
-                        (load.expected.messages, 1)
-                    );
+                    let (budget, mut passes) = (Duration::from_micros(1), 0);
+                    let timed = prepared.time(operation, budget, |_| passes += 1).unwrap();
+                    assert_eq!((timed.messages, passes), (load.expected.messages, 1));
                     let used = prepared.count(operation, 1).unwrap();
                     assert!(used.copied_bytes.is_some());
                 }

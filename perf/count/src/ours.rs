@@ -13,17 +13,15 @@ use raftwire::codec::{CodecConfig, Frame, message, msgappv2};
 use raftwire::error::DecodeError;
 use raftwire::raftpb::{Entry, EntryType, Message, RaftMessage, Wire, plain};
 
-use super::contender::Codec;
-use super::load::{Load, Tally};
-use super::wire::StreamKind;
-use crate::bench::report::About;
-use crate::bench::report::row::OURS;
+use crate::contender::Codec;
+use crate::load::{Load, Tally};
+use crate::wire::StreamKind;
 
 /// A vectored write of tokio takes so many slices.
 const SLICES: usize = 64;
 
 #[derive(Debug)]
-pub(crate) struct Ours {
+pub struct Ours {
     messages: Vec<Message>,
     followers: Vec<(Encoder, WriteQueue)>,
     decoder: Decoder,
@@ -89,7 +87,7 @@ impl Decoder {
 
 impl Ours {
     /// Creates a codec that encodes each message for so many followers.
-    pub(crate) fn new(followers: usize) -> Self {
+    pub fn new(followers: usize) -> Self {
         let follower = || (Encoder::new(StreamKind::default()), WriteQueue::new());
         Self {
             messages: Vec::new(),
@@ -102,14 +100,8 @@ impl Ours {
 }
 
 impl Codec for Ours {
-    fn about(&self) -> About {
-        About::new(
-            OURS,
-            env!("CARGO_PKG_VERSION"),
-            "Strict mode with every check. The encoder reuses one WriteQueue, gathered 64 slices \
-             at a time. The decoder reads into the 256 KiB blocks of a Pool. Each message is \
-             dropped before the next one.",
-        )
+    fn name(&self) -> &str {
+        "raftwire"
     }
 
     fn load(&mut self, load: &Load) -> Result<(), String> {
@@ -161,7 +153,8 @@ impl Codec for Ours {
     fn drain(&mut self, tally: &mut Tally) -> Result<(), String> {
         let decoded = |error: DecodeError| error.to_string();
         while let Some(frame) = self.decoder.decode(&mut self.received).map_err(decoded)? {
-            tally.add(frame.message.entries.iter().map(|entry| &entry.data));
+            let entries = frame.message.entries.iter();
+            tally.add(entries.map(|entry| entry.data.as_ref().map_or(0, Bytes::len)));
             black_box(&frame);
         }
         Ok(())
@@ -175,7 +168,7 @@ impl Codec for Ours {
 }
 
 /// Consumes a queue like a writer, except for the system call.
-pub(crate) fn flush(queue: &mut WriteQueue) -> usize {
+fn flush(queue: &mut WriteQueue) -> usize {
     let mut flushed = 0;
     while queue.has_remaining() {
         let mut slices = [IoSlice::new(&[]); SLICES];
@@ -188,7 +181,7 @@ pub(crate) fn flush(queue: &mut WriteQueue) -> usize {
 }
 
 /// Converts the messages of a load. Payloads stay shared with it.
-pub(crate) fn messages(load: &Load) -> Result<Vec<Message>, String> {
+fn messages(load: &Load) -> Result<Vec<Message>, String> {
     let convert = |message: &plain::Message| {
         let without_entries = plain::Message { entries: Vec::new(), ..message.clone() };
         let bytes = Bytes::from(without_entries.encode_to_vec());

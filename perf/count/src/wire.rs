@@ -18,8 +18,8 @@ const ENTRY_OVERHEAD_MAX: usize = 4 + 4 * 10;
 const MESSAGE_BYTES_MAX: u64 = 512 << 20;
 
 /// One of the two streams of etcd's peer protocol.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum StreamKind {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StreamKind {
     #[default]
     Msgappv2,
     Message,
@@ -217,8 +217,8 @@ fn parse<M: prost::Message + Default>(body: impl Buf) -> Result<M, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::load::{Load, Tally};
     use super::*;
+    use crate::load::{Load, Tally};
 
     fn load() -> Load {
         Load::steady("3x100".parse().unwrap(), 1)
