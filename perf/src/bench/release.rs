@@ -6,10 +6,12 @@ use super::report::row::LAST_RELEASE;
 use crate::member::{Kind, Program};
 
 /// Reads the value of `--last-release`, and checks the program.
-pub(super) fn program(path: &str) -> Result<Program, String> {
+pub(super) fn program(path: &str) -> Result<Box<Program>, String> {
     let runtime = super::server::runtime().map_err(|error| error.to_string())?;
     let program = runtime.block_on(Program::at(path.as_ref(), Kind::Raftwire));
-    program.map_err(|why| format!("{why}. Name the program raftwire or raftwire-etcd of a release"))
+    program
+        .map(Box::new)
+        .map_err(|why| format!("{why}. Name the program raftwire or raftwire-etcd of a release"))
 }
 
 /// Returns the part of a release that does the work of etcd's program `kind`, if it has one.

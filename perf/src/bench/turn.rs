@@ -1,6 +1,7 @@
 //! What the parts share: their settings, the order of measurements, and rows made from runs of
 //! processes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -10,8 +11,9 @@ use super::process::Consumed;
 use super::report::row::{
     ALLOCATED, ALLOCATIONS, CPU, FOLLOWER_ALLOCATIONS, FOLLOWER_CPU, FOLLOWER_FSYNCS,
     FOLLOWER_MEMORY, LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, MAX, MEMORY,
-    P50, P99, P999, RATE, Row,
+    P50, P99, P999, Part, RATE, Row,
 };
+use super::report::{About, PartRun};
 use crate::member::Program;
 
 /// The options that all parts have.
@@ -44,7 +46,7 @@ pub(crate) struct Settings {
     /// Also measure an older raftwire, alternating with the others: the path of its program
     /// raftwire, or of raftwire-etcd for the rows with whole members only. Not in codec and embed
     #[arg(long, global = true, value_name = "PATH", value_parser = super::release::program)]
-    pub(super) last_release: Option<Program>,
+    pub(super) last_release: Option<Box<Program>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -62,6 +64,19 @@ pub(crate) struct Plan {
     /// How often system calls are counted. Batches are larger or smaller by chance.
     pub(crate) syscall_counts: u32,
     pub(crate) seed: u64,
+}
+
+impl Plan {
+    /// Describes how a part was measured. The caller sets the time that it took.
+    pub(crate) fn part_run(
+        &self,
+        part: Part,
+        conditions: BTreeMap<String, String>,
+        contenders: Vec<About>,
+    ) -> PartRun {
+        let (repetitions, measurement_ms) = (self.repetitions, self.budget.as_secs_f64() * 1e3);
+        PartRun { part, elapsed_s: 0.0, repetitions, measurement_ms, conditions, contenders }
+    }
 }
 
 impl Settings {
@@ -182,7 +197,6 @@ fn mean(turns: &[Turn], of: impl Fn(&Turn) -> f64) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::report::row::Part;
 
     #[test]
     fn reads_durations() {

@@ -99,7 +99,7 @@ pub(crate) fn anonymous_memory_bytes(process: u32) -> u64 {
 
 /// Returns a field of `/proc/PID/status`, or 0 if the kernel does not tell.
 pub(crate) fn memory_bytes(process: u32, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let found = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = found.and_then(|found| found.trim().strip_suffix(" kB")?.parse::<u64>().ok());
     kib.unwrap_or(0) * 1024

@@ -145,10 +145,10 @@ impl Clients {
             Length::Operations { count, .. } => (Duration::MAX, count),
         };
         let run = Run {
-            latencies: RefCell::new(latencies().map_err(|error| error.to_string())?),
+            latencies: RefCell::new(latencies()?),
             puts: Cell::new(0),
             left: Cell::new(operations),
-            pace: Pace::new(time, self.rate).map_err(|error| error.to_string())?,
+            pace: Pace::new(time, self.rate)?,
         };
         let Self { clients, caches, .. } = self;
         let compacts = caches.as_ref().filter(|_| matches!(length, Length::Turn(_)));

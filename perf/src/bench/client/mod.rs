@@ -73,14 +73,8 @@ pub(super) fn measure(
         report.rows.extend(rows);
         progress.input_done();
     }
-    Ok(PartRun {
-        part: Part::Client,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions: scratch::conditions(&places).collect(),
-        contenders: all.members.into_iter().map(|it| it.about).collect(),
-    })
+    let contenders = all.members.into_iter().map(|it| it.about).collect();
+    Ok(plan.part_run(Part::Client, scratch::conditions(&places).collect(), contenders))
 }
 
 /// Measures all contenders under one load.

@@ -70,14 +70,9 @@ pub(super) fn measure(
         progress.input_done();
     }
     let syscalls = ("syscalls_by".to_owned(), counter.label());
-    Ok(PartRun {
-        part: Part::Commit,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions: scratch::conditions(&places).chain([syscalls]).collect(),
-        contenders: all.into_iter().map(|it| it.about).chain([limit::about()]).collect(),
-    })
+    let conditions = scratch::conditions(&places).chain([syscalls]).collect();
+    let contenders = all.into_iter().map(|it| it.about).chain([limit::about()]).collect();
+    Ok(plan.part_run(Part::Commit, conditions, contenders))
 }
 
 /// Measures all contenders under one load.

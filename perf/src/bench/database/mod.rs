@@ -115,18 +115,10 @@ pub(super) fn measure(
             progress.input_done();
         }
     }
-    Ok(PartRun {
-        part: Part::Database,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: if members.iter().any(|it| it.has_upkeep) {
-            plan.budget.as_secs_f64() * 1e3
-        } else {
-            0.0
-        },
-        conditions: [(DISK.to_owned(), folder.display().to_string())].into(),
-        contenders: all.into_iter().chain(servers).map(|it| it.about).collect(),
-    })
+    let budget = if members.iter().any(|it| it.has_upkeep) { plan.budget } else { Duration::ZERO };
+    let conditions = [(DISK.to_owned(), folder.display().to_string())].into();
+    let contenders = all.into_iter().chain(servers).map(|it| it.about).collect();
+    Ok(Plan { budget, ..plan }.part_run(Part::Database, conditions, contenders))
 }
 
 /// Fills one member, and measures it.

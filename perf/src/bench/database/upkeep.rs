@@ -61,7 +61,7 @@ impl Upkeep {
         row: &mut Row,
     ) -> Result<(), Fault> {
         let objects = &member.objects;
-        let latencies = RefCell::new(latencies().map_err(|error| error.to_string())?);
+        let latencies = RefCell::new(latencies()?);
         let has_p99 = || latencies.borrow().len() as f64 * 0.01 >= FEW_SAMPLES_BEYOND_MIN;
         let mut times_ms = Vec::new();
         for repetition in 0..REPETITIONS_FACTOR_MAX * plan.repetitions {
@@ -113,13 +113,13 @@ async fn put_during(
     seed: u64,
     latencies: &RefCell<Histogram<u64>>,
 ) -> Result<Duration, Fault> {
-    let pace = Pace::new(Duration::MAX, PUTS_PER_SECOND).map_err(|error| error.to_string())?;
+    let pace = Pace::new(Duration::MAX, PUTS_PER_SECOND)?;
     let ended = Cell::new(None);
     let client = async |at: usize| {
         let mut put = channel.method("KV/Put")?;
         let mut rng = fastrand::Rng::with_seed(seed ^ ((at as u64) << 32));
         // A put that was due counts, even if a stalled member delays it beyond the end.
-        while let Some(due) = pace.next(pace.began).await.map_err(|error| error.to_string())?
+        while let Some(due) = pace.next(pace.began).await?
             && ended.get().is_none_or(|ended| due <= ended)
         {
             // No two clients put the same object.

@@ -95,14 +95,8 @@ pub(super) fn measure(
     let plot = plot::draw(&contenders, &plotted, plan.budget, &about);
     plot_file.write(&plot).map_err(|error| failed("failover", "", error))?;
     report.notes.push(format!("the plot is in {}", options.plot.display()));
-    Ok(PartRun {
-        part: Part::Failover,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions: [(DISK.to_owned(), folder.display().to_string())].into(),
-        contenders,
-    })
+    let conditions = [(DISK.to_owned(), folder.display().to_string())].into();
+    Ok(plan.part_run(Part::Failover, conditions, contenders))
 }
 
 fn row(fault: Fault, contender: &Contender, turns: &[Outage]) -> Row {

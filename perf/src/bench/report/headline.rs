@@ -18,60 +18,42 @@ const HEADLINES: [(&str, &str, &Measure, &str, &str); 5] = [
     (ENCODE, "64x1KiB", &TIME, "encodes a message in", "nanoseconds"),
 ];
 
-struct Headline<'a> {
-    measure: &'static Measure,
-    /// raftwire and its peers.
-    rows: Vec<&'a Row>,
-    verb: &'static str,
-    unit: &'static str,
-}
-
-/// Chooses the first headline that compares contenders, or else the first one.
-///
-/// Rows of etcd's Go client come first, because Kubernetes uses that client.
-fn headline(rows: &[Row]) -> Option<Headline<'_>> {
-    let mut candidates = Vec::new();
-    for (operation, input, measure, verb, unit) in HEADLINES {
-        for row in rows.iter().filter(|row| row.contender == OURS && row.operation == operation) {
-            let same = |other: &&Row| {
-                other.is_same_test(row) && (other.contender == OURS || other.rival().is_some())
-            };
-            let same: Vec<&Row> = rows.iter().filter(same).collect();
-            let rank = (same.len() > 1, row.input.contains(GO_CLIENT), row.input == input);
-            candidates.push((rank, Headline { measure, rows: same, verb, unit }));
-        }
-    }
-    // The first of the best: `max_by_key` returns the last one.
-    candidates.into_iter().rev().max_by_key(|(rank, _)| *rank).map(|(_, headline)| headline)
-}
-
 /// Returns the headline as a sentence.
 pub(super) fn title(report: &Report) -> String {
     let doubt = if report.is_reliable() { "" } else { "NOT RELIABLE: " };
-    let Some(headline) = headline(&report.rows) else { return "raftwire bench".to_owned() };
-    let Headline { measure, rows, verb, unit, .. } = &headline;
-    let figures = |is_ours: bool| {
-        let rows = rows.iter().filter(move |row| (row.contender == OURS) == is_ours);
-        rows.filter_map(|row| Some((row.value(measure)?, &row.contender)))
-    };
-    let Some((ours, _)) = figures(true).next() else { return "raftwire bench".to_owned() };
-    let best = match measure.better {
-        Better::Lower => figures(false).min_by(|a, b| a.0.total_cmp(&b.0)),
-        Better::Higher => figures(false).max_by(|a, b| a.0.total_cmp(&b.0)),
-    };
-    let relation = best.map_or_else(String::new, |(theirs, name)| {
-        let speed = match measure.better {
-            Better::Lower => theirs / ours,
-            Better::Higher => ours / theirs,
-        };
-        format!(", {} times as fast as {name}", figure(speed))
-    });
-    let client = match rows[0].part {
-        Part::Client if rows[0].input.contains(GO_CLIENT) => " to etcd's Go client",
-        Part::Client => " to its own Rust client",
-        _ => "",
-    };
-    format!("{doubt}raftwire {verb} {} {unit}{client}{relation}", figure(ours))
+    headline(&report.rows)
+        .map_or_else(|| "raftwire bench".to_owned(), |words| doubt.to_owned() + &words)
+}
+
+/// Compares one row with its fastest rival.
+///
+/// A row with a rival comes first, and then one of etcd's Go client, because Kubernetes uses that client.
+fn headline(rows: &[Row]) -> Option<String> {
+    let mut candidates = Vec::new();
+    for (operation, input, measure, verb, unit) in HEADLINES {
+        for row in rows.iter().filter(|row| row.contender == OURS && row.operation == operation) {
+            let Some(ours) = row.value(measure) else { continue };
+            let rivals = rows.iter().filter(|it| it.is_same_test(row) && it.rival().is_some());
+            let speeds = rivals.filter_map(|rival| match measure.better {
+                Better::Lower => Some((rival.value(measure)? / ours, &rival.contender)),
+                Better::Higher => Some((ours / rival.value(measure)?, &rival.contender)),
+            });
+            let least = speeds.min_by(|a, b| a.0.total_cmp(&b.0));
+            let relation = least.map_or_else(String::new, |(speed, name)| {
+                format!(", {} times as fast as {name}", figure(speed))
+            });
+            let is_go = row.input.contains(GO_CLIENT);
+            let client = match row.part {
+                Part::Client if is_go => " to etcd's Go client",
+                Part::Client => " to its own Rust client",
+                _ => "",
+            };
+            let words = format!("raftwire {verb} {} {unit}{client}{relation}", figure(ours));
+            candidates.push(((least.is_some(), is_go, row.input == input), words));
+        }
+    }
+    // The first of the best: `max_by_key` returns the last one.
+    candidates.into_iter().rev().max_by_key(|(rank, _)| *rank).map(|(_, words)| words)
 }
 
 /// Returns a sentence that says how many of the measured goals are met.
@@ -123,7 +105,7 @@ mod tests {
         let screen = |report: &Report| report.text(View::Answers, None);
         let text = screen(&report);
         assert!(
-            text.contains("2 040 Kubernetes updates/s to etcd's Go client, 2.63 times"),
+            text.contains("2 040 Kubernetes updates/s to etcd's Go client, 2.64 times"),
             "{text}"
         );
         assert!(text.contains("64 Go clients") && !text.contains("64 Rust clients"), "{text}");
