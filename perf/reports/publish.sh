@@ -1,13 +1,20 @@
 #!/usr/bin/env bash
 # Writes the figures of a report into README.md and docs/results.md: publish.sh perf/reports/NAME.json [MORE.json...]
+# RAFTWIRE may name a built command `raftwire` of this checkout.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 figures=$(mktemp)
 trap 'rm "$figures"' EXIT
+read -r -a raftwire <<<"${RAFTWIRE:-cargo run --quiet -p raftwire-perf --bin raftwire --}"
+# Only the command knows what a loss is. It writes each report again, with the same measurements and today's losses.
+for report; do
+    "${raftwire[@]}" bench --from "$report" --json >"$figures"
+    cat "$figures" >"$report"
+done
 mark=figures files=(README.md docs/results.md)
 [[ $1 != *-embed* ]] || mark=embed files=(docs/results.md)
 for file in "${files[@]}"; do
-    jq -r --arg file "$file" --arg report "$1" -f perf/reports/tables.jq "$@" >"$figures"
+    jq -r --arg file "$file" -f perf/reports/tables.jq "$@" >"$figures"
     # Replaces what is between the marks.
     sed -i -e "/<!-- $mark -->/r $figures" -e "/<!-- $mark -->/,/<!-- \/$mark -->/{//!d}" "$file"
 done

@@ -48,29 +48,49 @@ def codec:
         | [$input, ($operations[] as $operation | $ours[] | select(.operation == $operation and .input == $input)
             | cells($rows; "time"; ["etcd", "plain"]))] | line);
 
+# A row of the README. If its load has also run with etcd's Go client, that run counts. A row of clients names its client.
 def summary($name; $operation; $input; $metric; $unit):
-    .rows as $rows | $rows[]
-    | select(.contender == "raftwire" and .operation == $operation and .input == $input and .medium != "tmpfs")
-    | [$name, (.metrics[$metric].value, best($rows; $metric; "etcd") | figure(3) + $unit)] | line;
+    .rows as $rows | [$rows[] | select(.contender == "raftwire" and .operation == $operation and .medium != "tmpfs")]
+    | (map(select(.input == "\($input), Go client")) + map(select(.input == $input)))[0] // empty
+    | [$name + (if .part != "client" then "" elif .input == $input then " (Rust client)" else " (etcd's Go client)" end),
+        (.metrics[$metric].value, best($rows; $metric; "etcd") | figure(3) + $unit)] | line;
 
-def words: {cpu: "CPU time", written: "bytes written", same_work_memory: "memory", first_read: "time",
-    syscalls: "system calls"}[.] // .;
+def words: {allocated: "allocated bytes", copied: "copied bytes", written: "written bytes", sent: "sent bytes", max: "slowest operation",
+    pass_max: "slowest pass", syscalls: "system calls"}[.] // (gsub("_"; " ") | sub("cpu"; "CPU"));
 
-# A table of the loads in which etcd is better, each with its worst figure. The worst load comes first.
+# A table of the operations in which etcd is clearly better. Each figure has its worst load.
 def etcd_is_better:
-    [.losses[] | select(.against == "etcd") | .factor = ([.ours / .theirs, .theirs / .ours] | max)]
-    | if length == 0 then "etcd is clearly better in no load of this run."
-    else "etcd is better in [these rows](docs/results.md#where-raftwire-loses):", "",
-        (["row", "figure", "by a factor of"] | header),
-        (group_by([.operation, .place]) | map(max_by(.factor)) | sort_by(-.factor)[]
-            | ["\(.operation), \(.place | sub(", disk$"; ""))", (.metric | words), (.factor | figure(2))] | line)
-    end;
+    ([.unclear_losses[] | select(.against == "etcd")] | length) as $unclear
+    | [.losses[] | select(.against == "etcd") | .factor = ([.ours, .theirs] | if min > 0 then max / min else infinite end)]
+    | if length == 0 then "etcd is clearly better in no figure of this run."
+    else "etcd is clearly better in these figures:", "", (["operation", "figure, and etcd's largest lead as a factor"] | header),
+        (group_by(.operation)[] | [.[0].operation, (group_by(.metric) | map(max_by(.factor)) | sort_by(-.factor)
+            | map("\(.metric | words) \(.factor | if isinfinite then "(etcd has none)" else figure(2) end)") | join(", "))] | line)
+    end,
+    "", "The table leaves out \($unclear) more figures in which etcd leads by less than a factor of 1.25, or may lead by chance.",
+    "[The full list](docs/results.md#where-raftwire-loses) has them all, with their loads and with the other rivals.";
 
-def losses:
-    if .losses == [] then "No other contender is clearly better in a figure of this run."
-    else (["operation", "input", "metric", "better", "its figure", "raftwire's"] | header),
-        (.losses[] | [.operation, .place, (.metric | words | sub("bytes"; "KB") | sub("memory"; "memory MB")), .against, (.metric as $metric | .theirs, .ours | scaled($metric) | figure(3))] | line)
-    end;
+# All losses of some reports, with a row for each load.
+def losses($reports):
+    def cell: group_by(.against) | map("**\(.[0].against):** " + (map("\(.metric | words) "
+        + if .theirs > 0 and .ours > 0 then .ours / .theirs | figure(3) else "\(.ours | figure(3)) against \(.theirs | figure(3))" end) | join(", "))) | join(". ");
+    "Each figure of raftwire is compared with the same figure of each rival, and this table has all that are worse.",
+    "A number is raftwire's figure divided by the rival's. Limits such as `bare socket` are no rivals, and raftwire counts only with its default settings.",
+    .loss_rule, "", (["operation", "input", "clear losses", "small or uncertain losses"] | header),
+    ([$reports[] | (.losses[] | .is_clear = true), .unclear_losses[]] | group_by([.part, .operation, .place])[]
+        | [.[0].operation, .[0].place, (map(select(.is_clear)), map(select(.is_clear | not)) | cell)] | line);
+
+# Says where the rows of a report come from.
+def source($file):
+    "- [\($file | sub(".*/"; ""))](../\($file)): \(.machine.cpu), \(.machine.cores) shared cores, Linux \(.machine.kernel). "
+        + "Commit \(.versions.commit // "unknown"), \(.versions.profile | if . then "profile `\(.)`, " else "" end)\(.versions.rustc | sub(" \\(.*"; "")).",
+    "  `raftwire \(.run.command_line[1:] | join(" "))`",
+    (.run.used_by_others * 100 | round | select(. > 10) | "  **Not reliable:** other programs took \(.) % of the processors' time.");
+
+# A note of a report ends with the change of one of etcd's figures since earlier runs.
+def warnings:
+    [.notes[] | select(test("earlier .* %\\)$")) | test("rate is") == test("\\(-[0-9]+ %")] | group_by(.)[]
+    | "The report has \(length) warnings that etcd was over 25 % \(if .[0] then "slower" else "faster" end) than in earlier runs on another machine.";
 
 def threads:
     [.rows[] | select(.medium == "disk")] as $rows
@@ -83,11 +103,11 @@ def threads:
 
 def test_of: [.operation, .input, .medium];
 
-def with_further_reports:
-    reduce inputs as $more (. + {more: []};
+def with_further_reports($reports):
+    reduce $reports[1:][] as $more (.;
         if [.rows[] | test_of] - [$more.rows[] | test_of] != [.rows[] | test_of]
         then error("two reports measure the same row") else . end
-        | .rows += $more.rows | .losses += $more.losses | .more += [$more | "`\(.run.command_line | join(" "))`, commit \(.versions.commit), \(.machine.cpu)"]
+        | .rows += $more.rows | .losses += $more.losses | .unclear_losses += $more.unclear_losses
         | .verdicts += [$more.verdicts[] | select(.value != null)]);
 
 def outcomes($outcome): [.verdicts[] | select(.outcome == $outcome)] | length;
@@ -101,8 +121,8 @@ def missed:
 def measured: outcomes("met") + outcomes("not_met");
 
 # The tables of `bench embed`. Each of its reports has the rows of the groups, and those of the first one count.
-def embed:
-    [., inputs] as $reports | [$reports[].rows[]] as $rows
+def embed($reports):
+    [$reports[].rows[]] as $rows
     | def value($contender; $metric): . as $row
         | [$rows[] | select(test_of == ($row | test_of) and .contender == $contender)][0].metrics[$metric].value;
     def of($contender; $metric): value($contender; $metric) | figure(3);
@@ -115,11 +135,7 @@ def embed:
     ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket"] as $networks
     | if any($loads[]; value("tonic"; "cpu") != null and value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
     | if any($loads[]; value("plain socket"; "cpu") == null) then error("a report has no plain socket: measure again") else . end
-    | "Source: [\($report)](../\($report)) and the reports beside it.",
-    "Machine: \(.machine.cpu), \(.machine.cores) shared cores. Commands:", "",
-    ($reports[] | "- `raftwire \(.run.command_line[1:] | join(" "))`"),
-    ([$reports[].run.used_by_others] | max * 100 | round | select(. > 10)
-        | "", "**Not reliable:** other programs took up to \(.) % of the processors' time."),
+    | ($reports[] | source(.file)),
     "", "CPU time of a commit in µs. A share is the time above `bare raft`, divided by that of tonic. The goal is at most 0.5.",
     "raftwire meets it in \(within_goal("raftwire")) of \([$loads[] | value("raftwire"; "share_of_tonic") | values] | length) rows, and the bare socket in \(within_goal("bare socket")).",
     by_load($networks + ["bare raft", "raftwire's share", "the bare socket's share"];
@@ -130,11 +146,12 @@ def embed:
     "", "Writes to sockets for each commit, of the leader + of both followers:", by_load($networks; writes($networks[])),
     "", (["a message to", "CPU µs"] | header),
     (.rows[] | select(.operation == "send in groups")
-        | [if .contender == "raftwire" then .input else .contender | ltrimstr("raftwire, ") end, (.metrics.cpu.value | figure(3))] | line);
+        | [if .contender == "raftwire" then .input else .contender | ltrimstr("raftwire, ") end, (.metrics.cpu.value | figure(3))] | line),
+    "", losses($reports);
 
-if all(.rows[]; .part == "embed") then embed
-else if .losses == null then error("the report has no list of losses: measure again") else . end
-| with_further_reports
+[. + {file: input_filename}, (inputs | .file = input_filename)] as $reports
+| if all(.rows[]; .part == "embed") then embed($reports)
+else with_further_reports($reports)
 | if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")
 elif $file == "README.md" then
@@ -148,14 +165,11 @@ elif $file == "README.md" then
     summary("CPU time to send and answer one entry of 256 B"; "send"; "1x256"; "cpu"; " µs"),
     summary("Time to copy and decode a message of 64 entries of 1 KiB"; "decode with copy"; "64x1KiB"; "time"; " ns"),
     "", etcd_is_better,
-    "", "Machine: \(.machine.cpu), \(.machine.cores) shared cores, so read the ratios rather than the times."
+    "", "Machine: \(.machine.cpu), \(.machine.cores) shared cores, so read the ratios rather than the times.", warnings
 else
-    "Source: [\($report)](../\($report)), \(.run.started_unix_s | todate[:10]), commit \(.versions.commit // "unknown").",
-    "Machine: \(.machine.cpu), \(.machine.cores) cores, Linux \(.machine.kernel), \(.versions.rustc).",
-    "Command: `\(.run.command_line | join(" "))`.",
-    (.more[] | "Further rows: \(.)."),
-    (.run.used_by_others * 100 | round | select(. > 10)
-        | "**Not reliable:** other programs took \(.) % of the processors' time."),
+    "All tables of this section come from this report of \(.run.started_unix_s | todate[:10]):", "", ($reports[0] | source(.file)),
+    ("", warnings),
+    ($reports[1:][] | "", "Only the rows with the input \([.rows[].input] | unique | map("`\(.)`") | join(" or ")) come from this one:", "", source(.file)),
     "", "### Clients", "",
     table("client"; ["kubernetes", "list", "put", "range", "watch"]; [["rate", "per second", ["etcd"]],
         ["p50", "p50 µs", ["etcd"]], ["p99", "p99 µs", ["etcd"]], ["cpu", "CPU µs", ["etcd"]]]),
@@ -183,7 +197,7 @@ else
     (select(any(.rows[]; .operation == "put when quiet")) | "",
         table("database"; ["put when quiet", "put during the first compaction", "put during a compaction", "put during a snapshot"];
             [["p99", "p99 µs", ["etcd"]], ["max", "max µs", ["etcd"]], ["upkeep", "upkeep ms", ["etcd"]]])),
-    "", "### Where raftwire loses", "", losses,
+    "", "### Where raftwire loses", "", losses($reports),
     "", "### Missed goals", "",
     "`raftwire bench` checks goals for speed and memory, and `--verbose` lists them all.",
     "The run has a figure for \(measured) goals. It meets \(outcomes("met")), and misses \(outcomes("not_met")).",
