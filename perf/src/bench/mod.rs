@@ -154,7 +154,9 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
     }
 
     let report = match (&args.from, &args.part) {
-        (Some(_), Some(_)) => return Err(BenchError::Usage("--from shows a whole report; name no part")),
+        (Some(_), Some(_)) => {
+            return Err(BenchError::Usage("--from shows a whole report; name no part"));
+        }
         (Some(path), None) => Report::read(path)?,
         (None, _) => measure_parts(args)?,
     };
