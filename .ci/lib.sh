@@ -115,6 +115,44 @@ need_go() {
     command -v go >/dev/null || missing "Go, 1.26 or newer"
 }
 
+# need_peers: sets RAFTWIRE_PEERS to a folder with the programs of perf/peers, and with etcd and etcdctl 3.4.
+need_peers() {
+    local name
+    need_go
+    name=peers-$(go_key perf/peers/go perf/peers/etcd-2)
+    cached "$name" build_peers
+    export RAFTWIRE_PEERS=$scratch/peers
+    rm -rf "$RAFTWIRE_PEERS"
+    cp -rs "$cache/$name" "$RAFTWIRE_PEERS"
+    cached etcd-3.4 unpack_package etcd-server
+    cached etcdctl-3.4 unpack_package etcd-client
+    ln -s "$cache/etcdctl-3.4/usr/bin/etcdctl" "$RAFTWIRE_PEERS/etcdctl-3.4"
+    # Like the other members, but without the command "load".
+    printf '#!/bin/sh\nshift\nexec "%s" "$@"\n' "$cache/etcd-3.4/usr/bin/etcd" >"$RAFTWIRE_PEERS/member-3.4"
+    chmod +x "$RAFTWIRE_PEERS/member-3.4"
+}
+
+build_peers() {
+    run perf/peers/go/build.sh "$1"
+    run perf/peers/etcd-2/build.sh "$1"
+}
+
+# unpack_package PACKAGE FOLDER: unpacks Debian's PACKAGE. Installing that of etcd would start a server.
+unpack_package() (
+    exec 9>"$scratch/apt-lock"
+    flock 9
+    apt_update && cd "$2" && run apt-get download -qq "$1" && dpkg -x "$1"_*.deb . ||
+        missing "Debian's package $1"
+)
+
+# release_member FOLDER: builds the member with optimisation, and copies it to FOLDER/etcd.
+release_member() {
+    # With --examples, cargo selects the features of the tests, and reuses what the step sim-build has compiled.
+    run cargo build --quiet "${release[@]}" --examples --bin raftwire-etcd
+    mkdir -p "$1"
+    cp "$target/release/raftwire-etcd" "$1/etcd"
+}
+
 # readme_block MARK [FILE]: the code block that follows `<!-- MARK -->` in the README, or in FILE.
 readme_block() {
     local file=${2:-README.md}

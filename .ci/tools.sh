@@ -14,20 +14,36 @@ cargo_tool() {
         --config 'profile.dev.package."*".opt-level=0' --root "$cache/$1-$2" --version "$2" "$1"
 }
 
+# conda_rust RELEASE PACKAGE...: puts that Rust from conda-forge on the path. Installs it if the cache lacks it.
+conda_rust() {
+    rust_folder=$cache/rust-$1
+    if [ ! -e "$rust_folder/complete" ]; then
+        echo "installing Rust $1 from conda-forge"
+        rm -rf "$rust_folder"
+        rust_package=rust=$1
+        shift
+        micromamba create --quiet --yes --prefix "$rust_folder" --channel conda-forge "$rust_package" "$@" &&
+            touch "$rust_folder/complete" || return
+    fi
+    PATH=$rust_folder/bin:$PATH
+}
+
+# rust_release RELEASE: makes cargo use that release of Rust, from rustup or else from conda-forge.
+rust_release() {
+    if [ ! -e "$cache/rust-$1/complete" ] && timeout 300 rustup --quiet toolchain install "$1" --profile minimal --no-self-update; then
+        export RUSTUP_TOOLCHAIN="$1"
+    else
+        conda_rust "$1"
+    fi
+}
+
 # rust_targets: makes sure that cargo has the standard library for Windows, macOS, Linux on Arm, and wasm.
 # If rustup cannot add them, this puts a Rust from conda-forge on the path.
 rust_targets() {
     set -- x86_64-pc-windows-msvc aarch64-apple-darwin aarch64-unknown-linux-gnu wasm32-unknown-unknown
     # conda-forge has all four for this release.
-    rust_release=1.94.0
-    rust_folder=$cache/rust-$rust_release
-    if [ ! -e "$rust_folder/complete" ]; then
-        ! timeout 300 rustup --quiet target add "$@" || return 0
-        echo "installing Rust $rust_release from conda-forge"
-        rm -rf "$rust_folder"
-        printf "rust-std-%s=$rust_release\n" "$@" |
-            xargs micromamba create --quiet --yes --prefix "$rust_folder" --channel conda-forge "rust=$rust_release" &&
-            touch "$rust_folder/complete" || return
-    fi
-    PATH=$rust_folder/bin:$PATH
+    rust_version=1.94.0
+    [ -e "$cache/rust-$rust_version/complete" ] || ! timeout 300 rustup --quiet target add "$@" || return 0
+    # shellcheck disable=SC2046 # Each package is a word.
+    conda_rust $rust_version $(printf "rust-std-%s=$rust_version\n" "$@")
 }
