@@ -1,6 +1,6 @@
-# A static pod for one member, with the paths and ports of kubeadm. It belongs in /etc/kubernetes/manifests/etcd.yaml.
-# Replace 192.0.2.1 with the address of the node, and node-1 with its name.
-# If the node has such a file already, change only the image in it.
+# A static pod that founds a cluster of one member, for a kubelet that kubeadm does not manage.
+# Replace 192.0.2.1 with the address of the node, and node-1 with its name. Then copy it to the kubelet's folder of manifests.
+# Do not copy it over a manifest of kubeadm. Follow docs/kubeadm.md there.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -19,7 +19,6 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      # kubeadm takes the tag for the version of etcd. Before an upgrade, read "Upgrades with kubeadm" in README.md.
       image: raftwire-etcd:3.7.4
       imagePullPolicy: IfNotPresent
       command:
