@@ -1,5 +1,6 @@
 //! The settings of a member.
 
+use crate::milestone::Milestone;
 use raftwire::buf::{Pool, PoolConfig};
 use raftwire::raftpb::Dialect;
 use raftwire::tls::Tls;
@@ -140,6 +141,9 @@ pub struct StartOptions {
     /// Whether the member sends heartbeats as etcd does, without raftwire's fields. The simulator uses it in place of etcd.
     #[doc(hidden)]
     pub has_plain_heartbeats: bool,
+    /// The member calls this at each milestone. Only the simulator sets it.
+    #[doc(hidden)]
+    pub observe: fn(Milestone),
 }
 
 impl Default for StartOptions {
@@ -155,6 +159,7 @@ impl Default for StartOptions {
             answers_each_request: false,
             has_random_timeouts: false,
             has_plain_heartbeats: false,
+            observe: drop,
         }
     }
 }

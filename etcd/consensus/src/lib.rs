@@ -21,6 +21,7 @@ mod member;
 mod members_tree;
 mod membership;
 mod metrics;
+mod milestone;
 mod node;
 mod payload_copier;
 mod request_ids;
@@ -38,6 +39,8 @@ pub use member::{
 };
 pub use membership::{ChangeRefused, MemberChange, MemberInfo, Members};
 pub use metrics::disk_histogram;
+#[doc(hidden)]
+pub use milestone::Milestone;
 pub use node::Node;
 pub use raftwire_raft::Role;
 #[doc(hidden)]

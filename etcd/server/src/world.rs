@@ -52,6 +52,29 @@ pub trait World: Send + Sync + Debug {
 
     /// Changes settings that have no flag.
     fn adjust(&self, _node: &mut NodeConfig, _options: &mut StartOptions) {}
+
+    /// Learns of a rare event. So the simulator's checks do not depend on the words of a log line.
+    #[doc(hidden)]
+    fn observe(&self, _incident: Incident) {}
+}
+
+/// A rare event in a member, for [`World::observe`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Incident {
+    /// The member has found damage in its data, and stops serving clients.
+    Damaged,
+    /// Its data differs from that of another member, and no majority says which is right.
+    Disputed,
+    /// It has finished a defragmentation.
+    Defragmented,
+    /// It has ended, because the check at its start has found other data at its peers.
+    FailedInitialCheck,
+    /// It has ended, because no member that knows it has answered.
+    FailedToJoin,
+    /// It has ended without waiting any longer for its own thread.
+    FailedToStop,
 }
 
 /// A port of a simulated network.

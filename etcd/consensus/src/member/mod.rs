@@ -41,6 +41,7 @@ use crate::config::NodeConfig;
 use crate::log_limit::LogLimit;
 use crate::membership::{ChangeRefused, Members};
 use crate::metrics::Metrics;
+use crate::milestone::Milestone;
 use crate::payload_copier::PayloadCopier;
 use crate::request_ids::RequestIds;
 use crate::state_machine::StateMachine;
@@ -151,6 +152,7 @@ pub struct Member<S: StateMachine> {
     refusal_log: LogLimit,
     recorder: Recorder,
     pub(crate) metrics: Metrics,
+    pub(crate) observe: fn(Milestone),
 }
 
 /// What changed since the last call of [`Member::take_updates`].

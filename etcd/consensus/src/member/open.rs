@@ -186,6 +186,7 @@ impl<S: StateMachine> Member<S> {
             refusal_log: LogLimit::default(),
             recorder: Recorder::default(),
             metrics: Metrics::new(),
+            observe: options.observe,
             config,
         };
         // A member that joins a cluster has only the configured addresses until it gets the log.

@@ -19,6 +19,7 @@ use super::transfers::Transfers;
 use super::{Member, NodeError, PeerChange};
 use crate::config::NodeConfig;
 use crate::membership::Members;
+use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message, Snapshot, SnapshotMetadata};
@@ -233,6 +234,7 @@ impl<S: StateMachine> Member<S> {
         if metadata.index > self.snapshot.index {
             self.record_snapshot(metadata)?;
             info!("snapshot-index" = metadata.index, "saved snapshot");
+            (self.observe)(Milestone::SavedSnapshot);
         }
         self.finish_commit_job();
         Ok(())
@@ -402,6 +404,7 @@ impl<S: StateMachine> Member<S> {
         self.drop_later(Some((old, self.machine.install_volatile(loaded.volatile))));
         self.machine.review(&loaded.members, &loaded.data, std::iter::empty());
         info!(index, "installed a snapshot");
+        (self.observe)(Milestone::InstalledSnapshot);
         self.set_members(loaded.members);
         (self.applied, self.losses.installed) = (self.snapshot, self.snapshot);
         // The old state may have been ahead of the snapshot.

@@ -19,6 +19,7 @@ use super::Member;
 use super::evidence::{Evidence, LinkChange, mark};
 use super::patience::Patience;
 use crate::config::{NodeConfig, StartOptions};
+use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
@@ -81,6 +82,7 @@ impl<S: StateMachine> Member<S> {
             return;
         }
         info!(%leader, "the leader seems to be gone");
+        (self.observe)(Milestone::SuspectsLeader);
         self.raft.forget_leader();
         self.succession.suspicion =
             Some(Suspicion { leader, term, ticks: 0, slots: 0, has_given_way: false });

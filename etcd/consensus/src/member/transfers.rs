@@ -4,6 +4,7 @@
 //! later. A follower that installs the snapshot answers raft directly, and does not wait for the pause.
 
 use super::Member;
+use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire_raft::{ProgressState, Role};
@@ -83,6 +84,7 @@ impl<S: StateMachine> Member<S> {
         let last = transfers.iter().position(|it| it.to == to).map(|at| transfers.remove(at));
         let attempts = last.as_ref().map_or(0, |last| last.attempts).saturating_add(1);
         transfers.push(Transfer { to, index, attempts, phase: Phase::Sending, ticks: 0 });
+        (self.observe)(Milestone::SendsSnapshot { attempts });
         if last.is_some_and(|last| last.phase == Phase::Reported { is_received: true }) {
             warn!(
                 peer = %to,

@@ -7,6 +7,7 @@
 //! | after the fsync | a leader counts itself for the commit, a follower acknowledges entries |
 
 use super::{Member, NodeError, SendTo};
+use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType, RaftMessage};
 use raftwire_raft::Role;
@@ -142,7 +143,10 @@ impl<S: StateMachine> Member<S> {
         self.logged_leader = (leader, role);
         let term = self.raft.term();
         match (role, leader) {
-            (Role::Leader, _) => info!(term, "this member is the leader"),
+            (Role::Leader, _) => {
+                info!(term, "this member is the leader");
+                (self.observe)(Milestone::Elected);
+            }
             (_, Some(leader)) => info!(term, %leader, "following a leader"),
             (Role::Follower, None) => info!(term, "no leader"),
             (Role::PreCandidate | Role::Candidate, None) => {}

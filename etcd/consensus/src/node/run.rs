@@ -10,6 +10,7 @@ use super::ticks::Ticks;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
 use crate::member::{Member, NodeError, PeerChange, ProposeError, Status, Updates};
+use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{SendError, SnapshotBody, Transport};
@@ -411,7 +412,9 @@ impl<S: StateMachine> NodeLoop<S> {
                 continue;
             }
             let (mailbox, span) = (self.mailbox.clone(), Span::current());
+            let observe = self.member.observe;
             self.jobs.spawn_blocking(move || {
+                observe(Milestone::BeginsJob);
                 let finished = span.in_scope(|| catch_panic(|| job.run()).unwrap_or_else(Err));
                 mailbox.add_input(Input::FinishedJob(Box::new(finished)));
                 mailbox.wake();

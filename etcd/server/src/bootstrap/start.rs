@@ -12,7 +12,7 @@ use crate::member::Member;
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
 use crate::tasks::{InitialCheckError, publish, publish_again, v2};
-use crate::world::World;
+use crate::world::{Incident, World};
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, Write};
@@ -80,7 +80,18 @@ impl Settings {
     pub fn run_in(&self, world: Arc<dyn World>) -> Result<(), String> {
         let mut config = Config::new(self).map_err(|error| error.to_string())?;
         config.world = world;
-        run(&config).map_err(|error| error.to_string())
+        let Err(error) = run(&config) else { return Ok(()) };
+        match error {
+            StartError::InitialCheck(InitialCheckError::Differs(_)) => {
+                config.world.observe(Incident::FailedInitialCheck);
+            }
+            StartError::Cluster(ClusterError::NoAnswer(_) | ClusterError::NotAdded { .. }) => {
+                config.world.observe(Incident::FailedToJoin);
+            }
+            StartError::Stalled => config.world.observe(Incident::FailedToStop),
+            _ => {}
+        }
+        Err(error.to_string())
     }
 }
 

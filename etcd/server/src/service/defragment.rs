@@ -3,6 +3,7 @@
 use super::kv::wait_for_compaction;
 use crate::error::Error;
 use crate::member::Member;
+use crate::world::Incident;
 use raftwire_bolt::{Defragmentation, Progress};
 use raftwire_mvcc::Borrower;
 use std::sync::Arc;
@@ -71,6 +72,7 @@ async fn defragment(member: &Member) -> Result<(), Error> {
         took = ?begin.elapsed(),
         "finished defragmenting"
     );
+    member.world.observe(Incident::Defragmented);
     Ok(())
 }
 

@@ -10,6 +10,7 @@
 use crate::member::Member;
 use crate::peer::{Others, Running};
 use crate::tasks::tally::{Tally, comparable, has_keys};
+use crate::world::Incident;
 use raftwire::MemberId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -150,6 +151,7 @@ impl Findings {
                     "data inconsistency between this member and member {id} at revision {revision}. \
                     No majority says which is right, so both go on serving"
                 );
+                member.world.observe(Incident::Disputed);
             }
         }
         false

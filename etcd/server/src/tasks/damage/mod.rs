@@ -12,6 +12,7 @@ mod scrub;
 
 use crate::member::{Member, leadership, run_blocking};
 use crate::peer::Others;
+use crate::world::Incident;
 use raftwire_consensus::Role;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -29,6 +30,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
         }
     };
     error!("this member is damaged, and stops serving clients: {cause}. {}", advice(member));
+    member.world.observe(Incident::Damaged);
     // Nobody else sets it.
     let _ = member.damage.set(());
     member.store().wake_watches();
