@@ -12,4 +12,3 @@
 
 pub mod client;
 pub mod released;
-pub mod servers;

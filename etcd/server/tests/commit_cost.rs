@@ -5,16 +5,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
+#[path = "integration/support/mod.rs"]
+mod support;
+
 use bytes::Bytes;
-use raftwire_consensus::{NodeConfig, Role, Status};
+use raftwire_consensus::NodeConfig;
 use raftwire_etcd::Server;
-use raftwire_memberkit::servers::start_all;
-use raftwire_storage::disk::OsDisk;
 use raftwire_testkit::CountingAllocator;
-use raftwire_testkit::until;
 use std::sync::Arc;
 use std::time::Duration;
-use tempfile::TempDir;
+use support::Cluster;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();
@@ -34,21 +34,16 @@ const ALLOCATIONS_TOGETHER_MAX: f64 = 3.0;
 const SYNCS_TOGETHER_MAX: f64 = 0.2;
 
 fn main() {
-    raftwire_testkit::deadline();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(run());
 }
 
 async fn run() {
-    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     // Each tick commits the database. On a busy machine, few puts would share the cost of one.
     let set = |config: &mut NodeConfig| config.tick = Duration::from_secs(1);
-    let servers = start_all(&dirs.each_ref().map(TempDir::path), set, |_| Arc::new(OsDisk::new()));
-    let leader = &servers[0];
-    until(|| (leader.node.open_streams() == 8).then_some(())).await;
-    leader.node.campaign();
-    let leads = |status: &Status| status.role == Role::Leader && status.applied > 3;
-    until(|| Some(leader.node.status()).filter(leads)).await;
+    let cluster = Cluster::local(3, set).start_all().elect(1);
+    cluster.until_status("it has applied its first entry", 1, |status| status.applied > 3);
+    let leader = &cluster[1].server();
 
     let keys: Arc<[Bytes]> = (0..KEYS).map(|key| Bytes::from(format!("{key:08}"))).collect();
     let (allocations, syncs) = cost(leader, &keys, 1).await;
@@ -66,8 +61,8 @@ async fn run() {
     assert!(allocations <= ALLOCATIONS_TOGETHER_MAX, "{allocations} allocations for a commit");
     assert!(syncs <= SYNCS_TOGETHER_MAX, "{syncs} fsyncs for a commit");
 
-    for server in &servers {
-        server.node.stop().await;
+    for member in &cluster.members {
+        member.server().node.stop().await;
     }
 }
 

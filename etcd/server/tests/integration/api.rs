@@ -1,10 +1,10 @@
 //! etcd's API on three members in one process, over real sockets.
 
-use crate::support::servers::{listen, start_all};
+use crate::support::{CLUSTER, Cluster, Local};
 use bytes::Bytes;
 use prost::Message;
-use raftwire_consensus::{NodeConfig, Role};
-use raftwire_etcd::api::{Api, PeerHandler};
+use raftwire_consensus::NodeConfig;
+use raftwire_etcd::api::Api;
 use raftwire_etcd::messages::{
     CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, HashKvRequest,
     HashKvResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse, LeaderRequest,
@@ -15,69 +15,43 @@ use raftwire_etcd::messages::{
     ResignRequest, ServingStatus, StatusRequest, StatusResponse, UnlockRequest, WatchOperation,
     WatchRequest,
 };
-use raftwire_etcd::{Server, lead};
 use raftwire_memberkit::client::Client;
-use raftwire_memberkit::servers::CLUSTER;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
 };
-use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
-use std::cell::RefCell;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Streaming};
 
-struct Cluster {
-    servers: Vec<Server>,
-    apis: Vec<Arc<Api>>,
-    clients: Vec<Client>,
-    _dirs: Vec<TempDir>,
+/// Returns three members that do not run yet.
+fn founders(configure: fn(&mut NodeConfig)) -> Cluster<Local> {
+    let configure = |config: &mut NodeConfig| {
+        config.request_timeout = Duration::from_secs(20);
+        configure(config);
+    };
+    Cluster::local(3, configure).with_handlers()
 }
 
-impl Cluster {
-    async fn start() -> Self {
-        Self::start_with(|_| {}).await
+/// Serves the API of each running member.
+async fn serve(cluster: &Cluster<Local>) -> (Vec<Arc<Api>>, Vec<Client>) {
+    let (mut apis, mut clients) = (Vec::new(), Vec::new());
+    for member in &cluster.members {
+        let api = Arc::new(Api::new(member.server()));
+        clients.push(member.serve(api.clone()).await);
+        apis.push(api);
     }
+    (apis, clients)
+}
 
-    async fn start_with(configure: fn(&mut NodeConfig)) -> Self {
-        Self::start_on(|_| Arc::new(OsDisk::default()), configure).await
-    }
-
-    /// `disk` returns the disk for a directory.
-    async fn start_on(
-        disk: impl Fn(&Path) -> Arc<dyn Disk>,
-        configure: fn(&mut NodeConfig),
-    ) -> Self {
-        let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-        let handlers = [(); 3].map(|()| PeerHandler::default());
-        let paths: Vec<_> = dirs.iter().map(TempDir::path).collect();
-        let members = start_all(
-            &paths,
-            |config| {
-                let at = usize::try_from(config.id.0).unwrap() - 1;
-                config.http_handler = Some(Arc::new(handlers[at].clone()));
-                config.request_timeout = Duration::from_secs(20);
-                configure(config);
-            },
-            |id| disk(paths[usize::try_from(id).unwrap() - 1]),
-        );
-        let (servers, mut apis, mut clients) = (members.clone(), Vec::new(), Vec::new());
-        for (server, handler) in members.into_iter().zip(handlers) {
-            let api = Arc::new(Api::new(server));
-            handler.set(&api);
-            apis.push(api.clone());
-            tokio::spawn(lead(api.clone()));
-            clients.push(Client::new(&listen(api).await));
-        }
-        Self { servers, apis, clients, _dirs: dirs }
-    }
+async fn start(configure: fn(&mut NodeConfig)) -> (Cluster<Local>, Vec<Client>) {
+    let cluster = founders(configure).start_all();
+    let (_, clients) = serve(&cluster).await;
+    (cluster, clients)
 }
 
 fn put(key: &'static str, value: &'static str) -> PutRequest {
@@ -86,7 +60,7 @@ fn put(key: &'static str, value: &'static str) -> PutRequest {
 
 #[tokio::test]
 async fn all_members_answer_alike() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     for (client, value) in clients.iter().zip(["1", "2", "3"]) {
         let header = client.put(put("a", value)).await.unwrap().header.unwrap();
         assert_eq!(header.cluster_id, CLUSTER.0);
@@ -141,7 +115,7 @@ async fn get(url: &str, path: &str, body: &str) -> String {
 
 #[tokio::test]
 async fn a_compaction_keeps_the_hash_of_its_revision() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     for value in ["1", "2", "3"] {
         clients[0].put(put("a", value)).await.unwrap();
     }
@@ -182,39 +156,36 @@ async fn a_compaction_keeps_the_hash_of_its_revision() {
 #[tokio::test]
 async fn a_member_with_other_revisions_stops_answering() {
     for odd_one_has_more in [true, false] {
-        let Cluster { servers, clients, _dirs, .. } = Cluster::start().await;
+        let (cluster, clients) = start(|_| {}).await;
         clients[0].put(put("a", "1")).await.unwrap();
         // The pair is not in the log, so only some members have it. No later write shows the difference.
-        for (position, server) in servers.iter().enumerate() {
+        for (position, member) in cluster.members.iter().enumerate() {
+            let server = member.server();
             let store = server.read().await.unwrap().store();
             if (position == 0) == odd_one_has_more {
                 store.put(&put("b", "1")).unwrap();
             }
         }
-        raftwire_testkit::until(|| servers[0].node.machine().store().damage()).await;
+        raftwire_testkit::until(|| cluster[1].server().node.machine().store().damage()).await;
         assert_eq!(clients[0].range("a", true).await.unwrap_err().code(), Code::Unavailable);
         assert_eq!(clients[1].range("a", true).await.unwrap().count, 1);
     }
 }
 
-/// Returns a cluster, the position of its leader, and the disk of the leader.
-async fn with_simulated_disks() -> (Cluster, usize, FaultDisk) {
-    let disks = RefCell::new(Vec::new());
-    let disk = |dir: &Path| -> Arc<dyn Disk> {
-        let disk = FaultDisk::new(1);
-        disk.put(&dir.join("put"), b"");
-        disks.borrow_mut().push(disk.clone());
-        Arc::new(disk)
-    };
-    let cluster =
-        Cluster::start_on(disk, |config| config.request_timeout = Duration::from_secs(7)).await;
-    cluster.servers[0].node.wait_for(|status| status.leader.is_some()).await;
-    let clients = &cluster.clients;
+/// Returns a cluster, the API of its leader, and the disk of the leader.
+async fn with_simulated_disks() -> (Cluster<Local>, Arc<Api>, FaultDisk) {
+    let mut cluster = founders(|config| config.request_timeout = Duration::from_secs(7));
+    let disks = [(); 3].map(|()| FaultDisk::new(1));
+    for (member, disk) in cluster.members.iter_mut().zip(&disks) {
+        disk.put(&member.config.dir.join("put"), b"");
+        member.disk = Arc::new(disk.clone());
+    }
+    let cluster = cluster.start_all();
+    let (apis, clients) = serve(&cluster).await;
+    cluster[1].server().node.wait_for(|status| status.leader.is_some()).await;
     clients[0].put(put("a", "1")).await.unwrap();
-    let path = "/etcdserverpb.Maintenance/Status";
-    let status: StatusResponse = clients[0].call(path, StatusRequest {}).await.unwrap();
-    let leader = usize::try_from(status.leader).unwrap() - 1;
-    (cluster, leader, disks.into_inner().remove(leader))
+    let leader = usize::try_from(cluster.leader()).unwrap() - 1;
+    (cluster, apis[leader].clone(), disks[leader].clone())
 }
 
 /// Grants a lease, puts a key with it, and renews it through `renewer`. Returns the lease.
@@ -236,7 +207,7 @@ async fn put_with_lease(client: &Client, renewer: &Client, ttl: i64, key: &'stat
 
 #[tokio::test]
 async fn errors_are_those_of_etcd() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     let error = clients[0].put(PutRequest::default()).await.unwrap_err();
     assert_eq!(
         (error.code(), error.message()),
@@ -276,7 +247,7 @@ async fn errors_are_those_of_etcd() {
 
 #[tokio::test]
 async fn a_lease_lives_while_any_member_renews_it() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     let grant = LeaseGrantRequest { ttl: 600, id: 0 };
     let LeaseGrantResponse { id, ttl, .. } =
         clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
@@ -306,7 +277,7 @@ async fn a_lease_lives_while_any_member_renews_it() {
 
 #[tokio::test]
 async fn streams_a_range_in_parts() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     let keys: Vec<String> = (0..50).map(|number| format!("key-{number:02}")).collect();
     for key in &keys {
         let (key, value) = (key.clone().into(), vec![0; 100_000].into());
@@ -354,7 +325,7 @@ async fn streams_a_range_in_parts() {
 
 #[tokio::test]
 async fn a_lock_passes_to_the_next_client() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     let clients: [Client; 3] = clients.try_into().ok().unwrap();
     let lock = |client: &Client, lease| {
         let client = client.clone();
@@ -404,7 +375,7 @@ async fn a_lock_passes_to_the_next_client() {
 
 #[tokio::test]
 async fn an_election_has_one_leader_after_the_other() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     let name = Bytes::from("election");
     let election = LeaderRequest { name: name.clone() };
     let leader = clients[0].call::<_, LeaderResponse>(LEADER, election.clone());
@@ -455,7 +426,7 @@ fn value(leader: &LeaderResponse) -> Bytes {
 
 #[tokio::test]
 async fn health_is_that_of_the_whole_server() {
-    let Cluster { clients, _dirs, .. } = Cluster::start().await;
+    let (_cluster, clients) = start(|_| {}).await;
     for (service, status) in [("", ServingStatus::Serving), ("a", ServingStatus::ServiceUnknown)] {
         let request = HealthCheckRequest { service: service.into() };
         let mut watch: Streaming<HealthCheckResponse> =
@@ -473,7 +444,7 @@ async fn limits_follow_the_settings() {
         config.request_bytes_max = 10 << 20;
         config.election_ticks = 15;
     };
-    let Cluster { clients, _dirs, .. } = Cluster::start_with(configure).await;
+    let (_cluster, clients) = start(configure).await;
     let put = |bytes| clients[0].put(PutRequest { value: vec![7; bytes].into(), ..put("a", "") });
     put(9 << 20).await.unwrap();
     assert_eq!(clients[1].get("a").await.unwrap().value.len(), 9 << 20);
@@ -491,9 +462,8 @@ async fn limits_follow_the_settings() {
 
 #[tokio::test]
 async fn a_learner_serves_only_its_own_state() {
-    let Cluster { servers, clients, _dirs, .. } =
-        Cluster::start_with(|config| config.members[2].is_learner = true).await;
-    servers[2].node.wait_for(|status| status.is_learner()).await;
+    let (cluster, clients) = start(|config| config.members[2].is_learner = true).await;
+    cluster[3].server().node.wait_for(|status| status.is_learner()).await;
     let learner = &clients[2];
     let errors = [
         learner.put(put("a", "1")).await.unwrap_err(),
@@ -528,22 +498,21 @@ async fn a_learner_serves_only_its_own_state() {
 
 #[tokio::test]
 async fn a_leader_that_stops_has_a_successor() {
-    let (Cluster { apis, _dirs, .. }, leader, _) = with_simulated_disks().await;
-    let old = &apis[leader];
+    let (_cluster, old, _) = with_simulated_disks().await;
     old.stop().await.unwrap();
     assert!(old.server.node.status().leader.is_some_and(|leader| leader != old.id));
 }
 
 #[tokio::test]
 async fn a_stop_does_not_wait_for_a_disk_that_hangs() {
-    let (Cluster { apis, _dirs, .. }, leader, disk) = with_simulated_disks().await;
+    let (_cluster, leader, disk) = with_simulated_disks().await;
     let _hanging = disk.hang();
-    apis[leader].stop().await.unwrap_err();
+    leader.stop().await.unwrap_err();
 }
 
 #[tokio::test]
 async fn a_burst_of_large_puts_waits_for_its_turn() {
-    let Cluster { servers, clients, _dirs, .. } = Cluster::start_with(|config| {
+    let (cluster, clients) = start(|config| {
         // The leader has room for 20 MiB beside the applied entries.
         config.catch_up_bytes = 20 << 20;
         config.election_ticks = 30;
@@ -551,8 +520,7 @@ async fn a_burst_of_large_puts_waits_for_its_turn() {
     })
     .await;
     clients[0].put(put("a", "")).await.unwrap();
-    let follower =
-        servers.iter().position(|server| server.node.status().role != Role::Leader).unwrap();
+    let follower = usize::try_from(cluster.follower()).unwrap() - 1;
     let large = PutRequest { value: vec![7; 1 << 20].into(), ..put("a", "") };
     let puts = (0..80).map(|_| clients[follower].put(large.clone()));
     futures_util::future::try_join_all(puts).await.unwrap();

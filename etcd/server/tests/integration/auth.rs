@@ -2,15 +2,12 @@
 
 mod waiting;
 
-use crate::interop::MixedPair;
-use crate::support::cluster::{Cluster, Options};
-use crate::support::process::wait;
-use crate::support::until;
+use crate::interop::beside_etcd;
+use crate::support::{Cluster, until};
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, RangeResponse};
-use std::fs;
 
 const PASSWORD: &str = "correct horse";
 
@@ -20,8 +17,7 @@ fn call<A: Message + Default + 'static>(
     method: &str,
     request: impl Message + 'static,
 ) -> Result<A, String> {
-    let path = format!("/etcdserverpb.{method}").leak();
-    wait(client.call(path, request)).map_err(|status| status.message().to_owned())
+    crate::support::call(client, method, request).map_err(|status| status.message().to_owned())
 }
 
 #[track_caller]
@@ -90,10 +86,13 @@ fn refusal(text: &str) -> Result<(), String> {
 
 #[test]
 fn users_reach_each_member_by_the_log_and_by_a_snapshot() {
-    let options = Options::new().flag("bcrypt-cost", 4).flag("log-level", "debug");
-    let cluster =
-        Cluster::start(options.flag("snapshot-count", 5).flag("snapshot-catchup-entries", 1));
-    let client = |number| until("a client", || cluster.process(number)?.client());
+    let cluster = Cluster::start(&[
+        "--bcrypt-cost=4",
+        "--log-level=debug",
+        "--snapshot-count=5",
+        "--snapshot-catchup-entries=1",
+    ]);
+    let client = |number| cluster[number].ready().client();
     cluster.kill(3);
     cluster.leader();
     ["root", "ann"].into_iter().for_each(|name| add_user(&client(1), name));
@@ -132,7 +131,7 @@ fn users_reach_each_member_by_the_log_and_by_a_snapshot() {
     until("the new password", || log_in(&client(2), "ann", &"x".repeat(72)).ok());
 
     for number in 1..=3 {
-        let log = fs::read_to_string(cluster.log(number)).unwrap();
+        let log = cluster[number].log();
         assert!(!log.contains(PASSWORD) && !log.contains(&ann), "{log}");
     }
 }
@@ -141,10 +140,9 @@ fn users_reach_each_member_by_the_log_and_by_a_snapshot() {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_and_the_member_share_users_and_tokens() {
     for release in ["3.4", "3.5", "3.6", "3.7"] {
-        let pair = MixedPair::start(release, &["--bcrypt-cost=4"]);
-        let [ours, theirs] = &pair.clients;
         // Before the cluster has its version, a member cannot know that etcd 3.4 needs plain passwords.
-        pair.wait_for_version(release);
+        let cluster = beside_etcd(release, &["--bcrypt-cost=4"]);
+        let [ours, theirs] = &[1, 2].map(|number| cluster[number].client());
         add_user(ours, "root");
         add_user(theirs, "ann");
         change(ours, "AuthEnable", AuthEnableRequest {});

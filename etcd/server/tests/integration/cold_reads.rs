@@ -1,6 +1,6 @@
 //! A read that waits for the disk does not stop the other connections of its thread.
 
-use crate::support::servers::{listen, start_all};
+use crate::support::{Cluster, Local, listen};
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_bolt::File as Database;
@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
-use tempfile::TempDir;
 use tonic::Streaming;
 
 /// A disk that has nothing of the database in the page cache.
@@ -110,9 +109,11 @@ impl Drop for Closed {
 }
 
 /// Starts a member whose values are on the disk. Returns two clients with their own connections.
-async fn start() -> (Arc<ColdDisk>, [Client; 2], TempDir) {
-    let (dir, disk) = (tempfile::tempdir().unwrap(), Arc::new(ColdDisk::default()));
-    let server = start_all(&[dir.path()], |_| {}, |_| disk.clone()).remove(0);
+async fn start() -> (Arc<ColdDisk>, [Client; 2], Cluster<Local>) {
+    let (mut cluster, disk) = (Cluster::local(1, |_| {}), Arc::new(ColdDisk::default()));
+    cluster[1].disk = disk.clone();
+    cluster.start_member(1);
+    let server = cluster[1].server();
     let address = listen(Api::new(server.clone())).await;
     let (client, other) = (Client::new(&address), Client::new(&address));
     until(|| server.node.status().leader).await;
@@ -123,12 +124,12 @@ async fn start() -> (Arc<ColdDisk>, [Client; 2], TempDir) {
     }
     until(|| (server.node.machine().store().unsaved().0 == 0).then_some(())).await;
 
-    (disk, [client, other], dir)
+    (disk, [client, other], cluster)
 }
 
 #[tokio::test]
 async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_the_disk() {
-    let (disk, [client, other], _dir) = start().await;
+    let (disk, [client, other], _cluster) = start().await;
     let closed = Closed(disk.gate.clone());
     *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
     let range = RangeRequest { key: "c".into(), serializable: true, ..Default::default() };
@@ -160,7 +161,7 @@ async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_th
 
 #[tokio::test]
 async fn a_connection_has_few_reads_from_the_disk() {
-    let (disk, [client, other], _dir) = start().await;
+    let (disk, [client, other], _cluster) = start().await;
     let closed = Closed(disk.gate.clone());
     *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
     let waiting = || disk.gate.waiting.load(SeqCst);

@@ -7,15 +7,14 @@
 mod locks;
 
 use crate::support::load::StopOnDrop;
-use crate::support::process::wait;
-use crate::support::site::{Program, Site, lead};
-use crate::support::until;
+use crate::support::{Cluster, Program, Site, until, wait};
 use prost::Message;
 use raftwire_etcd::messages::LeaseGrantRequest;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchResponse};
 use rustix::process::Signal;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{OnceLock, RwLock};
 use std::thread;
@@ -31,8 +30,9 @@ const ROUND_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Three members, with clients at those of raftwire.
 struct Scene {
-    /// Each member, and how often it was restarted. A member's clients wait while it has a fault.
-    sites: [RwLock<(Site, u32)>; 3],
+    cluster: Cluster,
+    /// How often each member was restarted. A member's clients wait while it has a fault.
+    restarts: BTreeMap<u64, RwLock<u32>>,
     rounds: AtomicU64,
     failure: OnceLock<String>,
     /// Whether the calls have the metadata `hasleader`.
@@ -41,16 +41,13 @@ struct Scene {
 }
 
 /// Starts the members, and runs `faults` under load.
-fn under_load(mut sites: [Site; 3], programs: [Program; 3], faults: impl FnOnce(&Scene)) {
-    sites.iter_mut().zip(programs).for_each(|(site, program)| site.start(program));
-    lead(&sites, 0);
-    until("the lease exists", || {
-        let granted =
-            sites[0].call::<()>("Lease/LeaseGrant", LeaseGrantRequest { ttl: 3600, id: LEASE });
-        granted.map_or_else(|error| error.message().contains("exists"), |()| true).then_some(())
-    });
+fn under_load(founders: Cluster, programs: [Program; 3], faults: impl FnOnce(&Scene)) {
+    let cluster = founders.run(programs);
+    cluster.lead(1);
+    cluster[1].change("Lease/LeaseGrant", LeaseGrantRequest { ttl: 3600, id: LEASE });
     let scene = &Scene {
-        sites: sites.map(|site| RwLock::new((site, 0))),
+        cluster,
+        restarts: (1..=3).map(|number| (number, RwLock::default())).collect(),
         rounds: AtomicU64::new(0),
         failure: OnceLock::new(),
         requires_leader: AtomicBool::new(false),
@@ -58,8 +55,8 @@ fn under_load(mut sites: [Site; 3], programs: [Program; 3], faults: impl FnOnce(
     };
     thread::scope(|scope| {
         let _stop = StopOnDrop(&scene.is_over);
-        for (key, at) in KEYS.into_iter().zip((0..3).cycle()) {
-            if programs[at] == Program::Raftwire {
+        for (key, at) in KEYS.into_iter().zip((1..=3).cycle()) {
+            if scene.cluster[at].program() == Some(Program::Raftwire) {
                 scope.spawn(move || scene.run_client(key, at));
             }
         }
@@ -68,18 +65,17 @@ fn under_load(mut sites: [Site; 3], programs: [Program; 3], faults: impl FnOnce(
         scene.await_rounds();
     });
     assert_eq!(scene.failure.get(), None);
-    for site in &scene.sites {
-        let (site, _) = &mut *site.write().unwrap();
+    for site in &scene.cluster.members {
         assert_eq!(site.exit_status(), None, "{} has ended", site.name);
     }
 }
 
 impl Scene {
-    fn run_client(&self, key: &'static str, at: usize) {
+    fn run_client(&self, key: &'static str, at: u64) {
         let (mut connection, mut version) = (None, 0);
         while !self.is_over.load(Ordering::Relaxed) {
-            let (site, restarts) = &*self.sites[at].read().unwrap();
-            connection.take_if(|(_, _, since)| since != restarts);
+            let (site, restarts) = (&self.cluster[at], self.restarts[&at].read().unwrap());
+            connection.take_if(|(_, _, since)| *since != *restarts);
             let (client, watch, _) = connection.get_or_insert_with(|| {
                 let client = site.client();
                 let watch = wait(client.watch(key));
@@ -107,15 +103,14 @@ impl Scene {
         });
     }
 
-    fn lead(&self, at: usize) {
-        let sites = self.sites.each_ref().map(|site| site.read().unwrap());
-        lead(&sites.each_ref().map(|site| &site.0), at);
+    fn lead(&self, at: u64) {
+        self.cluster.lead(at);
         self.await_rounds();
     }
 
     /// Ends a member, and starts it again when the others have gone on without it.
-    fn restart(&self, at: usize, signal: Signal) {
-        let (site, restarts) = &mut *self.sites[at].write().unwrap();
+    fn restart(&self, at: u64, signal: Signal) {
+        let (site, mut restarts) = (&self.cluster[at], self.restarts[&at].write().unwrap());
         let program = site.end(signal);
         self.await_rounds();
         site.start(program);
@@ -124,8 +119,8 @@ impl Scene {
     }
 
     /// Pauses a member until the others have gone on without it. It then gets the proposals of its old term.
-    fn pause(&self, at: usize) {
-        let (site, _) = &*self.sites[at].write().unwrap();
+    fn pause(&self, at: u64) {
+        let (site, _restarts) = (&self.cluster[at], self.restarts[&at].write().unwrap());
         site.signal(Signal::STOP);
         let resume = Resume(site);
         self.await_rounds();
@@ -156,38 +151,40 @@ async fn round(
     Ok(pairs.map(|pair| KeyValue::decode(pair).unwrap().version))
 }
 
-/// Returns sites whose election timeout is longer than the stalls of a busy machine.
+/// Returns members whose election timeout is longer than the stalls of a busy machine.
 ///
 /// A longer stall repeats an election. During a handover, it also makes a leader of etcd lose writes.
-fn founders() -> [Site; 3] {
-    Site::founders(["m0", "m1", "m2"], &["--election-timeout=2500"])
+fn founders() -> Cluster {
+    Cluster::new(3, &["--election-timeout=2500"])
 }
 
 const OURS: [Program; 3] = [Program::Raftwire; 3];
 
 #[test]
 fn a_killed_leader_is_replaced_without_an_election_timeout() {
-    let mut sites = founders();
+    let mut cluster = founders();
     // The first member must not step down on a busy machine. The others would wait longer than a client does.
-    sites[0].flags.push("--election-timeout=5000".into());
-    sites[1..].iter_mut().for_each(|site| site.flags.push("--election-timeout=50000".into()));
-    under_load(sites, OURS, |scene| scene.restart(0, Signal::KILL));
+    cluster[1].flags.push("--election-timeout=5000".into());
+    cluster.members[1..]
+        .iter_mut()
+        .for_each(|site| site.flags.push("--election-timeout=50000".into()));
+    under_load(cluster, OURS, |scene| scene.restart(1, Signal::KILL));
 }
 
 #[test]
 fn no_call_fails_if_the_leader_is_paused() {
-    under_load(founders(), OURS, |scene| scene.pause(0));
+    under_load(founders(), OURS, |scene| scene.pause(1));
 }
 
 #[test]
 fn no_call_fails_in_a_rolling_restart() {
     // A stall of one election timeout rightly fails a call that requires a leader.
-    let sites = Site::founders(["m0", "m1", "m2"], &["--election-timeout=6000"]);
-    under_load(sites, OURS, |scene| {
+    let cluster = Cluster::new(3, &["--election-timeout=6000"]);
+    under_load(cluster, OURS, |scene| {
         scene.requires_leader.store(true, Ordering::Relaxed);
         // The first member is a follower. Each of the others leads when it stops.
-        scene.restart(2, Signal::TERM);
-        for at in 0..3 {
+        scene.restart(3, Signal::TERM);
+        for at in 1..=3 {
             scene.lead(at);
             scene.restart(at, Signal::TERM);
         }
@@ -198,10 +195,10 @@ fn no_call_fails_in_a_rolling_restart() {
 fn fail_over_beside(release: &'static str) {
     let programs = [Program::Raftwire, Program::Etcd(release), Program::Raftwire];
     under_load(founders(), programs, |scene| {
-        for at in [1, 0, 1, 2] {
+        for at in [2, 1, 2, 3] {
             scene.lead(at);
         }
-        for at in [1, 0] {
+        for at in [2, 1] {
             scene.lead(at);
             scene.pause(at);
             for signal in [Signal::KILL, Signal::TERM] {

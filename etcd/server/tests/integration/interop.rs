@@ -7,21 +7,14 @@
 #![cfg(unix)]
 
 use crate::support::checks::check_requests;
-use crate::support::cluster::{Cluster, Options};
 use crate::support::load::{Load, Running};
-use crate::support::local::LocalCluster;
-use crate::support::process::{Process, wait};
-use crate::support::until;
-use bytes::Bytes;
-use raftwire::MemberId;
+use crate::support::{Cluster, ETCD_TIMING, Local, Program, until};
 use raftwire::raftpb::{Dialect, Snapshot, SnapshotMetadata};
 use raftwire_consensus::{MemberChange, NodeConfig};
-use raftwire_etcd::messages::{MemberListRequest, MembersResponse};
-use raftwire_memberkit::client::Client;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalReader};
-use raftwire_testkit::process::{self, Killed};
+use raftwire_testkit::process::{self};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -160,8 +153,8 @@ fn assert_agreed(member: &Path) {
     }
 }
 
-fn member(cluster: &LocalCluster, id: u64) -> PathBuf {
-    cluster.dir(id).join("member")
+fn member(cluster: &Cluster<Local>, id: u64) -> PathBuf {
+    cluster[id].config.dir.join("member")
 }
 
 fn few_entries(config: &mut NodeConfig, dialect: Dialect) {
@@ -173,15 +166,10 @@ fn few_entries(config: &mut NodeConfig, dialect: Dialect) {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_opens_the_logs_of_members_and_they_continue() {
-    let dialects: [fn(&mut NodeConfig); 3] = [
-        |config| few_entries(config, Dialect::V3_4),
-        |config| few_entries(config, Dialect::V3_6),
-        |config| few_entries(config, Dialect::V3_7),
-    ];
-    for configure in dialects {
-        let cluster = LocalCluster::start(configure);
+    for dialect in [Dialect::V3_4, Dialect::V3_6, Dialect::V3_7] {
+        let mut cluster = Cluster::start_local(|config| few_entries(config, dialect));
         let leader = cluster.leader();
-        let (id, urls) = (MemberId(4), cluster.urls(4));
+        let (id, urls) = cluster.add();
         cluster.change(leader, &MemberChange::AddLearner { id, urls });
         for number in 0..250 {
             let value = "v".repeat(number * 7 % 3000);
@@ -207,22 +195,16 @@ fn etcd_opens_the_logs_of_members_and_they_continue() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_opens_the_logs_of_killed_members() {
-    let options = Options::new().flag("snapshot-count", 100).flag("snapshot-catchup-entries", 20);
-    let cluster = Cluster::start(options);
-    let load = Load { clients: 6, registers: 8, members: 3, seed: 5 };
+    let cluster = Cluster::start(&["--snapshot-count=100", "--snapshot-catchup-entries=20"]);
+    let load = Load { clients: 6, registers: 8, seed: 5 };
     let requests = Running::new(&cluster, load).run(|running| {
         for _ in 0..2 {
             running.await_answers(200);
             // Wait for each member's first snapshot. An earlier kill could leave a `.snap` file that the log does not name.
+            cluster.members.iter().for_each(|site| site.wait_for_log("saved snapshot"));
+            (1..=3).for_each(|id| cluster.kill(id));
             for id in 1..=3 {
-                let log = || fs::read_to_string(cluster.log(id)).ok();
-                until("a snapshot", || log()?.contains("saved snapshot").then_some(()));
-            }
-            for id in 1..=3 {
-                cluster.kill(id);
-            }
-            for id in 1..=3 {
-                assert_agreed(&cluster.dir(id).join("member"));
+                assert_agreed(&cluster[id].data_dir().join("member"));
                 cluster.start_member(id);
             }
         }
@@ -247,7 +229,7 @@ fn last_large_entry(wal: &Path, bytes_min: usize) -> Record {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn both_repair_a_torn_record_alike() {
     // The log has one segment, so the torn entry is in the last one.
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = Cluster::start_local(|_| {});
     let leader = cluster.leader();
     for number in 0..20 {
         cluster.put(leader, &format!("key-{number}"), &"v".repeat(6000));
@@ -353,68 +335,21 @@ fn reads_the_logs_that_etcd_wrote() {
     }
 }
 
-/// A cluster of our member and one of etcd.
-pub(crate) struct MixedPair {
-    /// A client of our member, and one of etcd.
-    pub(crate) clients: [Client; 2],
-    ours: Process,
-    _etcd: Killed,
-    _dir: TempDir,
-}
-
-impl MixedPair {
-    /// Starts both members with more flags, and waits until ours serves clients.
-    pub(crate) fn start(release: &str, more: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        // No other program uses this address, so its ports are free.
-        let host = format!("127.{}.{}.1", fastrand::u8(1..), fastrand::u8(..));
-        let flags = |name: &str| {
-            let mut flags = vec![
-                format!("--name={name}"),
-                format!("--data-dir={}/{name}", dir.path().display()),
-                format!("--initial-cluster=1=http://{host}:12380,2=http://{host}:22380"),
-                format!("--listen-peer-urls=http://{host}:{name}2380"),
-                format!("--initial-advertise-peer-urls=http://{host}:{name}2380"),
-                format!("--listen-client-urls=http://{host}:{name}2379"),
-                format!("--advertise-client-urls=http://{host}:{name}2379"),
-            ];
-            flags.extend(more.iter().map(ToString::to_string));
-            flags
-        };
-        let ours = Process::start(&flags("1"), &dir.path().join("1.log")).unwrap();
-        let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
-        let mut etcd = process::command(Path::new(&folder).join(format!("member-{release}")));
-        etcd.arg("etcd").args(flags("2")).stderr(std::process::Stdio::null());
-        let _etcd = Killed(etcd.spawn().unwrap());
-        let client = until(&format!("the member is ready beside etcd {release}"), || ours.client());
-        let clients = [client, wait(async { Client::new(&format!("{host}:22379")) })];
-        Self { clients, ours, _etcd, _dir: dir }
-    }
-
-    /// Waits until both members answer, and the cluster has the version of this release.
-    pub(crate) fn wait_for_version(&self, release: &str) {
-        for client in &self.clients {
-            until("a read", || {
-                wait(client.call::<_, ()>("/etcdserverpb.KV/Range", Bytes::from("a"))).ok()
-            });
-        }
-        let version = format!(r#""etcdcluster":"{release}"#);
-        until("the cluster has its version", || {
-            self.ours.http_get("/version").contains(&version).then_some(())
-        });
-    }
+/// Founds a cluster of our member and one of etcd. Waits until it has the version of this release, and both answer reads.
+pub(crate) fn beside_etcd(release: &'static str, flags: &[&str]) -> Cluster {
+    let programs = [Program::Raftwire, Program::Etcd(release)];
+    let cluster = Cluster::mixed(&programs, release, &[&ETCD_TIMING, flags].concat());
+    cluster.members.iter().for_each(|site| drop(site.pairs()));
+    cluster
 }
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn both_sides_read_the_attributes_that_the_other_publishes() {
     for release in ["3.4", "3.5", "3.6", "3.7"] {
-        let pair = MixedPair::start(release, &[]);
-        for client in &pair.clients {
-            until(&format!("{} knows both members with etcd {release}", client.url), || {
-                let listed =
-                    client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
-                let MembersResponse { members, .. } = wait(listed).ok()?;
+        for site in &beside_etcd(release, &[]).members {
+            until(&format!("{} knows both members with etcd {release}", site.name), || {
+                let members = site.members(false);
                 (members.iter().flat_map(|member| &member.client_urls).count() == 2).then_some(())
             });
         }

@@ -8,21 +8,18 @@
 
 #![cfg(unix)]
 
+use crate::support::Cluster;
 use crate::support::checks::{CheckCounts, check_requests};
-use crate::support::cluster::{Cluster, Options};
 use crate::support::faults::{FaultCounts, Kinds, cause_faults, kills, members, seed};
 use crate::support::load::{Load, Running};
 
-/// Returns settings with which members take snapshots during a short run.
-fn options() -> Options {
-    Options::new().flag("snapshot-count", 300).flag("snapshot-catchup-entries", 50)
-}
+/// With these flags, members take snapshots during a short run.
+const FLAGS: [&str; 2] = ["--snapshot-count=300", "--snapshot-catchup-entries=50"];
 
 fn run(kinds: Kinds, kills: u32) -> (CheckCounts, FaultCounts) {
     let seed = seed();
-    let members = members(3);
-    let cluster = Cluster::start(options().members(members));
-    let load = Load { clients: 6, registers: 8, members, seed };
+    let cluster = Cluster::linked(members(3), "http", &FLAGS).run_ours();
+    let load = Load { clients: 6, registers: 8, seed };
     let mut faults = None;
     let requests = Running::new(&cluster, load).run(|running| {
         faults = Some(cause_faults(&cluster, running, kinds, kills, seed));

@@ -2,23 +2,18 @@
 
 mod busy_store;
 
-use crate::support::local::LocalCluster;
-use crate::support::servers::listen;
-use crate::support::until;
+use crate::support::{Cluster, Local, Member, http_send, until, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
-use raftwire_consensus::{NodeConfig, Role};
+use raftwire_consensus::Role;
 use raftwire_etcd::api::{Api, PeerHandler};
 use raftwire_etcd::kv::Operation;
-use raftwire_etcd::lead;
 use raftwire_etcd::messages::{
     LeaseGrantRequest, LeaseInternalRequest, LeaseInternalResponse, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use raftwire_memberkit::client::Client;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -49,141 +44,114 @@ impl HttpHandler for PeerPort {
     }
 }
 
-thread_local! {
-    /// The peer port of member 1 in the test of this thread.
-    static PORT: Arc<PeerPort> = Arc::default();
+/// Starts three members, and grants the leases 1 and 2 for 6000 and 7000 seconds.
+///
+/// Member 1 leads, also if the machine is busy. The result has its peer port.
+fn start() -> (Cluster<Local>, Arc<PeerPort>) {
+    let mut cluster = Cluster::linked_local(|config| {
+        config.request_timeout = Duration::from_secs(60);
+        config.wal.segment_bytes = 1 << 20;
+        // Only member 2 starts elections. It cannot win while member 3 follows a leader.
+        match config.id.0 {
+            2 => config.check_quorum = false,
+            _ => config.election_ticks = 10_000,
+        }
+        // With pre-vote, member 3 would start an election as soon as its link to the leader is cut.
+        config.pre_vote = config.id.0 != 3;
+    });
+    let port = Arc::new(PeerPort { handler: cluster[1].handler.clone(), ..PeerPort::default() });
+    cluster[1].config.http_handler = Some(port.clone());
+    let cluster = cluster.start_all();
+    cluster.lead(1);
+    for (id, ttl) in [(1, 6000), (2, 7000)] {
+        propose(&cluster[1], &Operation::LeaseGrant(LeaseGrantRequest { id, ttl }));
+    }
+    (cluster, port)
 }
 
-/// Three members. Member 1 leads, also if the machine is busy.
-struct Cluster {
-    local: LocalCluster,
-    port: Arc<PeerPort>,
+fn propose(member: &Local, operation: &Operation) {
+    until("a proposal", || wait(member.server().propose(operation.clone())).ok());
 }
 
-impl Cluster {
-    /// Grants the leases 1 and 2, for 6000 and 7000 seconds.
-    fn start() -> Self {
-        let local = LocalCluster::start(|config: &mut NodeConfig| {
-            config.request_timeout = Duration::from_secs(60);
-            config.wal.segment_bytes = 1 << 20;
-            // Only member 2 starts elections. It cannot win while member 3 follows a leader.
-            match config.id.0 {
-                2 => config.check_quorum = false,
-                _ => config.election_ticks = 10_000,
-            }
-            // With pre-vote, member 3 would start an election as soon as its link to the leader is cut.
-            config.pre_vote = config.id.0 != 3;
-            if config.id.0 == 1 {
-                config.http_handler = Some(PORT.with(Arc::clone));
-            }
-        });
-        let cluster = Self { local, port: PORT.with(Arc::clone) };
-        cluster.local.transfer(1);
-        for (id, ttl) in [(1, 6000), (2, 7000)] {
-            cluster.propose(1, &Operation::LeaseGrant(LeaseGrantRequest { id, ttl }));
+fn serve(member: &Local, timeout: Duration) -> Client {
+    let mut api = Api::new(member.server());
+    api.timeout = timeout;
+    wait(member.serve(Arc::new(api)))
+}
+
+/// Renews leases on one stream. Returns the id and the time to live of each response.
+fn renew(client: &Client, ids: &[i64]) -> Result<Vec<(i64, i64)>, Status> {
+    let requests = ids.iter().map(|&id| LeaseKeepAliveRequest { id }).collect();
+    wait(async {
+        let mut stream = client.open("/etcdserverpb.Lease/LeaseKeepAlive", requests).await;
+        let mut renewed = Vec::new();
+        while renewed.len() < ids.len() {
+            let response: LeaseKeepAliveResponse = stream.message().await?.unwrap();
+            renewed.push((response.id, response.ttl));
         }
-        cluster
-    }
+        Ok(renewed)
+    })
+}
 
-    fn propose(&self, member: u64, operation: &Operation) {
-        let server = self.local.server(member);
-        until("a proposal", || self.local.wait(server.propose(operation.clone())).ok());
-    }
+/// Sends a request to the peer port of a member. Returns the status and the body.
+fn ask(member: &Local, line: &str, body: &[u8]) -> (u16, Bytes) {
+    http_send(&member.peer_address(), line, "", body).unwrap()
+}
 
-    /// Serves the API of a member. The peer port of member 1 uses the first API that it gets.
-    fn serve(&self, member: u64, timeout: Duration) -> Client {
-        let mut api = Api::new(self.local.server(member));
-        api.timeout = timeout;
-        let api = Arc::new(api);
-        if member == 1 {
-            self.port.handler.set(&api);
-        }
-        self.local.wait(async {
-            tokio::spawn(lead(api.clone()));
-            Client::new(&listen(api).await)
-        })
-    }
+fn ask_renewal(member: &Local, id: i64) -> (u16, Bytes) {
+    ask(member, "POST /leases", &LeaseKeepAliveRequest { id }.encode_to_vec())
+}
 
-    /// Renews leases on one stream. Returns the id and the time to live of each response.
-    fn renew(&self, client: &Client, ids: &[i64]) -> Result<Vec<(i64, i64)>, Status> {
-        let requests = ids.iter().map(|&id| LeaseKeepAliveRequest { id }).collect();
-        self.local.wait(async {
-            let mut stream = client.open("/etcdserverpb.Lease/LeaseKeepAlive", requests).await;
-            let mut renewed = Vec::new();
-            while renewed.len() < ids.len() {
-                let response: LeaseKeepAliveResponse = stream.message().await?.unwrap();
-                renewed.push((response.id, response.ttl));
-            }
-            Ok(renewed)
-        })
-    }
-
-    /// Sends a request to the peer port of member 1. Returns the status and the body.
-    fn ask(&self, method_and_path: &str, body: &[u8]) -> (u16, Bytes) {
-        let url = self.local.links().url(1);
-        let mut socket = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
-        let length = body.len();
-        let head = format!(
-            "{method_and_path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
-        );
-        socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
-        let mut response = Vec::new();
-        socket.read_to_end(&mut response).unwrap();
-        let body = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4;
-        let status = str::from_utf8(&response[9..12]).unwrap().parse().unwrap();
-        (status, response.split_off(body).into())
-    }
-
-    fn ask_renewal(&self, id: i64) -> (u16, Bytes) {
-        self.ask("POST /leases", &LeaseKeepAliveRequest { id }.encode_to_vec())
-    }
-
-    fn ask_time_to_live(&self, id: i64) -> (u16, Bytes) {
-        let time_to_live = Some(LeaseTimeToLiveRequest { id, keys: true });
-        self.ask("POST /leases/internal", &LeaseInternalRequest { time_to_live }.encode_to_vec())
-    }
+fn ask_time_to_live(member: &Local, id: i64) -> (u16, Bytes) {
+    let time_to_live = Some(LeaseTimeToLiveRequest { id, keys: true });
+    ask(member, "POST /leases/internal", &LeaseInternalRequest { time_to_live }.encode_to_vec())
 }
 
 const LONG: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
-    let cluster = Cluster::start();
-    let client = cluster.serve(1, Duration::from_millis(300));
-    assert_eq!(until("a renewal", || cluster.renew(&client, &[1]).ok()), [(1, 6000)]);
+    let (cluster, _) = start();
+    let client = serve(&cluster[1], Duration::from_millis(300));
+    assert_eq!(until("a renewal", || renew(&client, &[1]).ok()), [(1, 6000)]);
 
     // Member 3 must not have a longer log than member 2.
-    cluster.local.links().isolate(1, [3]);
-    cluster.propose(1, &Operation::LeaseRevoke(LeaseRevokeRequest { id: 2 }));
-    cluster.local.links().isolate(1, [2, 3]);
+    cluster.links().isolate(1, [3]);
+    propose(&cluster[1], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 2 }));
+    cluster.links().isolate(1, [2, 3]);
     // A member that restarts forgets its leader.
-    cluster.local.stop_member(3);
-    cluster.local.start_member(3);
-    let leader = cluster.local.leader_of(&[2, 3]);
-    cluster.propose(leader, &Operation::LeaseRevoke(LeaseRevokeRequest { id: 1 }));
-    assert!(cluster.renew(&client, &[1]).is_err());
+    cluster.stop_member(3);
+    cluster.start_member(3);
+    let leader = cluster.leader_of(&[2, 3]);
+    propose(&cluster[leader], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 1 }));
+    assert!(renew(&client, &[1]).is_err());
     let request = LeaseTimeToLiveRequest { id: 1, keys: false };
     let asked =
         client.call::<_, LeaseTimeToLiveResponse>("/etcdserverpb.Lease/LeaseTimeToLive", request);
-    assert!(cluster.local.wait(asked).is_err());
-    assert_eq!((cluster.ask_renewal(1).0, cluster.ask_time_to_live(1).0), (408, 408));
-    assert_eq!(cluster.ask("POST /raftwire/leases", b"\x09\x01\0\0\0\0\0\0\0").0, 400);
-    assert_eq!(cluster.local.status(1).role, Role::Leader, "the member has noticed nothing");
+    assert!(wait(asked).is_err());
+    assert_eq!((ask_renewal(&cluster[1], 1).0, ask_time_to_live(&cluster[1], 1).0), (408, 408));
+    assert_eq!(ask(&cluster[1], "POST /raftwire/leases", b"\x09\x01\0\0\0\0\0\0\0").0, 400);
+    assert_eq!(cluster.status(1).role, Role::Leader, "the member has noticed nothing");
 }
 
 #[test]
 fn the_peer_port_answers_as_etcds_does() {
-    let cluster = Cluster::start();
-    let _client = cluster.serve(1, LONG);
+    let (cluster, _) = start();
+    let _client = serve(&cluster[1], LONG);
     let ok = |(status, body)| (status == 200).then_some(body);
-    let renewed = LeaseKeepAliveResponse::decode(until("a renewal", || ok(cluster.ask_renewal(1))));
+    let renewed =
+        LeaseKeepAliveResponse::decode(until("a renewal", || ok(ask_renewal(&cluster[1], 1))));
     assert_eq!(renewed.unwrap(), LeaseKeepAliveResponse { header: None, id: 1, ttl: 6000 });
-    let found = LeaseInternalResponse::decode(ok(cluster.ask_time_to_live(2)).unwrap()).unwrap();
+    let found =
+        LeaseInternalResponse::decode(ok(ask_time_to_live(&cluster[1], 2)).unwrap()).unwrap();
     let LeaseTimeToLiveResponse { header, id, granted_ttl, .. } = found.time_to_live.unwrap();
     assert_eq!((header, id, granted_ttl), (Some(Default::default()), 2, 7000));
     let unknown = (404, "lease not found\n".into());
-    assert_eq!([cluster.ask_renewal(3), cluster.ask_time_to_live(3)], [unknown.clone(), unknown]);
-    assert_eq!(cluster.ask("GET /downgrade/enabled", b""), (200, "false".into()));
+    assert_eq!(
+        [ask_renewal(&cluster[1], 3), ask_time_to_live(&cluster[1], 3)],
+        [unknown.clone(), unknown]
+    );
+    assert_eq!(ask(&cluster[1], "GET /downgrade/enabled", b""), (200, "false".into()));
     for (request, body, status) in [
         ("POST /leases", &b"\xff"[..], 400),
         ("POST /leases/internal", b"", 400),
@@ -196,26 +164,26 @@ fn the_peer_port_answers_as_etcds_does() {
         ("POST /members/promote/x", b"", 404),
         ("GET /other", b"", 404),
     ] {
-        assert_eq!(cluster.ask(request, body).0, status, "{request}");
+        assert_eq!(ask(&cluster[1], request, body).0, status, "{request}");
     }
 }
 
 #[test]
 fn a_follower_forwards_the_renewals_of_a_stream_together() {
-    let cluster = Cluster::start();
-    let (_leader, follower) = (cluster.serve(1, LONG), cluster.serve(2, LONG));
-    assert_eq!(cluster.renew(&follower, &[2]).unwrap(), [(2, 7000)]);
+    let (cluster, port) = start();
+    let (_leader, follower) = (serve(&cluster[1], LONG), serve(&cluster[2], LONG));
+    assert_eq!(renew(&follower, &[2]).unwrap(), [(2, 7000)]);
     let expected = [(1, 6000), (3, 0), (2, 7000)].repeat(1000);
     let ids: Vec<_> = expected.iter().map(|(id, _)| *id).collect();
-    cluster.port.batches.store(0, Ordering::Relaxed);
-    assert_eq!(cluster.renew(&follower, &ids).unwrap(), expected);
+    port.batches.store(0, Ordering::Relaxed);
+    assert_eq!(renew(&follower, &ids).unwrap(), expected);
     // The client decides how many requests arrive together.
-    let batches = cluster.port.batches.swap(0, Ordering::Relaxed);
+    let batches = port.batches.swap(0, Ordering::Relaxed);
     assert!((3..100).contains(&batches), "{batches} requests");
 
-    cluster.port.is_plain.store(true, Ordering::Relaxed);
+    port.is_plain.store(true, Ordering::Relaxed);
     for _ in 0..2 {
-        assert_eq!(cluster.renew(&follower, &ids[..150]).unwrap(), expected[..150]);
+        assert_eq!(renew(&follower, &ids[..150]).unwrap(), expected[..150]);
     }
-    assert_eq!(cluster.port.batches.load(Ordering::Relaxed), 1, "the follower remembers the 404");
+    assert_eq!(port.batches.load(Ordering::Relaxed), 1, "the follower remembers the 404");
 }

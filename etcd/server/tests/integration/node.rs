@@ -2,105 +2,41 @@
 //!
 //! The tests `cluster` and `kills` use a process for each member.
 
-use crate::support::local::lead_first;
-use crate::support::servers::start_all;
+use crate::support::{Cluster, Local, until, wait};
 use bytes::Bytes;
+use futures_util::future::join_all;
 use raftwire::MemberId;
-use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError, Role};
+use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError};
 use raftwire_etcd::Server;
-use raftwire_etcd::kv::Digest;
-use raftwire_memberkit::servers::CLUSTER;
 use raftwire_mvcc::KeyValue;
-use raftwire_storage::disk::{Disk, OsDisk};
 use raftwire_testkit::FaultDisk;
-use raftwire_testkit::until;
 use std::io::ErrorKind;
-use std::net::TcpListener;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::time::timeout;
 
-struct Cluster {
-    servers: Vec<Server>,
-    dirs: Vec<TempDir>,
-}
-
-impl Cluster {
-    async fn start(count: u64, change: impl Fn(&mut NodeConfig)) -> Self {
-        let dirs: Vec<_> = (0..count).map(|_| tempfile::tempdir().unwrap()).collect();
-        let servers =
-            start_on(&dirs.iter().map(TempDir::path).collect::<Vec<_>>(), change, os_disk);
-        let cluster = Self { servers, dirs };
-        cluster.servers[0].node.campaign();
-        cluster.leader().await;
-        cluster
-    }
-
-    async fn restart(self, change: impl Fn(&mut NodeConfig)) -> Self {
-        let Self { servers, dirs } = self;
-        for server in servers {
-            server.node.stop().await;
-        }
-        let servers =
-            start_on(&dirs.iter().map(TempDir::path).collect::<Vec<_>>(), change, os_disk);
-        Self { servers, dirs }
-    }
-
-    async fn leader(&self) -> &Server {
-        until(|| {
-            self.servers.iter().find(|server| {
-                let status = server.node.status();
-                status.role == Role::Leader
-                    && self
-                        .servers
-                        .iter()
-                        .all(|other| other.node.status().leader == Some(status.id))
-            })
-        })
-        .await
-    }
-
-    /// Waits until all members have applied the same index, and returns their digests.
-    async fn settled(&self) -> Vec<Digest> {
-        let settled = async {
-            loop {
-                let mut digests = Vec::new();
-                for server in &self.servers {
-                    digests.push(server.node.machine().digest().unwrap());
-                }
-                // The first digest must not have changed since.
-                let is_even = digests.iter().all(|digest| digest.applied == digests[0].applied);
-                if is_even && digests[0] == self.servers[0].node.machine().digest().unwrap() {
-                    return digests;
-                }
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        };
-        timeout(Duration::from_secs(30), settled).await.expect("the members agree within 30 s")
-    }
-}
-
-/// Starts a member in each directory, with small segments.
-fn start_on(
-    dirs: &[&Path],
-    configure: impl Fn(&mut NodeConfig),
-    disk: impl Fn(u64) -> Arc<dyn Disk>,
-) -> Vec<Server> {
-    let configure = |config: &mut NodeConfig| {
+/// Returns members with small segments, which do not run yet.
+fn founders(count: u64, configure: impl Fn(&mut NodeConfig)) -> Cluster<Local> {
+    Cluster::local(count, |config| {
         config.wal.segment_bytes = 1 << 20;
         configure(config);
-    };
-    start_all(dirs, configure, disk)
+    })
 }
 
-fn os_disk(_member: u64) -> Arc<dyn Disk> {
-    Arc::new(OsDisk::new())
+/// Starts members, of which the first one leads.
+fn start(count: u64, configure: impl Fn(&mut NodeConfig)) -> Cluster<Local> {
+    founders(count, configure).start_all().elect(1)
 }
 
-async fn get(server: &Server, key: &str) -> Result<Option<KeyValue>, ReadError> {
-    Ok(server.read().await?.value(key.to_owned().into()).unwrap())
+/// Starts members, of which the first one leads and has a disk that can fail.
+fn start_faulty(count: u64, configure: impl Fn(&mut NodeConfig)) -> (Cluster<Local>, FaultDisk) {
+    let (mut cluster, faulty) = (founders(count, configure), FaultDisk::new(1));
+    (cluster[1].config.dir, cluster[1].disk) = ("/data".into(), Arc::new(faulty.clone()));
+    (cluster.start_all().elect(1), faulty)
+}
+
+fn get(server: &Server, key: &str) -> Result<Option<KeyValue>, ReadError> {
+    Ok(wait(server.read())?.value(key.to_owned().into()).unwrap())
 }
 
 fn key(number: usize) -> Bytes {
@@ -116,160 +52,136 @@ fn steady(config: &mut NodeConfig) {
     }
 }
 
-#[tokio::test]
-async fn three_members_agree() {
-    let cluster = Cluster::start(3, steady).await;
-    let leader = cluster.leader().await;
+#[test]
+fn three_members_agree() {
+    let cluster = start(3, steady);
+    let leader = cluster[1].server();
     for number in 0..20 {
-        leader.put(key(number % 10), vec![7; 256].into()).await.unwrap();
+        wait(leader.put(key(number % 10), vec![7; 256].into())).unwrap();
     }
-    for server in &cluster.servers {
-        let value = get(server, "key-3").await.unwrap().unwrap();
+    for id in 1..=3 {
+        let value = get(&cluster[id].server(), "key-3").unwrap().unwrap();
         assert_eq!((value.version, value.value.len()), (2, 256));
         // A follower forwards the write to the leader.
-        assert!(server.put("mine".into(), "x".into()).await.is_ok());
+        cluster.try_put(id, "mine", "x").unwrap();
     }
-    let digests = cluster.settled().await;
-    assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "{digests:?}");
-    assert_eq!((digests[0].keys, digests[0].versions), (11, 23));
+    let digest = cluster.assert_equal();
+    assert_eq!((digest.keys, digest.versions), (11, 23));
     assert!(leader.node.syncs() >= 20);
 }
 
-#[tokio::test]
-async fn restarts_with_the_data_on_disk() {
+#[test]
+fn restarts_with_the_data_on_disk() {
     let small = |config: &mut NodeConfig| {
         steady(config);
         config.snapshot_entries = 50;
         config.catch_up_entries = 10;
     };
-    let cluster = Cluster::start(3, small).await;
-    let leader = cluster.leader().await;
+    let cluster = start(3, small);
     for number in 0..180 {
-        leader.put(key(number), vec![7; 64].into()).await.unwrap();
+        wait(cluster[1].server().put(key(number), vec![7; 64].into())).unwrap();
     }
-    let before = cluster.settled().await;
-    let cluster = cluster.restart(small).await;
+    let before = cluster.assert_equal();
+    (1..=3).for_each(|id| cluster.stop_member(id));
+    let cluster = cluster.start_all();
+    let leader = cluster[cluster.leader()].server();
     // The read returns once the new leader has applied its first entry.
-    cluster.leader().await.read().await.unwrap();
-    let after = cluster.settled().await;
-    for (before, after) in before.iter().zip(&after) {
-        assert_eq!((before.hash, before.keys, before.versions), (after.hash, after.keys, 180));
-        assert!(after.applied > before.applied);
-    }
-    assert!(cluster.servers.iter().all(|server| server.node.status().snapshot_index > 0));
-    assert!(get(cluster.leader().await, "key-179").await.unwrap().is_some());
+    wait(leader.read()).unwrap();
+    let after = cluster.assert_equal();
+    assert_eq!((before.hash, before.keys, before.versions), (after.hash, after.keys, 180));
+    assert!(after.applied > before.applied);
+    assert!((1..=3).all(|id| cluster.status(id).snapshot_index > 0));
+    assert!(get(&leader, "key-179").unwrap().is_some());
 }
 
-#[tokio::test]
-async fn the_database_gets_all_writes_when_the_log_fails() {
-    let faulty = FaultDisk::new(1);
+#[test]
+fn the_database_gets_all_writes_when_the_log_fails() {
     // Without a tick, nothing else commits the database.
-    let no_ticks = |config: &mut NodeConfig| config.tick = Duration::from_secs(3600);
-    let servers = start_on(&[Path::new("/data")], no_ticks, |_| Arc::new(faulty.clone()));
-    let Server { node } = &servers[0];
-    node.wait_for(|status| status.role == Role::Leader).await;
-    let index = servers[0].put("a".into(), "x".into()).await.unwrap().index;
-    assert_eq!(node.machine().store().saved_index().unwrap().0, 0);
+    let (cluster, faulty) = start_faulty(1, |config| config.tick = Duration::from_secs(3600));
+    let server = cluster[1].server();
+    let index = wait(server.put("a".into(), "x".into())).unwrap().index;
+    let saved_index = || server.node.machine().store().saved_index().unwrap().0;
+    assert_eq!(saved_index(), 0);
     faulty.fail_at(faulty.operations(), ErrorKind::Other);
-    assert!(matches!(servers[0].put("b".into(), "x".into()).await, Err(ProposeError::Stopped)));
-    assert!(matches!(*node.ended().await.unwrap(), NodeError::Wal(_)));
-    assert_eq!(node.machine().store().saved_index().unwrap().0, index);
+    assert_eq!(cluster.try_put(1, "b", "x"), Err(ProposeError::Stopped));
+    assert!(matches!(*cluster.ended(1), NodeError::Wal(_)));
+    assert_eq!(saved_index(), index);
 }
 
 /// If the leader's disk fails, the leader must acknowledge only writes that the others have on
 /// disk. It must also return the error.
-#[tokio::test]
-async fn a_disk_error_ends_the_member() {
+#[test]
+fn a_disk_error_ends_the_member() {
     for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
-        let faulty = FaultDisk::new(1);
-        let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-        let paths = [Path::new("/data"), dirs[1].path(), dirs[2].path()];
-        let quiet = |config: &mut NodeConfig| config.request_timeout = Duration::from_secs(20);
-        let servers = start_on(&paths, quiet, |id| match id {
-            1 => Arc::new(faulty.clone()),
-            _ => os_disk(id),
-        });
-        let cluster = Cluster { servers, dirs };
-        lead_first(&cluster.servers).await;
-        let leader = &cluster.servers[0];
-        leader.put("before".into(), "x".into()).await.unwrap();
+        let (cluster, faulty) =
+            start_faulty(3, |config| config.request_timeout = Duration::from_secs(20));
+        let leader = cluster[1].server();
+        cluster.try_put(1, "before", "x").unwrap();
         // The database has nothing to write after this commit, so the fault hits the log.
         leader.node.machine().store().commit().unwrap();
 
         faulty.fail_at(faulty.operations(), kind);
-        let asked: Vec<_> = (0..20)
-            .map(|number| {
-                let leader = leader.clone();
-                tokio::spawn(async move { leader.put(key(number), "after".into()).await })
-            })
-            .collect();
-        let why = timeout(Duration::from_secs(10), leader.node.ended())
-            .await
-            .expect("the member ends within 10 s");
-        let why = why.expect("it ended with an error");
+        let puts = join_all((0..20).map(|number| leader.put(key(number), "after".into())));
+        let (answers, ended) = wait(async {
+            tokio::join!(puts, timeout(Duration::from_secs(10), leader.node.ended()))
+        });
+        ended.expect("the member ends within 10 s");
+        let why = cluster.ended(1);
         assert!(matches!(*why, NodeError::Wal(_)), "{why}");
         let text = std::error::Error::source(&*why).expect("the error has a source").to_string();
         assert!(text.contains("/data/member/wal"), "{text}");
-        for (number, asked) in asked.into_iter().enumerate() {
+        for (number, answer) in answers.into_iter().enumerate() {
             // The others may have committed the write without the leader's disk.
-            match asked.await.unwrap() {
+            match answer {
                 Err(ProposeError::Stopped) => {}
                 Ok(_) => {
-                    let others = get(&cluster.servers[1], &format!("key-{number}")).await.unwrap();
+                    let others = get(&cluster[2].server(), &format!("key-{number}")).unwrap();
                     assert!(others.is_some(), "{number} was acknowledged");
                 }
                 other => panic!("{other:?}"),
             }
         }
         // The member answers no requests any more, and the others go on.
-        let put = leader.put("late".into(), "x".into()).await;
+        let put = wait(leader.put("late".into(), "x".into()));
         assert!(matches!(put, Err(ProposeError::Stopped)));
-        assert_eq!(get(leader, "before").await, Err(ReadError::Stopped));
-        let others = Cluster { servers: cluster.servers[1..].to_vec(), dirs: Vec::new() };
-        let leader = others.leader().await;
-        leader.put("on".into(), "y".into()).await.unwrap();
-        assert!(get(leader, "before").await.unwrap().is_some());
-        assert!(get(leader, "late").await.unwrap().is_none());
+        assert_eq!(get(&leader, "before"), Err(ReadError::Stopped));
+        let leader = cluster.leader();
+        cluster.try_put(leader, "on", "y").unwrap();
+        assert!(cluster.try_get(leader, "before").unwrap().is_some());
+        assert!(cluster.try_get(leader, "late").unwrap().is_none());
     }
 }
 
-#[tokio::test]
-async fn refuses_the_data_of_another_member() {
-    let cluster = Cluster::start(1, |_| {}).await;
-    let Cluster { mut servers, dirs } = cluster;
-    servers.remove(0).node.stop().await;
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let config = NodeConfig::new(MemberId(7), CLUSTER, dirs[0].path());
-    let error = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap_err();
+#[test]
+fn refuses_the_data_of_another_member() {
+    let mut cluster = start(1, |_| {});
+    cluster.stop_member(1);
+    cluster[1].config.id = MemberId(7);
+    cluster[1].config.members.clear();
+    let error = cluster[1].try_start().unwrap_err();
     assert!(matches!(error, NodeError::OtherMember { member: 1, cluster: 0xc1, .. }), "{error}");
     assert!(error.to_string().contains("has the data of member 1 of cluster c1"), "{error}");
 }
 
-#[tokio::test]
-async fn a_single_member_leads_and_commits() {
-    let cluster = Cluster::start(1, |_| {}).await;
-    let server = &cluster.servers[0];
+#[test]
+fn a_single_member_leads_and_commits() {
+    let cluster = start(1, |_| {});
+    let server = cluster[1].server();
     for version in 1..3 {
-        server.put("a".into(), "x".into()).await.unwrap();
-        assert_eq!(get(server, "a").await.unwrap().unwrap().version, version);
+        cluster.try_put(1, "a", "x").unwrap();
+        assert_eq!(get(&server, "a").unwrap().unwrap().version, version);
     }
-    server.delete("a".into()).await.unwrap();
-    assert_eq!(get(server, "a").await.unwrap(), None);
-    // Dropping the member also ends its thread.
-    let Cluster { servers, dirs } = cluster;
-    let ended = servers[0].clone();
-    drop(servers);
-    ended.node.stop().await;
-    assert!(ended.node.ended().await.is_none());
-    drop(dirs);
+    wait(server.delete("a".into())).unwrap();
+    assert_eq!(get(&server, "a").unwrap(), None);
+    cluster.stop_member(1);
+    assert!(wait(server.node.ended()).is_none());
 }
 
 /// The member always has work, but it must still handle ticks and stop on request.
-#[tokio::test]
-async fn handles_ticks_and_stops_under_load() {
-    let quick = |config: &mut NodeConfig| config.tick = Duration::from_millis(5);
-    let cluster = Cluster::start(1, quick).await;
-    let server = &cluster.servers[0];
+#[test]
+fn handles_ticks_and_stops_under_load() {
+    let cluster = start(1, |config| config.tick = Duration::from_millis(5));
+    let server = cluster[1].server();
     let load: Vec<_> =
         (0..64)
             .map(|proposer| {
@@ -280,11 +192,8 @@ async fn handles_ticks_and_stops_under_load() {
             })
             .collect();
     let begun = server.node.ticks();
-    until(|| (server.node.ticks() > begun + 20).then_some(())).await;
-    timeout(Duration::from_secs(10), server.node.stop())
-        .await
-        .expect("the member ends within 10 s");
-    for proposer in load {
-        proposer.await.unwrap();
-    }
+    until("raft ticks", || (server.node.ticks() > begun + 20).then_some(()));
+    let stopped = wait(async { timeout(Duration::from_secs(10), server.node.stop()).await });
+    stopped.expect("the member ends within 10 s");
+    load.into_iter().for_each(|proposer| wait(proposer).unwrap());
 }

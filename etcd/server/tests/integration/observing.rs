@@ -3,8 +3,7 @@
 #![cfg(unix)]
 
 use crate::gateway::web::{Web, start};
-use crate::support::cluster::{Cluster, Options};
-use crate::support::until;
+use crate::support::{Cluster, until};
 use serde_json::Value;
 
 /// The series that the dashboard and the alerts in etcd's `contrib/mixin` query.
@@ -34,9 +33,8 @@ const MIXIN: &[&str] = &[
 
 #[test]
 fn a_member_has_all_metrics_of_etcds_dashboard_and_alerts() {
-    let cluster = Cluster::start(Options::new().flag("metrics", "extensive"));
-    let address = until("the member serves clients", || cluster.process(1)?.client_address());
-    let web = Web { address, is_http2: false };
+    let cluster = Cluster::start(&["--metrics=extensive"]);
+    let web = Web::of(cluster[1].ready());
     until("a put", || (web.post("kv/put", r#"{"key":"YQ=="}"#).0 == 200).then_some(()));
     for series in MIXIN {
         until(series, || web.ask("GET /metrics", &[], "").body().contains(series).then_some(()));
@@ -45,12 +43,14 @@ fn a_member_has_all_metrics_of_etcds_dashboard_and_alerts() {
 
 #[test]
 fn slow_requests_are_logged_without_their_values() {
-    let options = Options::new().flag("warning-unary-request-duration", "1ns");
-    let (cluster, [web, _]) = start(options.flag("experimental-warning-apply-duration", "1ns"));
+    let (site, [web, _]) = start(&[
+        "--warning-unary-request-duration=1ns",
+        "--experimental-warning-apply-duration=1ns",
+    ]);
     // The key is `a\n"`, and the value is `secret`.
     web.post("kv/put", r#"{"key":"YQoi","value":"c2VjcmV0"}"#);
     web.post("kv/range", r#"{"key":"YQoi"}"#);
-    let log = std::fs::read_to_string(cluster.log(1)).unwrap();
+    let log = site.log();
     assert!(!log.contains("secret") && !log.contains("c2VjcmV0"));
     let lines: Vec<Value> = log.lines().filter_map(|line| line.parse().ok()).collect();
     for (message, field, request) in [

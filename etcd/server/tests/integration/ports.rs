@@ -1,19 +1,12 @@
 //! The kinds of addresses that a member listens on.
 
-use crate::support::launched::Launched;
-use crate::support::process::wait;
-use crate::support::until;
+use crate::support::{Process, call, http_status, our_program, until, wait};
 use raftwire::tls::Tls;
-use raftwire::transport::{Dial, SocketOptions, TcpDial};
 use raftwire_etcd::messages::MemberUpdateRequest;
 use raftwire_etcd::program::member_id;
-use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
-use raftwire_testkit::process;
-use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The flags with the files of `Authority::member`.
 const CERTIFICATE: &str = "--cert-file=member.crt --key-file=member.key --trusted-ca-file=ca.crt";
@@ -21,27 +14,17 @@ const PEER_CERTIFICATE: &str =
     "--peer-cert-file=member.crt --peer-key-file=member.key --peer-trusted-ca-file=ca.crt";
 
 /// Starts a member in the folder of an authority.
-fn member(authority: &Authority, name: &str, flags: &str) -> Launched {
-    let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
+fn member(authority: &Authority, name: &str, flags: &str) -> Process {
+    let mut command = our_program();
     command.current_dir(authority.folder.path());
     command.args(["--name", name, "--heartbeat-interval=30", "--election-timeout=300"]);
     command
         .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
-    Launched::new(command.args(flags.split_whitespace()))
+    Process::new(command.args(flags.split_whitespace()))
 }
 
-/// Returns the status of a GET, or `None` if there is no answer.
 fn get(url: &str, tls: Option<&Tls>, path: &str) -> Option<u16> {
-    let dial =
-        TcpDial::new(SocketOptions::default(), Duration::from_secs(60)).with_tls(tls.cloned());
-    wait(async {
-        let mut socket = dial.dial(&url.parse().unwrap()).await.ok()?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-        socket.write_all(request.as_bytes()).await.ok()?;
-        let mut line = [0; 12];
-        socket.read_exact(&mut line).await.ok()?;
-        std::str::from_utf8(line.strip_prefix(b"HTTP/1.1 ")?).ok()?.parse().ok()
-    })
+    http_status(url, tls, path, "")
 }
 
 /// Returns a CA, and the TLS of a member on this machine.
@@ -105,13 +88,9 @@ fn one_port_serves_clients_with_and_without_tls() {
         assert_eq!(get(&format!("https://{address}"), Some(&tls), "/livez"), Some(200));
         assert_eq!(get(&format!("https://{address}"), Some(&foreign), "/livez"), None);
     }
-    wait(async {
-        Client::new(&clients).put(PutRequest { key: "a".into(), ..Default::default() }).await
-    })
-    .unwrap();
-    until("the log has the rejection", || {
-        member.log().find("rejected connection on client endpoint")
-    });
+    wait(member.client().unwrap().put(PutRequest { key: "a".into(), ..Default::default() }))
+        .unwrap();
+    member.wait_for_log("rejected connection on client endpoint");
     assert!(member.log().contains("weak suites of --cipher-suites: TLS_RSA_WITH_AES_128_GCM"));
 }
 
@@ -132,10 +111,9 @@ fn members_move_from_http_to_https_one_by_one() {
         let id = member_id(&[url("http", at).parse().unwrap()], "etcd-cluster").0;
         // The member has both URLs for a while, because two members have no quorum without it.
         let peer_urls = vec![url("http", at), url("https", at)];
-        let (update, other) = (MemberUpdateRequest { id, peer_urls }, members[1 - at].address());
+        let (update, other) = (MemberUpdateRequest { id, peer_urls }, &members[1 - at]);
         until("the other member knows the new URL", || {
-            let path = "/etcdserverpb.Cluster/MemberUpdate";
-            wait(async { Client::new(&other).call::<_, ()>(path, update.clone()).await }).ok()
+            call::<()>(&other.client()?, "Cluster/MemberUpdate", update.clone()).ok()
         });
         drop(members.remove(at));
         members.insert(at, start("https", at));
@@ -153,7 +131,5 @@ fn http_does_not_open_a_port_that_is_advertised_only_with_tls() {
     let address = member.address_of("accepting members");
     assert_eq!(get(&format!("http://{address}"), None, "/members"), None);
     assert_eq!(get(&format!("https://{address}"), Some(&tls), "/members"), Some(200));
-    until("the log has the rejection", || {
-        member.log().find("rejected connection on peer endpoint")
-    });
+    member.wait_for_log("rejected connection on peer endpoint");
 }

@@ -2,18 +2,14 @@
 
 #![cfg(unix)]
 
-use crate::support::launched::Launched;
-use crate::support::process::http_get;
-use crate::support::until;
-use raftwire_testkit::port::ReservedPort;
-use raftwire_testkit::process;
+use crate::support::{Cluster, ETCD_TIMING, Process, Program, Site, http_get, our_program, until};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
 /// Returns a single member that has the data directory `dir`.
 fn member(dir: &Path) -> Command {
-    let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut command = our_program();
     command.arg("--data-dir").arg(dir).arg("--listen-peer-urls=http://127.0.0.1:0");
     command.env("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:0");
     // An empty variable counts as none.
@@ -22,7 +18,7 @@ fn member(dir: &Path) -> Command {
 }
 
 /// Waits until the member serves clients, and asserts that it has logged no error. Returns its address.
-fn address(member: &Launched) -> String {
+fn address(member: &Process) -> String {
     let address = member.address();
     for line in member.log().lines().take_while(|line| !line.contains("serving client traffic")) {
         assert_ne!(serde_json::from_str::<Value>(line).unwrap()["level"], "error");
@@ -34,13 +30,13 @@ fn address(member: &Launched) -> String {
 fn serves_http_and_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
-        let running = Launched::new(&mut member(dir.path()));
+        let running = Process::new(&mut member(dir.path()));
         let address = address(&running);
         // The member may not lead yet, so the request for the health waits.
-        let health = http_get(&address, "/health");
+        let health = http_get(&address, "/health").1;
         assert!(health.ends_with(r#"{"health":"true","reason":""}"#), "{health}");
-        assert!(http_get(&address, "/version").contains(r#""etcdserver":"3.7."#));
-        let metrics = http_get(&address, "/metrics");
+        assert!(http_get(&address, "/version").1.contains(r#""etcdserver":"3.7."#));
+        let metrics = http_get(&address, "/metrics").1;
         for metric in [
             "etcd_server_has_leader 1",
             "etcd_server_is_learner 0",
@@ -52,38 +48,29 @@ fn serves_http_and_continues_after_a_restart() {
         ] {
             assert!(metrics.contains(metric), "{metric}: {metrics}");
         }
-        assert!(http_get(&address, "/wings").starts_with("HTTP/1.1 404"));
+        assert_eq!(http_get(&address, "/wings").0, 404);
         running.stop();
     }
 }
 
 #[test]
 fn a_member_without_its_log_does_not_found_the_cluster_again() {
-    let dir = tempfile::tempdir().unwrap();
-    let ports = [(); 3].map(|()| ReservedPort::new());
-    let names = ["a", "b", "c"];
-    let url = |at: usize| format!("http://{}", ports[at].address());
-    let cluster = [0, 1, 2].map(|at| format!("{}={}", names[at], url(at))).join(",");
-    let start = |at: usize| {
-        let mut command = member(&dir.path().join(names[at]));
-        command.args(["--name", names[at], "--initial-cluster", &cluster]);
-        command.args(["--listen-peer-urls", &url(at), "--initial-advertise-peer-urls", &url(at)]);
-        Launched::new(&mut command)
-    };
-    let founders = [0, 1, 2].map(start);
-    founders.iter().for_each(|founder| drop(address(founder)));
+    let cluster = Cluster::new(3, &ETCD_TIMING).run([Program::Raftwire; 3]);
+    let process = |number| cluster[number].process().unwrap();
+    (1..=3).for_each(|number| drop(address(&process(number))));
     // The first member must know that all have started.
-    let peer = ports[0].address().to_string();
     until("all have published their URLs", || {
-        (http_get(&peer, "/members").matches("clientURLs").count() == 3).then_some(())
+        let (_, members) = http_get(&cluster[1].peer_address, "/members");
+        (members.matches("clientURLs").count() == 3).then_some(())
     });
-    founders.into_iter().for_each(Launched::stop);
-    let first = start(0);
-    for lost in ["c/member/wal", "c"] {
-        std::fs::remove_dir_all(dir.path().join(lost)).unwrap();
-        start(2).fails("has already been bootstrapped");
+    cluster.members.iter().for_each(Site::stop);
+    cluster[1].start(Program::Raftwire);
+    for lost in ["data/member/wal", "data"] {
+        std::fs::remove_dir_all(cluster[3].path(lost)).unwrap();
+        cluster[3].start(Program::Raftwire);
+        cluster[3].fails("has already been bootstrapped");
     }
-    first.stop();
+    cluster[1].stop();
 }
 
 #[test]

@@ -5,16 +5,13 @@
 #[path = "../../../../tests/integration/transport/support/http_proxy.rs"]
 mod http_proxy;
 
-use crate::support::process::wait;
-use crate::support::site::{Program, Site, lead};
-use crate::support::until;
+use crate::support::{Program, Site, lead, tls_flags, until, wait};
 use http_proxy::{HttpProxy, LOGIN, Mode};
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
 use raftwire_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, MemberAddRequest, MemberIdRequest,
 };
-use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
 use rustix::process::Signal;
 use std::net::SocketAddr;
@@ -84,21 +81,16 @@ fn sites(
     (sites, urls)
 }
 
-fn put(site: &Site, bytes: usize) {
-    let (key, value) = ("key".into(), vec![7; bytes].into());
-    site.ask::<()>("KV/Put", &PutRequest { key, value, ..PutRequest::default() });
-}
-
 /// Founds a cluster, and uses each kind of request between members.
 fn works_fully(sites: &mut [Site; 3], third_url: &str, programs: [Program; 3]) {
     for (site, program) in sites.iter_mut().zip(programs).take(2) {
         site.flags.extend(["--snapshot-count=5".into(), "--snapshot-catchup-entries=1".into()]);
         site.start(program);
     }
-    lead(&sites[..2], 0);
+    lead(&sites[..2], &sites[0]);
     let [_, follower, _] = &*sites;
-    put(follower, 1_400_000);
-    (0..12).for_each(|_| put(follower, 10));
+    follower.put("key", vec![7; 1_400_000]);
+    (0..12).for_each(|_| follower.put("key", vec![7; 10]));
 
     let grant = LeaseGrantRequest { id: 0, ttl: 600 };
     let id = follower.ask::<LeaseGrantResponse>("Lease/LeaseGrant", &grant).id;
@@ -114,12 +106,12 @@ fn works_fully(sites: &mut [Site; 3], third_url: &str, programs: [Program; 3]) {
     // The new member asks for the list of members, and gets a snapshot.
     let add = MemberAddRequest { peer_urls: vec![third_url.into()], is_learner: true };
     follower.ask::<()>("Cluster/MemberAdd", &add);
-    (0..12).for_each(|_| put(follower, 10));
+    (0..12).for_each(|_| follower.put("key", vec![7; 10]));
     sites[2].start(programs[2]);
     let id = sites[2].id();
     sites[1].ask::<()>("Cluster/MemberPromote", &MemberIdRequest { id });
     sites[0].end(Signal::KILL);
-    put(&sites[2], 10);
+    sites[2].put("key", vec![7; 10]);
 }
 
 #[test]
@@ -141,8 +133,7 @@ fn members_that_only_a_proxy_reaches_work_fully() {
 fn tls_between_members_passes_through_a_tunnel() {
     let ((proxy, address), authority) = (start_proxy(Mode::Forwards), Authority::new());
     authority.issue("member", &["0.0.0.0", "127.0.0.1"]);
-    let flags = [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")]
-        .map(|(flag, file)| format!("--peer-{flag}-file={}", authority.path(file).display()));
+    let flags = tls_flags(&authority, "peer-", "member");
     let variables = [format!("HTTPS_PROXY=http://{LOGIN}@{address}")];
     let (mut sites, urls) = sites("https", HIDDEN, &variables, &flags);
     works_fully(&mut sites, &urls[2], [Program::Raftwire; 3]);
@@ -165,13 +156,13 @@ fn members_of_etcd_work_with_ours_through_a_proxy() {
 fn a_useless_proxy_stops_no_cluster() {
     let (proxy, address) = start_proxy(Mode::Hangs);
     let variables = [format!("HTTP_PROXY={address}"), format!("HTTPS_PROXY=ftp://{LOGIN}@a")];
-    let (mut sites, _) = sites("http", "127.0.0.1", &variables, &[]);
+    let (sites, _) = sites("http", "127.0.0.1", &variables, &[]);
     sites[0].start(Program::Raftwire);
     for mode in [Mode::Hangs, Mode::Answers(403), Mode::Answers(410)] {
         proxy.set(mode);
         until("the first member tries the proxy", || proxy.requests().pop());
         sites[1].start(Program::Raftwire);
-        put(&sites[1], 10);
+        sites[1].put("key", vec![7; 10]);
         sites[1].end(Signal::KILL);
     }
     sites[0].end(Signal::KILL);

@@ -1,21 +1,17 @@
 //! Opens the data directories that earlier commits wrote.
 
 use crate::gateway::web::Web;
-use crate::support::process::{Process, wait};
-use crate::support::servers::listen;
-use crate::support::until;
+use crate::support::{Cluster, Process, our_program, until, wait};
 use raftwire::{ClusterId, MemberId};
-use raftwire_consensus::{Founder, MemberChange, NodeConfig};
-use raftwire_etcd::api::{Api, PeerHandler};
+use raftwire_consensus::{Founder, MemberChange};
+use raftwire_etcd::api::Api;
 use raftwire_etcd::kv::Applier;
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
-use raftwire_etcd::{Server, lead};
 use raftwire_memberkit::client::Client;
 use raftwire_memberkit::released::{contents, path, recorded_contents, unpack};
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal;
-use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -36,48 +32,44 @@ fn check(sample: &str, clients: &[Client]) {
 fn check_three_members(sample: &str) {
     let dir = tempfile::tempdir().unwrap();
     unpack(sample, dir.path());
-    let members = ["a", "b", "c"].map(|name| {
-        let (dir, listener) = (dir.path().join(name), TcpListener::bind("127.0.0.1:0").unwrap());
+    let mut cluster = Cluster::local(3, |_| {}).with_handlers();
+    let mut founders = cluster[1].config.members.clone();
+    for ((member, founder), name) in
+        cluster.members.iter_mut().zip(&mut founders).zip(["a", "b", "c"])
+    {
+        let (config, dir) = (&mut member.config, dir.path().join(name));
         let owner = wal::owner(&OsDisk::new(), &dir.join("member/wal")).unwrap().unwrap();
-        (NodeConfig::new(MemberId(owner.member), ClusterId(owner.cluster), dir), listener)
-    });
-    let founders = members.each_ref().map(|(config, listener)| {
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        Founder { id: config.id, urls: vec![url.parse().unwrap()], is_learner: false }
-    });
-    let apis = members.map(|(mut config, listener)| {
-        let handler = PeerHandler::default();
-        config.members = founders.to_vec();
-        config.http_handler = Some(Arc::new(handler.clone()));
-        let api =
-            Arc::new(Api::new(Server::start(config, listener, Arc::new(OsDisk::new())).unwrap()));
-        handler.set(&api);
-        api
-    });
+        founder.id = MemberId(owner.member);
+        (config.id, config.cluster, config.dir) = (founder.id, ClusterId(owner.cluster), dir);
+    }
+    cluster.members.iter_mut().for_each(|member| member.config.members.clone_from(&founders));
+    let cluster = cluster.start_all();
     // Members forward requests to the addresses in their databases.
     for Founder { id, urls, .. } in founders {
         let change = MemberChange::Update { id, urls };
-        until("a new address", || wait(apis[0].server.node.change(change.clone())).ok());
+        until("a new address", || wait(cluster[1].server().node.change(change.clone())).ok());
     }
-    let clients = apis.clone().map(|api| {
-        until("a read", || wait(api.server.node.read()).ok());
-        wait(async {
-            tokio::spawn(lead(api.clone()));
-            Client::new(&listen(api).await)
-        })
+    let clients = [1, 2, 3].map(|number| {
+        let server = cluster[number].server();
+        until("a read", || wait(server.node.read()).ok());
+        wait(async { cluster[number].serve(Arc::new(Api::new(server))).await })
     });
     check(sample, &clients);
-    apis.iter().for_each(|api| wait(api.server.node.stop()));
+    (1..=3).for_each(|number| cluster.stop_member(number));
 }
 
-fn start_program(dir: &Path, member: &str, more: &[&str]) -> Result<Process, String> {
-    let mut flags = vec![
-        "--name=a".to_owned(),
-        format!("--data-dir={}", dir.join(member).display()),
-        "--listen-peer-urls=http://127.0.0.1:0".to_owned(),
-    ];
-    flags.extend(more.iter().map(ToString::to_string));
-    Process::start(&flags, &dir.join("log"))
+fn start_program(dir: &Path, member: &str, more: &[&str]) -> Process {
+    let mut command = our_program();
+    command
+        .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
+    Process::new(command.args(["--name=a", "--data-dir"]).arg(dir.join(member)).args(more))
+}
+
+/// Asserts that a member ends before it accepts peers. Returns the last line of its log.
+fn last_words(member: &Process) -> String {
+    let log = member.fails("");
+    assert!(!log.contains("accepting members"), "{log}");
+    log.lines().last().unwrap().to_owned()
 }
 
 #[test]
@@ -94,7 +86,7 @@ fn opens_three_members_that_were_killed() {
 fn the_program_opens_a_member_that_was_killed() {
     let dir = tempfile::tempdir().unwrap();
     unpack("d55bb19/alone", dir.path());
-    let member = start_program(dir.path(), "a", &[]).unwrap();
+    let member = start_program(dir.path(), "a", &[]).ready();
     check("d55bb19/alone", &[until("the member serves", || member.client())]);
 }
 
@@ -124,7 +116,7 @@ fn the_program_opens_the_users_and_v2_keys_of_formats_2_to_4() {
     for sample in older.into_iter().chain(["b50fa996/alone"]) {
         let dir = tempfile::tempdir().unwrap();
         unpack(sample, dir.path());
-        let member = start_program(dir.path(), "a", &["--enable-v2"]).unwrap();
+        let member = start_program(dir.path(), "a", &["--enable-v2"]).ready();
         let client = until("the member serves", || member.client());
         let log_in = |name: &str, password: &str| {
             let request = AuthenticateRequest { name: name.into(), password: password.into() };
@@ -142,7 +134,7 @@ fn the_program_opens_the_users_and_v2_keys_of_formats_2_to_4() {
         assert_eq!(found, [true, false, false]);
 
         let keys = std::fs::read_to_string(path(sample).join("v2.json")).unwrap();
-        let web = Web { address: member.client_address().unwrap(), is_http2: false };
+        let web = Web { address: member.address(), is_http2: false };
         assert_eq!(*web.ask("GET /v2/keys/?recursive=true&sorted=true", &[], "").body(), keys);
     }
 }
@@ -157,10 +149,10 @@ fn the_witness_of_format_3_shows_that_a_log_was_cut() {
     // Without a witness, zeros in the last sector pass for a torn write.
     file.set_len((written - 1) / 512 * 512).unwrap();
     file.set_len(wal::SEGMENT_BYTES).unwrap();
-    let error = start_program(dir.path(), "a", &[]).err().unwrap();
+    let error = last_words(&start_program(dir.path(), "a", &[]));
     assert!(error.contains("has lost entries"), "{error}");
     std::fs::remove_file(dir.path().join("a/member/wal").join(wal::WITNESS_NAME)).unwrap();
-    start_program(dir.path(), "a", &[]).unwrap();
+    start_program(dir.path(), "a", &[]).wait_for_log("accepting members");
 }
 
 #[test]
@@ -168,7 +160,7 @@ fn the_program_says_how_to_migrate_format_0() {
     for sample in ["477c7e9/stopped", "477c7e9/killed"] {
         let dir = tempfile::tempdir().unwrap();
         unpack(sample, dir.path());
-        let error = start_program(dir.path(), "member-2", &[]).err().unwrap();
+        let error = last_words(&start_program(dir.path(), "member-2", &[]));
         assert!(error.contains("format 0") && error.contains("raftwire cluster --dir"), "{error}");
         assert!(!dir.path().join("member-2/member/snap/db").exists());
     }

@@ -5,15 +5,15 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::cluster::{Cluster, Options};
-use crate::support::until;
+use crate::support::{Program, Site, wait};
 use futures_util::future::join_all;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{
-    PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
-    TxnResponse, WatchCreateRequest, WatchResponse,
+    PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
+    WatchCreateRequest, WatchResponse,
 };
+use rustix::process::Signal;
 use tonic::Streaming;
 
 const WATCHERS: usize = if cfg!(debug_assertions) { 5_000 } else { 100_000 };
@@ -29,19 +29,18 @@ const PUTS_PER_TXN: usize = 128;
 const TXNS: usize = 32;
 
 /// Starts a single member. Returns its memory without data, too.
-fn member() -> (Cluster, Client, usize) {
-    let cluster = Cluster::start(Options::new().members(1));
-    let client = until("the member serves clients", || cluster.process(1).unwrap().client());
-    let memory = cluster.process(1).unwrap().anonymous_bytes();
-    (cluster, client, memory)
+fn member() -> (Site, Client, usize) {
+    let site = Site::alone(&[]);
+    let (client, memory) = (site.client(), site.anonymous_bytes());
+    (site, client, memory)
 }
 
 #[test]
 fn watchers_take_little_memory_and_get_every_event() {
-    let (cluster, client, before) = member();
+    let (site, client, before) = member();
     let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
     let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-    crate::support::process::wait(async {
+    wait(async {
         let open = (0..STREAMS).map(async |_| {
             let requests = vec![create.clone(); WATCHERS / STREAMS];
             let mut stream: Streaming<WatchResponse> =
@@ -52,10 +51,10 @@ fn watchers_take_little_memory_and_get_every_event() {
             stream
         });
         let mut streams = join_all(open).await;
-        let used = cluster.process(1).unwrap().anonymous_bytes().saturating_sub(before);
+        let used = site.anonymous_bytes().saturating_sub(before);
         eprintln!("{} bytes for each of {WATCHERS} watchers", used / WATCHERS);
         let put = PutRequest { key: "key".into(), ..Default::default() };
-        client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
+        client.put(put).await.unwrap();
         join_all(streams.iter_mut().map(async |stream| {
             for _ in 0..WATCHERS / STREAMS {
                 assert_eq!(stream.message().await.unwrap().unwrap().events.len(), 1);
@@ -68,26 +67,19 @@ fn watchers_take_little_memory_and_get_every_event() {
 
 #[test]
 fn clients_that_list_all_keys_take_little_memory() {
-    let (cluster, client, _) = member();
-    crate::support::process::wait(async {
-        for key in 0..VALUES {
-            let (key, value) = (format!("key{key}").into(), vec![7; 1 << 20].into());
-            let put = PutRequest { key, value, ..Default::default() };
-            client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
-        }
-    });
-    let process = cluster.process(1).unwrap();
-    let before = process.anonymous_bytes();
-    crate::support::process::wait(async {
+    let site = Site::alone(&[]);
+    (0..VALUES).for_each(|key| site.put(&format!("key{key}"), vec![7; 1 << 20]));
+    let before = site.anonymous_bytes();
+    wait(async {
         let (range, range_end) = ("key".into(), "kez".into());
         let range = RangeRequest { key: range, range_end, ..Default::default() };
         // These clients do not read the response.
         let mut streams: Vec<Streaming<RangeResponse>> = Vec::new();
         for _ in 0..CLIENTS {
-            let client = process.new_client().unwrap();
+            let client = site.client();
             streams.push(client.open_with_one("/etcdserverpb.KV/Range", range.clone()).await);
         }
-        let used = process.anonymous_bytes().saturating_sub(before);
+        let used = site.anonymous_bytes().saturating_sub(before);
         eprintln!("{used} bytes for {CLIENTS} clients, each of which lists {VALUES} MiB");
         // Some responses are in memory, and a part of each other one.
         assert!(used < (512 << 20) + CLIENTS * (4 << 20), "{used} bytes for {CLIENTS} clients");
@@ -99,30 +91,29 @@ fn clients_that_list_all_keys_take_little_memory() {
 #[test]
 fn keys_take_little_memory_and_survive_a_kill() {
     let keys = std::env::var("RAFTWIRE_KEYS").map_or(KEYS, |keys| keys.parse().unwrap());
-    let (cluster, client, before) = member();
+    let (site, client, before) = member();
     let put = |number: usize| {
         let (key, value) = (format!("/registry/pods/{number:012}").into(), vec![7; 100].into());
         let put = PutRequest { key, value, ..Default::default() };
         RequestOp { request: Some(Request::Put(put)) }
     };
-    crate::support::process::wait(join_all((0..TXNS).map(async |writer| {
+    wait(join_all((0..TXNS).map(async |writer| {
         for first in (0..keys).step_by(PUTS_PER_TXN).skip(writer).step_by(TXNS) {
             let success = (first..keys.min(first + PUTS_PER_TXN)).map(put).collect();
             let txn = TxnRequest { success, ..Default::default() };
             client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", txn).await.unwrap();
         }
     })));
-    let used = cluster.process(1).unwrap().anonymous_bytes().saturating_sub(before);
+    let used = site.anonymous_bytes().saturating_sub(before);
     eprintln!("{} bytes for each of {keys} keys", used / keys);
     // The log in memory and changes that are not committed yet take up to 200 MB more.
     assert!(used < 200 * keys + (200 << 20), "{used} bytes for {keys} keys");
 
-    cluster.kill(1);
-    cluster.start_member(1);
-    let client = until("the member serves clients", || cluster.process(1).unwrap().client());
+    site.end(Signal::KILL);
+    site.serve(Program::Raftwire);
     let (key, range_end) = ("\0".into(), "\0".into());
     let count = RangeRequest { key, range_end, count_only: true, ..Default::default() };
-    let found = crate::support::process::wait(client.call("/etcdserverpb.KV/Range", count));
+    let found = wait(site.client().call("/etcdserverpb.KV/Range", count));
     let found: RangeResponse = found.unwrap();
     assert_eq!(found.count, i64::try_from(keys).unwrap());
 }

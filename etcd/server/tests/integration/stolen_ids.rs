@@ -3,17 +3,13 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::local::lead_first;
-use crate::support::servers::start_all;
+use crate::support::{CLUSTER, Cluster, Member};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::BoxSocket;
 use raftwire_consensus::{NodeConfig, Role};
-use raftwire_memberkit::servers::CLUSTER;
-use raftwire_storage::disk::{Disk, OsDisk};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, interval, timeout};
@@ -68,8 +64,6 @@ async fn a_stranger_with_the_ids_of_members_does_not_slow_the_cluster() {
 }
 
 async fn cluster_goes_on(tls: Option<Tls>) {
-    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let leader = Mutex::new(None);
     let configure = |config: &mut NodeConfig| {
         config.tls.clone_from(&tls);
         // The election timeout is 5 s, so that a busy machine causes no election.
@@ -79,18 +73,15 @@ async fn cluster_goes_on(tls: Option<Tls>) {
                 *url = format!("https://{}", url.authority()).parse().unwrap();
             }
         }
-        *leader.lock().unwrap() = config.members[0].urls[0].authority().parse().ok();
     };
-    let disk = |_| -> Arc<dyn Disk> { Arc::new(OsDisk::new()) };
-    let members = start_all(&dirs.each_ref().map(TempDir::path), configure, disk);
-    let leader: SocketAddr = leader.into_inner().unwrap().unwrap();
-    lead_first(&members).await;
-    let is_leader = || members[0].node.status().role == Role::Leader;
+    let cluster = Cluster::local(3, configure).start_all().elect(1);
+    let (server, leader): (_, SocketAddr) =
+        (cluster[1].server(), cluster[1].peer_address().parse().unwrap());
 
     let puts = async || {
         let (start, mut count) = (Instant::now(), 0);
         while start.elapsed() < WINDOW {
-            let put = members[0].put("key".into(), vec![7; 256].into());
+            let put = server.put("key".into(), vec![7; 256].into());
             let put = timeout(Duration::from_secs(5), put).await;
             count += u32::from(put.is_ok_and(|put| put.is_ok()));
         }
@@ -111,5 +102,5 @@ async fn cluster_goes_on(tls: Option<Tls>) {
     }
     let statuses = statuses.lock().unwrap();
     assert!(statuses.iter().all(|status| status == "HTTP/1.1 409"), "{statuses:?}");
-    assert!(is_leader());
+    assert_eq!(cluster.status(1).role, Role::Leader);
 }

@@ -1,9 +1,7 @@
 //! Calls that wait for longer than their token lives.
 
 use super::{add_user, call, change, token, with};
-use crate::support::cluster::{Cluster, Options};
-use crate::support::process::wait;
-use crate::support::until;
+use crate::support::{Site, soon, until, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire_etcd::messages::*;
@@ -12,7 +10,7 @@ use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse};
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::Streaming;
 
 const TTL_SECONDS: u64 = 2;
@@ -21,19 +19,19 @@ const LOCK: &str = "/v3lockpb.Lock/Lock";
 /// A member at which a key of root is the first one in the queue `a`.
 struct Queue {
     client: Client,
-    _cluster: Cluster,
+    _site: Site,
 }
 
 impl Queue {
-    fn start(options: Options) -> Self {
-        let _cluster = Cluster::start(options.members(1).flag("bcrypt-cost", 4));
-        let client = until("a client", || _cluster.process(1)?.client());
+    fn start(flags: &[&str]) -> Self {
+        let _site = Site::alone(&[flags, &["--bcrypt-cost=4"]].concat());
+        let client = _site.client();
         for name in ["root", "ann", "bob", "cat", "dan"] {
             add_user(&client, name);
         }
         wait(client.put(PutRequest { key: "a/root".into(), ..Default::default() })).unwrap();
         change(&client, "AuthEnable", AuthEnableRequest {});
-        Self { client, _cluster }
+        Self { client, _site }
     }
 
     fn log_in(&self, name: &str) -> Client {
@@ -87,16 +85,12 @@ impl Queue {
     }
 }
 
-fn soon<T>(future: impl Future<Output = T>) -> T {
-    wait(async { timeout(Duration::from_secs(60), future).await.unwrap() })
-}
-
 fn next_leader(leaders: &mut Streaming<LeaderResponse>) -> Option<Bytes> {
     Some(KeyValue::decode(soon(leaders.message()).ok()??.kv).unwrap().key)
 }
 
-fn outlive_tokens(options: Options) {
-    let queue = Queue::start(options);
+fn outlive_tokens(flags: &[&str]) {
+    let queue = Queue::start(flags);
     let lock = queue.enter(LOCK, "ann", 1);
     let campaign = queue.enter("/v3electionpb.Election/Campaign", "ann", 2);
     let [canceled, read_only, changed, deleted] = [("ann", 3), ("bob", 4), ("cat", 5), ("dan", 6)]
@@ -139,7 +133,7 @@ fn outlive_tokens(options: Options) {
 /// Otherwise the next call in the queue would hold the lock too.
 #[test]
 fn a_call_without_rights_leaves_the_key_that_it_shares_with_the_holder() {
-    let queue = Queue::start(Options::new());
+    let queue = Queue::start(&[]);
     let [first, holder, last] = ["bob", "ann", "cat"].map(|name| queue.enter(LOCK, name, 1));
     for name in ["bob", "cat"] {
         queue.as_root::<()>("Auth/UserDelete", AuthUserDeleteRequest { name: name.into() });
@@ -154,7 +148,7 @@ fn a_call_without_rights_leaves_the_key_that_it_shares_with_the_holder() {
 
 #[test]
 fn a_call_outlives_its_simple_token_but_not_the_rights_of_its_user() {
-    outlive_tokens(Options::new().flag("auth-token-ttl", TTL_SECONDS));
+    outlive_tokens(&[&format!("--auth-token-ttl={TTL_SECONDS}")]);
 }
 
 #[test]
@@ -163,5 +157,5 @@ fn a_call_outlives_its_signed_token_but_not_the_rights_of_its_user() {
     std::fs::write(&secret, [b'x'; 32]).unwrap();
     let jwt =
         format!("jwt,sign-method=HS256,ttl={TTL_SECONDS}s,priv-key={}", secret.path().display());
-    outlive_tokens(Options::new().flag("auth-token", jwt));
+    outlive_tokens(&["--auth-token", &jwt]);
 }

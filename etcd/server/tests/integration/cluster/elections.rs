@@ -1,7 +1,6 @@
 //! Elections, transfers of leadership, and linearizable reads.
 
-use crate::support::local::LocalCluster;
-use crate::support::until;
+use crate::support::{Cluster, until};
 use raftwire::MemberId;
 use raftwire_consensus::{NodeConfig, ReadError};
 use std::time::Duration;
@@ -13,7 +12,7 @@ fn short_timeout(config: &mut NodeConfig) {
 #[test]
 fn a_leader_that_gets_no_answers_serves_no_stale_read() {
     // The others still get its heartbeats, but it gets no answers.
-    let cluster = LocalCluster::start(short_timeout);
+    let cluster = Cluster::start_local(short_timeout);
     let leader = cluster.leader();
     cluster.put(leader, "key", "old");
     let rest = cluster.others(leader);
@@ -29,7 +28,7 @@ fn a_leader_that_gets_no_answers_serves_no_stale_read() {
 
 #[test]
 fn every_member_reads_every_acknowledged_write() {
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = Cluster::start_local(|_| {});
     for number in 0..60 {
         let (writer, value) = (number % 3 + 1, number.to_string());
         cluster.put(writer, "key", &value);
@@ -41,16 +40,16 @@ fn every_member_reads_every_acknowledged_write() {
 
 #[test]
 fn a_leader_hands_over() {
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = Cluster::start_local(|_| {});
     let leader = cluster.leader();
     let term = cluster.status(leader).term;
     let [first, second] = cluster.others(leader)[..] else { panic!() };
-    cluster.transfer(first);
+    cluster.lead(first);
     assert!(cluster.status(first).term > term);
     // A follower forwards the request to the leader. A leader gives up a transfer after an election
     // timeout, so the test repeats the request.
     until("the leadership went on", || {
-        cluster.server(leader).node.transfer_leader(MemberId(second));
+        cluster[leader].server().node.transfer_leader(MemberId(second));
         (cluster.leader() == second).then_some(())
     });
     cluster.put(leader, "key", "value");
@@ -60,10 +59,10 @@ fn a_leader_hands_over() {
 #[test]
 fn a_member_starts_an_election_on_request() {
     // With check-quorum the others do not vote while they have a leader.
-    let cluster = LocalCluster::start(|config| config.check_quorum = false);
+    let cluster = Cluster::start_local(|config| config.check_quorum = false);
     let follower = cluster.follower();
     until("it leads", || {
-        cluster.server(follower).node.campaign();
+        cluster[follower].server().node.campaign();
         (cluster.leader() == follower).then_some(())
     });
 }

@@ -1,17 +1,17 @@
 //! Membership changes.
 
-use crate::support::local::LocalCluster;
+use crate::support::{Cluster, Local};
 use raftwire::MemberId;
 use raftwire_consensus::{MemberChange, NodeError, ProposeError};
 
 #[test]
 fn a_learner_catches_up_and_is_promoted() {
-    let cluster = LocalCluster::start(|config| {
+    let mut cluster = Cluster::start_local(|config| {
         config.request_timeout = std::time::Duration::from_secs(2);
     });
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put_many(leader, 0, 50);
-    let (id, urls) = (MemberId(4), cluster.urls(4));
+    let (id, urls) = cluster.add();
     cluster.change(follower, &MemberChange::AddLearner { id, urls });
     cluster.join_member(4, &[1, 2, 3, 4]);
     let applied = cluster.status(leader).applied;
@@ -32,14 +32,14 @@ fn a_learner_catches_up_and_is_promoted() {
     cluster.change(follower, &MemberChange::Promote { id });
     let status = cluster.until_status("it votes", 4, |status| status.learners.is_empty());
     assert_eq!(status.voters, [1, 2, 3, 4]);
-    cluster.transfer(4);
+    cluster.lead(4);
     cluster.put(4, "key", "of the new one");
     cluster.assert_equal();
 }
 
 #[test]
 fn impossible_changes_are_refused() {
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = Cluster::start_local(|_| {});
     let leader = cluster.leader();
     let refused = |change: MemberChange| {
         let result = cluster.try_change(leader, &change);
@@ -61,7 +61,7 @@ fn impossible_changes_are_refused() {
 
 #[test]
 fn a_removed_member_ends_and_cannot_come_back() {
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = Cluster::start_local(|_| {});
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let id = MemberId(follower);
     cluster.change(leader, &MemberChange::Remove { id });
@@ -77,7 +77,7 @@ fn a_removed_member_ends_and_cannot_come_back() {
 
 #[test]
 fn the_others_elect_a_leader_after_the_leader_is_removed() {
-    let cluster = LocalCluster::start(|_| {});
+    let cluster = Cluster::start_local(|_| {});
     let leader = cluster.leader();
     cluster.put(leader, "key", "old");
     let result = cluster.try_change(leader, &MemberChange::Remove { id: MemberId(leader) });
@@ -93,10 +93,12 @@ fn the_others_elect_a_leader_after_the_leader_is_removed() {
 
 #[test]
 fn a_moved_member_is_reached_at_its_new_address() {
-    let cluster = LocalCluster::start(|_| {});
+    let mut cluster = Cluster::start_local(|_| {});
     let (leader, moved) = (cluster.leader(), cluster.follower());
     let third = cluster.others(leader).into_iter().find(|id| *id != moved).unwrap();
-    let urls = vec![cluster.links().move_member(moved).parse().unwrap()];
+    cluster.links().move_member(moved);
+    let urls = cluster.urls(moved);
+    cluster[third].config.members[usize::try_from(moved - 1).unwrap()].urls.clone_from(&urls);
     cluster.change(leader, &MemberChange::Update { id: MemberId(moved), urls });
     // The third member is down, so every commit needs the moved member.
     cluster.stop_member(third);
@@ -110,7 +112,8 @@ fn a_moved_member_is_reached_at_its_new_address() {
     cluster.assert_equal();
     (1..=3).for_each(|id| cluster.stop_member(id));
     for id in 1..=3 {
-        cluster.try_start_member(id, &[], false).unwrap();
+        cluster[id].config.members.clear();
+        cluster.start_member(id);
     }
     cluster.leader();
     assert_eq!(cluster.get(moved, "key").as_deref(), Some("value"));
@@ -119,19 +122,19 @@ fn a_moved_member_is_reached_at_its_new_address() {
 
 #[test]
 fn a_joint_change_replaces_two_of_three_members() {
-    let cluster = LocalCluster::start(|_| {});
+    let mut cluster = Cluster::start_local(|_| {});
     cluster.put_many(cluster.leader(), 0, 20);
-    cluster.transfer(1);
-    replace(&cluster, [2, 3], [4, 5]);
-    replace(&cluster, [4, 5], [6, 7]);
+    cluster.lead(1);
+    replace(&mut cluster, [2, 3], [4, 5]);
+    replace(&mut cluster, [4, 5], [6, 7]);
     assert_eq!(cluster.get(7, "key-19").as_deref(), Some("19"));
     cluster.assert_equal();
 }
 
 #[test]
 fn a_joint_change_survives_restarts_from_the_log_and_from_a_snapshot() {
-    let cluster = LocalCluster::start(|config| config.snapshot_entries = 40);
-    cluster.transfer(1);
+    let cluster = Cluster::start_local(|config| config.snapshot_entries = 40);
+    cluster.lead(1);
     cluster.change(1, &MemberChange::Joint(vec![MemberChange::Remove { id: MemberId(3) }]));
     let changed = cluster.status(1).applied;
     for puts in [0, 50] {
@@ -149,15 +152,15 @@ fn a_joint_change_survives_restarts_from_the_log_and_from_a_snapshot() {
             });
         }
     }
-    cluster.transfer(1);
+    cluster.lead(1);
     cluster.change(1, &MemberChange::LeaveJoint);
     cluster.ended(3);
 }
 
-/// Replaces the members `old` by `new`. Member 1 must lead.
-fn replace(cluster: &LocalCluster, old: [u64; 2], new: [u64; 2]) {
-    let add = |id: u64| MemberChange::AddVoter { id: MemberId(id), urls: cluster.urls(id) };
-    let mut changes: Vec<_> = new.into_iter().map(add).collect();
+/// Replaces the members `old` by `new`, which are the next numbers. Member 1 must lead.
+fn replace(cluster: &mut Cluster<Local>, old: [u64; 2], new: [u64; 2]) {
+    let added = new.map(|_| cluster.add());
+    let mut changes = Vec::from(added.map(|(id, urls)| MemberChange::AddVoter { id, urls }));
     changes.extend(old.map(|id| MemberChange::Remove { id: MemberId(id) }));
     cluster.change(1, &MemberChange::Joint(changes));
     let status = cluster.status(1);
@@ -178,5 +181,5 @@ fn replace(cluster: &LocalCluster, old: [u64; 2], new: [u64; 2]) {
         cluster.ended(id);
     }
     cluster.put(new[1], "by the new", "written");
-    cluster.transfer(1);
+    cluster.lead(1);
 }

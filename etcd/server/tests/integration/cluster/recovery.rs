@@ -1,7 +1,7 @@
 //! Snapshots, restarts, and members that cannot start.
 
-use crate::support::local::LocalCluster;
-use raftwire_consensus::NodeConfig;
+use crate::support::{Cluster, Local, until};
+use raftwire_consensus::{NodeConfig, Role};
 use std::process::Command;
 
 fn few_entries(config: &mut NodeConfig) {
@@ -11,7 +11,7 @@ fn few_entries(config: &mut NodeConfig) {
 
 #[test]
 fn a_slow_follower_catches_up_by_snapshot() {
-    let cluster = LocalCluster::start(few_entries);
+    let cluster = Cluster::start_local(few_entries);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put_many(leader, 0, 10);
     cluster.assert_equal();
@@ -26,7 +26,7 @@ fn a_slow_follower_catches_up_by_snapshot() {
         cluster.until_status("it caught up", follower, |status| status.applied >= applied);
     assert!(caught_up.first_index > last_index + 1, "no snapshot was needed: {caught_up:?}");
     assert_eq!(cluster.get(follower, "key-0").as_deref(), Some("0"));
-    assert_eq!(cluster.local(follower, "key-209").as_deref(), Some("209"));
+    assert_eq!(cluster.get_stale(follower, "key-209").as_deref(), Some("209"));
     cluster.assert_equal();
 
     // The follower restarts with the received snapshot.
@@ -39,7 +39,7 @@ fn a_slow_follower_catches_up_by_snapshot() {
 
 #[test]
 fn a_cluster_restarts_from_snapshots_and_logs() {
-    let cluster = LocalCluster::start(few_entries);
+    let cluster = Cluster::start_local(few_entries);
     let leader = cluster.leader();
     cluster.put_many(leader, 0, 150);
     cluster.delete(leader, "key-3");
@@ -60,23 +60,49 @@ fn a_cluster_restarts_from_snapshots_and_logs() {
     assert_eq!(cluster.get(2, "key-3"), None);
 }
 
+/// Starts three members. Member 1 stays the leader, also on a busy machine.
+///
+/// Members 1 and 3 have an election timeout of hours. So they start no election, and ignore vote requests from member 2.
+fn start_steady() -> Cluster<Local> {
+    let cluster = Cluster::linked_local(|config| {
+        if config.id.0 != 2 {
+            config.election_ticks = 1_000_000;
+        }
+    });
+    [1, 3].into_iter().for_each(|id| cluster.start_member(id));
+    let [first, third] = [1, 3].map(|id| cluster[id].server().node);
+    until("member 1 leads", || {
+        let can_ask = first.open_streams() == 4 && third.open_streams() == 4;
+        let role = first.status().role;
+        if can_ask && role == Role::Follower {
+            first.campaign();
+        }
+        (role == Role::Leader).then_some(())
+    });
+    cluster.leader();
+    cluster.start_member(2);
+    cluster.leader();
+    cluster
+}
+
 #[test]
 fn a_member_names_the_entries_that_its_log_lost() {
-    let cluster = LocalCluster::start_steady();
+    let cluster = start_steady();
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put(leader, "before", "x");
     cluster.assert_equal();
     cluster.stop_member(follower);
     // An old copy replaces the data of the member.
-    let (dir, copy) = (cluster.dir(follower), cluster.dir(follower).with_extension("copy"));
-    let copied = Command::new("cp").arg("-r").args([&dir, &copy]).status().unwrap();
+    let (dir, copy) =
+        (&cluster[follower].config.dir, &cluster[follower].config.dir.with_extension("copy"));
+    let copied = Command::new("cp").arg("-r").args([dir, copy]).status().unwrap();
     assert!(copied.success());
     cluster.start_member(follower);
     cluster.put_many(leader, 0, 10);
     let last = cluster.assert_equal().applied;
     cluster.stop_member(follower);
-    std::fs::remove_dir_all(&dir).unwrap();
-    std::fs::rename(&copy, &dir).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
+    std::fs::rename(copy, dir).unwrap();
 
     cluster.start_member(follower);
     let why = cluster.ended(follower).to_string();

@@ -2,10 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test compares the times of two clients")]
 
-use crate::support::links::Links;
-use crate::support::process::wait;
-use crate::support::site::{Program, Site, lead};
-use crate::support::until;
+use crate::support::{Cluster, Program, until, wait};
 use raftwire_etcd::messages::LeaseGrantRequest;
 use raftwire_mvcc::messages::PutRequest;
 use std::thread;
@@ -15,43 +12,23 @@ use tokio::time::timeout;
 const LEASE: i64 = 7;
 const TTL: Duration = Duration::from_secs(4);
 
-/// Starts three members behind proxies. The first one runs etcd, and leads.
-fn start(release: &'static str, links: &mut Links) -> [Site; 3] {
-    let mut sites = ["m1", "m2", "m3"].map(Site::new);
-    let urls = [1, 2, 3].map(|number| links.url(number));
-    let [first, second, third] = &urls;
-    for ((number, site), url) in (1..).zip(&mut sites).zip(&urls) {
-        links.reach(number, site.peer_address.parse().unwrap());
-        site.flags.extend([
-            format!("--initial-cluster=m1={first},m2={second},m3={third}"),
-            format!("--initial-advertise-peer-urls={url}"),
-            // On a busy machine etcd misses ticks, and leads for longer. Long timeouts leave room for that.
-            "--heartbeat-interval=250".into(),
-            "--election-timeout=2500".into(),
-        ]);
-        site.start(if number == 1 { Program::Etcd(release) } else { Program::Raftwire });
-    }
-    lead(&sites, 0);
-    sites
-}
-
 fn lock_has_one_owner(release: &'static str) {
-    let mut links = Links::new();
-    let sites = start(release, &mut links);
+    // On a busy machine etcd misses ticks, and leads for longer. Long timeouts leave room for that.
+    let cluster =
+        Cluster::linked(3, "http", &["--heartbeat-interval=250", "--election-timeout=2500"]);
+    let cluster = cluster.run([Program::Etcd(release), Program::Raftwire, Program::Raftwire]);
+    cluster.lead(1);
     let grant = LeaseGrantRequest { id: LEASE, ttl: TTL.as_secs().cast_signed() };
-    sites[0].call::<()>("Lease/LeaseGrant", grant).unwrap();
-    sites[0].ask::<()>(
+    cluster[1].call::<()>("Lease/LeaseGrant", grant).unwrap();
+    cluster[1].ask::<()>(
         "KV/Put",
         &PutRequest { key: "lock".into(), lease: LEASE, ..Default::default() },
     );
-    let (owner, rival) = (sites[0].client(), sites[1].client());
-    let ids = sites.each_ref().map(Site::id);
+    let (owner, rival) = (cluster[1].client(), cluster[2].client());
     wait(owner.renew(LEASE)).unwrap();
 
     let cut = Instant::now();
-    // A proxy knows its own member by the number, and the dialing member by the id.
-    links.isolate(1, ids);
-    links.isolate(ids[0], [2, 3]);
+    cluster.links().isolate(1, [2, 3]);
     let (promised, taken) = thread::scope(|scope| {
         let taken = scope.spawn(|| {
             until("the lock is free", || {

@@ -1,7 +1,7 @@
 //! `check` and a start give the same answer.
 
-use super::{Host, Launched, wait};
-use crate::support::until;
+use super::{command, host, port};
+use crate::support::{Process, Site, until};
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest};
 use raftwire_testkit::process;
@@ -13,7 +13,7 @@ use std::process::Command;
 
 /// A host whose programs have mounts of their own, and no privileges even if the test runs as root.
 struct Case {
-    host: Host,
+    host: Site,
     /// Commands that change the mounts before each program runs.
     mounts: &'static str,
     /// More options of `unshare` for the user of each program.
@@ -22,7 +22,7 @@ struct Case {
 
 impl Case {
     fn new(mounts: &'static str, folders: &[&str]) -> Self {
-        let host = Host::new();
+        let host = host();
         folders.iter().for_each(|folder| fs::create_dir_all(host.path(folder)).unwrap());
         Self { host, mounts, user: "" }
     }
@@ -32,13 +32,13 @@ impl Case {
     }
 
     fn command(&self, first: &[&str], flags: &str) -> Command {
-        let (inner, mut command) = (self.host.command(first), process::command("unshare"));
+        let (inner, mut command) = (command(&self.host, first), process::command("unshare"));
         command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         // A process has no privileges in a namespace that does not map its user.
         let script = format!("{}\nexec unshare --user {} \"$@\"", self.mounts, self.user);
         command.args(["--map-root-user", "--mount", "sh", "-ec", &script, "sh"]);
         command.arg(inner.get_program()).args(inner.get_args()).args(flags.split_whitespace());
-        command.current_dir(&self.host.root);
+        command.current_dir(self.host.path(""));
         command
     }
 
@@ -50,9 +50,9 @@ impl Case {
     }
 
     #[track_caller]
-    fn starts(&self, flags: &str) -> Launched {
+    fn starts(&self, flags: &str) -> Process {
         self.check(flags, 0, "result: the member can start\n");
-        Launched::new(&mut self.command(&[], flags)).ready()
+        Process::new(&mut self.command(&[], flags)).ready()
     }
 
     /// Asserts that a member starts, and keeps a key over a restart.
@@ -62,13 +62,13 @@ impl Case {
         self.host.put("key", "value");
         member.stop();
         let _member = self.starts(flags);
-        assert!(self.host.has("key"));
+        assert!(self.host.pairs().contains_key("key"));
     }
 
     #[track_caller]
     fn refuses(&self, flags: &str, reason: &str) -> String {
         self.check(flags, 1, reason);
-        Launched::new(&mut self.command(&[], flags)).fails(reason)
+        Process::new(&mut self.command(&[], flags)).fails(reason)
     }
 }
 
@@ -77,12 +77,12 @@ impl Case {
 fn listens_on_localhost_beside_each_of_its_addresses() {
     let case = Case::new("mount --bind hosts /etc/hosts", &[]);
     fs::write(case.host.path("hosts"), "127.0.0.1 localhost\n::1 localhost\n").unwrap();
-    let port = case.host.client.address().port();
+    let port = port(&case.host.client_address);
     let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).is_ok();
     for ip in ["[::1]", "127.0.0.1"].into_iter().skip(usize::from(!has_ipv6)) {
         let _member = case
             .starts(&format!("--listen-client-urls=http://localhost:{port},http://{ip}:{port}"));
-        assert!(!case.host.has("key"));
+        assert!(!case.host.pairs().contains_key("key"));
         TcpStream::connect(format!("{ip}:{port}")).unwrap();
     }
 }
@@ -129,7 +129,7 @@ fn the_folders_may_be_mount_points_or_links() {
 #[ignore = "needs user namespaces"]
 fn both_refuse_the_same_addresses() {
     let case = Case::new("", &["closed"]);
-    let port = case.host.client.address().port();
+    let port = port(&case.host.client_address);
     case.refuses(&format!("--listen-metrics-urls=http://0.0.0.0:{port}"), "is part of");
     case.refuses(
         &format!("--listen-metrics-urls=http://localhost:{port}"),
@@ -139,7 +139,7 @@ fn both_refuse_the_same_addresses() {
     case.refuses("--listen-metrics-urls=unix://closed/socket", "Permission denied");
     let _socket = UnixListener::bind(case.host.path("socket")).unwrap();
     case.refuses("--listen-metrics-urls=unix://socket", "Address already in use");
-    let _port = TcpListener::bind(case.host.client.address()).unwrap();
+    let _port = TcpListener::bind(&case.host.client_address).unwrap();
     case.refuses("", "Address already in use");
 }
 
@@ -198,15 +198,14 @@ fn a_member_that_knows_of_its_removal_does_not_pass() {
     let (a, b) = (Case::new("", &[]), Case::new("", &[]));
     // The first member stays the leader, so it applies its own removal.
     let flags = "--strict-reconfig-check=false --election-timeout=30000";
-    let mut first = a.starts(&format!("{flags} --name=a"));
-    let (id, client) = (a.host.members()[0].id, a.host.client());
-    let add = MemberAddRequest { peer_urls: vec![b.host.url()], ..Default::default() };
-    wait(client.call::<_, ()>("/etcdserverpb.Cluster/MemberAdd", add)).unwrap();
-    let cluster = format!("--initial-cluster=a={},b={}", a.host.url(), b.host.url());
+    let first = a.starts(&format!("{flags} --name=a"));
+    let id = a.host.members(true)[0].id;
+    let add = MemberAddRequest { peer_urls: vec![b.host.peer_url()], ..Default::default() };
+    a.host.call::<()>("Cluster/MemberAdd", add).unwrap();
+    let cluster = format!("--initial-cluster=a={},b={}", a.host.peer_url(), b.host.peer_url());
     let _second = b.starts(&format!("{flags} --name=b --initial-cluster-state=existing {cluster}"));
     // The member may end before it answers.
-    let _ =
-        wait(client.call::<_, ()>("/etcdserverpb.Cluster/MemberRemove", MemberIdRequest { id }));
+    let _ = a.host.call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
     until("the removed member ends", || first.status());
     a.check("--name=a", 1, "removed");
 }

@@ -1,27 +1,26 @@
 //! `raftwire-etcd check` tells what a start would do, and changes nothing.
 
-use super::Host;
+use super::{command, hashes, host, serve};
+use crate::support::{Site, run_check};
 use raftwire_testkit::authority::Authority;
 use std::fs::{self, File};
 
 /// Returns whether the check has passed, and its lines.
-fn run(host: &Host, flags: &[&str]) -> (bool, String) {
-    let output = host.command(&[&["check"], flags].concat()).output().unwrap();
-    assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
-    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+fn run(host: &Site, flags: &[&str]) -> (bool, String) {
+    run_check(&mut command(host, &[&["check"], flags].concat()))
 }
 
 #[track_caller]
-fn assert_says(host: &Host, flags: &[&str], passes: bool, text: &str) {
-    let before = host.hashes();
+fn assert_says(host: &Site, flags: &[&str], passes: bool, text: &str) {
+    let before = hashes(&host.path(""));
     let (has_passed, lines) = run(host, flags);
     assert!(has_passed == passes && lines.contains(text) && !lines.contains("in use"), "{lines}");
-    assert_eq!(host.hashes(), before);
+    assert_eq!(hashes(&host.path("")), before);
 }
 
 #[test]
 fn checks_the_settings_of_a_new_member() {
-    let host = Host::new();
+    let host = host();
     assert_says(&host, &["--auto-tls", "--wal-dir=wal"], true, "would found a new cluster");
     assert_says(&host, &["--cert-file=lost.crt", "--key-file=lost.key"], false, "lost.crt");
     assert_says(&host, &["--initial-cluster=other=http://127.0.0.1:9"], false, "has no member");
@@ -30,7 +29,7 @@ fn checks_the_settings_of_a_new_member() {
 
 #[test]
 fn warns_of_an_entry_of_the_ca_file_that_cannot_issue() {
-    let (host, authority) = (Host::new(), Authority::new());
+    let (host, authority) = (host(), Authority::new());
     authority.issue("app", &["127.0.0.1"]);
     let entries = ["ca.crt", "app.crt"].map(|file| fs::read(authority.path(file)).unwrap());
     fs::write(authority.path("both"), entries.concat()).unwrap();
@@ -45,8 +44,8 @@ fn warns_of_an_entry_of_the_ca_file_that_cannot_issue() {
 
 #[test]
 fn checks_a_directory_beside_its_member_and_after_it() {
-    let host = Host::new();
-    let member = host.start(&[]);
+    let host = host();
+    let member = serve(&host, &[]);
     host.put("key", "value");
     let (_, lines) = run(&host, &[]);
     assert!(lines.contains("in use: another process"), "{lines}");
@@ -56,7 +55,7 @@ fn checks_a_directory_beside_its_member_and_after_it() {
     let path = host.path("data/member/snap/db");
     let lock = raftwire_bolt::open_file(&path).unwrap();
     // The check does not wait for the lock of the database, and expects that its owner has the ports too.
-    let port = std::net::TcpListener::bind(host.client.address()).unwrap();
+    let port = std::net::TcpListener::bind(&host.client_address).unwrap();
     let (has_passed, lines) = run(&host, &[]);
     for text in [
         "in use: another",

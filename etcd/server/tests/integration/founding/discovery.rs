@@ -1,6 +1,7 @@
 //! Founders find each other in the DNS, or at another cluster.
 
-use super::{Host, Launched, member_id};
+use super::{command, host, member_id, port, serve};
+use crate::support::{Process, Site, wait};
 use raftwire_etcd::messages::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
@@ -55,37 +56,38 @@ async fn name_server(service: &'static str, ports: Vec<u16>) -> (SocketAddr, Joi
 
 #[test]
 fn founders_find_each_other_in_srv_records() {
-    let (hosts, stranger) = ([Host::new(), Host::new()], Host::new());
-    let ports = hosts.iter().map(|host| host.peer.address().port()).collect();
-    let (server, _tasks) = super::wait(name_server("_etcd-server-blue._tcp.etcd.test", ports));
-    let start = |host: &Host| {
-        let mut command = host.command(&["--discovery-srv=etcd.test", "--discovery-srv-name=blue"]);
-        Launched::new(command.env("RAFTWIRE_DNS_SERVERS", server.to_string()))
+    let (hosts, stranger) = ([host(), host()], host());
+    let ports = hosts.iter().map(|host| port(&host.peer_address)).collect();
+    let (server, _tasks) = wait(name_server("_etcd-server-blue._tcp.etcd.test", ports));
+    let start = |host: &Site| {
+        let mut command =
+            command(host, &["--discovery-srv=etcd.test", "--discovery-srv-name=blue"]);
+        Process::new(command.env("RAFTWIRE_DNS_SERVERS", server.to_string()))
     };
-    let _members = hosts.each_ref().map(start).map(Launched::ready);
-    let urls: Vec<_> = hosts[0].members().into_iter().flat_map(|member| member.peer_urls).collect();
-    let is_listed = |host: &Host| urls.contains(&host.url().replace("127.0.0.1", "localhost"));
+    let _members = hosts.each_ref().map(start).map(Process::ready);
+    let urls: Vec<_> =
+        hosts[0].members(true).into_iter().flat_map(|member| member.peer_urls).collect();
+    let is_listed = |host: &Site| urls.contains(&host.peer_url().replace("127.0.0.1", "localhost"));
     assert!(urls.len() == 2 && hosts.iter().all(is_listed), "{urls:?}");
     start(&stranger).fails("no record has the scheme, the host and the port");
 }
 
 #[test]
 fn the_first_members_that_register_found_the_cluster() {
-    let (service, dead, secure) = (Host::new(), ReservedPort::new(), ReservedPort::new());
+    let (service, dead, secure) = (host(), ReservedPort::new(), ReservedPort::new());
     let authority = Authority::new();
     let files = authority.issue("service", &["127.0.0.1"]).certificate;
-    let (plain, secure) =
-        (service.client.address().to_string(), format!("https://{}", secure.address()));
-    let mut command = service.command(&[]);
-    command.arg("--cert-file").arg(files.certificate).arg("--key-file").arg(files.key);
-    command.arg(format!("--listen-client-urls=http://{plain},{secure}"));
-    let _service = Launched::new(&mut command).ready();
-    let start = |host: &Host, endpoints: &str, more: &[&str]| {
+    let (plain, secure) = (service.client_address.clone(), format!("https://{}", secure.address()));
+    let mut secured = command(&service, &[]);
+    secured.arg("--cert-file").arg(files.certificate).arg("--key-file").arg(files.key);
+    secured.arg(format!("--listen-client-urls=http://{plain},{secure}"));
+    let _service = Process::new(&mut secured).ready();
+    let start = |host: &Site, endpoints: &str, more: &[&str]| {
         let mut command =
-            host.command(&["--discovery-token=t0ken", "--discovery-endpoints", endpoints]);
-        Launched::new(command.args(more))
+            command(host, &["--discovery-token=t0ken", "--discovery-endpoints", endpoints]);
+        Process::new(command.args(more))
     };
-    let [a, b, late] = [Host::new(), Host::new(), Host::new()];
+    let [a, b, late] = [host(), host(), host()];
     start(&a, &plain, &[]).fails("size key not found");
     service.put("/_etcd/registry/t0ken/_config/size", "2");
 
@@ -93,14 +95,15 @@ fn the_first_members_that_register_found_the_cluster() {
     let other = Authority::new();
     let [wrong, right] = [&other, &authority]
         .map(|authority| format!("--discovery-cacert={}", authority.path("ca.crt").display()));
-    start(&late, &secure, &[&wrong]).logs("invalid peer certificate");
+    start(&late, &secure, &[&wrong]).wait_for_log("invalid peer certificate");
 
-    let first = start(&a, &format!("{},{plain}", dead.address()), &[]).logs("waiting for peers");
+    let first = start(&a, &format!("{},{plain}", dead.address()), &[]);
+    first.wait_for_log("waiting for peers");
     let second = start(&b, &secure, &[&right]).ready();
     let first = first.ready();
-    let mut ids = [&a, &b].map(|host| member_id(&[host.url().parse().unwrap()], "t0ken").0);
+    let mut ids = [&a, &b].map(|host| member_id(&[host.peer_url().parse().unwrap()], "t0ken").0);
     ids.sort_unstable();
-    assert_eq!(a.members().iter().map(|member| member.id).collect::<Vec<_>>(), ids);
+    assert_eq!(a.members(true).iter().map(|member| member.id).collect::<Vec<_>>(), ids);
     let full = start(&late, &plain, &[]).fails("cluster is full");
     for log in [first.log(), second.log(), full] {
         assert!(!log.contains("t0ken"), "{log}");
@@ -109,22 +112,19 @@ fn the_first_members_that_register_found_the_cluster() {
 
 #[test]
 fn logs_in_at_the_discovery_service_and_logs_no_password() {
-    let (service, host) = (Host::new(), Host::new());
-    let _service = service.start(&["--bcrypt-cost=4"]);
+    let (service, host) = (host(), host());
+    let _service = serve(&service, &["--bcrypt-cost=4"]);
     service.put("/_etcd/registry/t/_config/size", "1");
-    let (client, root) = (service.client(), || "root".to_owned());
-    super::wait(async {
-        let add =
-            AuthUserAddRequest { name: root(), password: "s3same".into(), ..Default::default() };
-        client.call::<_, ()>("/etcdserverpb.Auth/UserAdd", add).await.unwrap();
-        let grant = AuthUserGrantRoleRequest { user: root(), role: root() };
-        client.call::<_, ()>("/etcdserverpb.Auth/UserGrantRole", grant).await.unwrap();
-        client.call::<_, ()>("/etcdserverpb.Auth/AuthEnable", AuthEnableRequest {}).await.unwrap();
-    });
+    let root = || "root".to_owned();
+    let add = AuthUserAddRequest { name: root(), password: "s3same".into(), ..Default::default() };
+    service.call::<()>("Auth/UserAdd", add).unwrap();
+    let grant = AuthUserGrantRoleRequest { user: root(), role: root() };
+    service.call::<()>("Auth/UserGrantRole", grant).unwrap();
+    service.call::<()>("Auth/AuthEnable", AuthEnableRequest {}).unwrap();
     let start = |flags: &[&str]| {
-        let mut command = host.command(&["--discovery-token=t", "--log-level=debug"]);
-        command.arg(format!("--discovery-endpoints={}", service.client.address()));
-        Launched::new(command.args(flags))
+        let mut command = command(&host, &["--discovery-token=t", "--log-level=debug"]);
+        command.arg(format!("--discovery-endpoints={}", service.client_address));
+        Process::new(command.args(flags))
     };
     for log in [
         start(&[]).fails("user name is empty"),

@@ -1,57 +1,66 @@
 //! Where the files are, how many stay, and whose they are.
 
-use super::{Host, wait};
-use crate::support::until;
+use super::{command, hashes, host, serve};
+use crate::support::{Process, Site, until, wait};
 use raftwire_bolt::{Batch, Database, Options};
 use std::fs;
 
+/// Starts the member, and asserts that it exits, logs `reason`, and changes no file. Returns the log.
+#[track_caller]
+fn refuses(host: &Site, flags: &[&str], reason: &str) -> String {
+    let before = hashes(&host.path(""));
+    let log = Process::new(&mut command(host, flags)).fails(reason);
+    assert_eq!(hashes(&host.path("")), before);
+    log
+}
+
 #[test]
 fn the_log_is_where_the_flag_says_or_the_start_is_refused() {
-    let (host, elsewhere) = (Host::new(), ["--wal-dir=fast/disk/wal/"]);
-    let member = host.start(&elsewhere);
+    let (host, elsewhere) = (host(), ["--wal-dir=fast/disk/wal/"]);
+    let member = serve(&host, &elsewhere);
     host.put("key", "value");
     member.stop();
     assert!(!host.path("data/member/wal").exists());
-    host.refuses(&[], "Check --wal-dir");
+    refuses(&host, &[], "Check --wal-dir");
 
     fs::rename(host.path("fast/disk/wal"), host.path("data/member/wal")).unwrap();
-    let log = host.refuses(&elsewhere, "but the log is in data/member/wal");
+    let log = refuses(&host, &elsewhere, "but the log is in data/member/wal");
     assert!(!log.contains("backup"), "{log}");
     fs::rename(host.path("data/member/wal"), host.path("fast/disk/wal")).unwrap();
-    let _member = host.start(&elsewhere);
-    assert!(host.has("key"));
+    let _member = serve(&host, &elsewhere);
+    assert!(host.pairs().contains_key("key"));
 }
 
 #[test]
 fn a_new_log_does_not_replace_other_files() {
-    let host = Host::new();
+    let host = host();
     fs::create_dir_all(host.path("mount/photos")).unwrap();
-    host.refuses(&["--wal-dir=mount"], "Name a new folder in it");
+    refuses(&host, &["--wal-dir=mount"], "Name a new folder in it");
 }
 
 #[test]
 fn keeps_as_many_snapshots_as_the_flag_says() {
-    let host = Host::new();
+    let host = host();
     let count = || {
         let names = fs::read_dir(host.path("data/member/snap")).unwrap();
         let names = names.map(|it| it.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.starts_with('0') && name.ends_with(".snap")).count()
     };
-    let member = host.start(&["--max-snapshots=0", "--snapshot-count=2"]);
+    let member = serve(&host, &["--max-snapshots=0", "--snapshot-count=2"]);
     until("more snapshots than by default", || {
         host.put("key", "value");
         (count() > 10).then_some(())
     });
     member.stop();
     // The stop may leave a file that the log does not name. It counts only after the next snapshot.
-    let _member = host.start(&["--max-snapshots=2", "--snapshot-count=2"]);
+    let _member = serve(&host, &["--max-snapshots=2", "--snapshot-count=2"]);
     until("the surplus is removed", || (count() == 2).then_some(()));
 }
 
 #[test]
 fn defragments_at_the_start_if_it_pays() {
-    let host = Host::new();
-    let member = host.start(&[]);
+    let host = host();
+    let member = serve(&host, &[]);
     host.put("key", "value");
     member.stop();
     let path = host.path("data/member/snap/db");
@@ -67,21 +76,21 @@ fn defragments_at_the_start_if_it_pays() {
     fs::copy(&path, host.path("large")).unwrap();
 
     let flag = |mib| format!("--bootstrap-defrag-threshold-megabytes={mib}");
-    assert!(host.start(&[&flag(4)]).log().contains("Skipping defragmentation"));
+    assert!(serve(&host, &[&flag(4)]).log().contains("Skipping defragmentation"));
     // That start may have added entries to the log, which are applied again.
     fs::copy(host.path("large"), &path).unwrap();
-    assert!(host.start(&[&flag(2)]).log().contains("finished defragmenting"));
-    let _member = host.start(&[]);
+    assert!(serve(&host, &[&flag(2)]).log().contains("finished defragmenting"));
+    let _member = serve(&host, &[]);
     assert_eq!(wait(host.client().get("key")).unwrap().value, "value");
 }
 
 #[test]
 fn refuses_the_database_of_another_cluster() {
-    let hosts = [Host::new(), Host::new()];
-    hosts.iter().for_each(|host| host.start(&[]).stop());
+    let hosts = [host(), host()];
+    hosts.iter().for_each(|host| serve(host, &[]).stop());
     let [own, other] = hosts.each_ref().map(|host| host.path("data/member/snap/db"));
     fs::copy(other, own).unwrap();
     for flags in [&[][..], &["--force-new-cluster"]] {
-        hosts[0].refuses(flags, "db belongs to another cluster");
+        refuses(&hosts[0], flags, "db belongs to another cluster");
     }
 }

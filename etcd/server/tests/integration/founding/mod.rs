@@ -8,125 +8,60 @@ mod discovery;
 mod files;
 mod warnings;
 
-use crate::support::launched::Launched;
-use crate::support::process::wait;
-use crate::support::until;
-use raftwire_etcd::messages::{
-    ClusterMember, MemberAddRequest, MemberListRequest, MembersResponse,
-};
+use crate::support::{Process, Site, our_program};
+use raftwire_etcd::messages::MemberAddRequest;
 use raftwire_etcd::program::member_id;
-use raftwire_memberkit::client::Client;
-use raftwire_mvcc::messages::PutRequest;
-use raftwire_testkit::port::ReservedPort;
-use raftwire_testkit::process;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::Read;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use tempfile::TempDir;
 
-/// The folder and the ports of a member.
-struct Host {
-    root: TempDir,
-    peer: ReservedPort,
-    client: ReservedPort,
+/// Returns a site that only gives its folder and its ports to a command line.
+fn host() -> Site {
+    Site::new("host")
 }
 
-impl Host {
-    fn new() -> Self {
-        Self {
-            root: TempDir::new().unwrap(),
-            peer: ReservedPort::new(),
-            client: ReservedPort::new(),
-        }
-    }
+fn port(address: &str) -> u16 {
+    address.rsplit_once(':').unwrap().1.parse().unwrap()
+}
 
-    fn path(&self, path: &str) -> PathBuf {
-        self.root.path().join(path)
-    }
+/// Returns the program in the folder of a host, with `flags` before those of the host.
+fn command(host: &Site, flags: &[&str]) -> Command {
+    let (mut command, url) = (our_program(), host.peer_url());
+    command.env_clear().current_dir(host.path("")).args(flags);
+    command.args(["--data-dir=data", "--heartbeat-interval=10", "--election-timeout=100"]);
+    command.args(["--listen-peer-urls", &url, "--initial-advertise-peer-urls", &url]);
+    command.arg(format!("--listen-client-urls=http://{}", host.client_address));
+    command
+}
 
-    fn url(&self) -> String {
-        format!("http://{}", self.peer.address())
-    }
+/// Starts a member, and waits until it serves.
+fn serve(host: &Site, flags: &[&str]) -> Process {
+    Process::new(&mut command(host, flags)).ready()
+}
 
-    /// Returns the program in the folder of this host, with `flags` before those of the host.
-    fn command(&self, flags: &[&str]) -> Command {
-        let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-        command.env_clear().current_dir(&self.root).args(flags);
-        command.args(["--data-dir=data", "--heartbeat-interval=10", "--election-timeout=100"]);
-        command.args([
-            "--listen-peer-urls",
-            &self.url(),
-            "--initial-advertise-peer-urls",
-            &self.url(),
-        ]);
-        command.arg(format!("--listen-client-urls=http://{}", self.client.address()));
-        command
-    }
-
-    /// Starts a member, and waits until it serves.
-    fn start(&self, flags: &[&str]) -> Launched {
-        Launched::new(&mut self.command(flags)).ready()
-    }
-
-    /// Starts the member, and asserts that it exits, logs `reason`, and changes no file. Returns the log.
-    #[track_caller]
-    fn refuses(&self, flags: &[&str], reason: &str) -> String {
-        let before = self.hashes();
-        let log = Launched::new(&mut self.command(flags)).fails(reason);
-        assert_eq!(self.hashes(), before);
-        log
-    }
-
-    fn client(&self) -> Client {
-        wait(async { Client::new(&self.client.address().to_string()) })
-    }
-
-    fn put(&self, key: &str, value: impl Into<Vec<u8>>) -> i64 {
-        let (key, value) = (key.to_owned().into(), value.into().into());
-        let (put, client) = (PutRequest { key, value, ..Default::default() }, self.client());
-        until("a put succeeds", || wait(client.put(put.clone())).ok()).header.unwrap().revision
-    }
-
-    fn has(&self, key: &'static str) -> bool {
-        let client = self.client();
-        until("a read succeeds", || wait(client.range(key, false)).ok()).count == 1
-    }
-
-    fn members(&self) -> Vec<ClusterMember> {
-        let (client, request) = (self.client(), MemberListRequest { linearizable: true });
-        let list =
-            || client.call::<_, MembersResponse>("/etcdserverpb.Cluster/MemberList", request);
-        until("the members are listed", || wait(list()).ok()).members
-    }
-
-    /// Returns a hash of each file and folder.
-    fn hashes(&self) -> BTreeMap<PathBuf, Vec<u8>> {
-        fn add(path: &Path, all: &mut BTreeMap<PathBuf, Vec<u8>>) {
-            fs::read_dir(path).into_iter().flatten().for_each(|it| add(&it.unwrap().path(), all));
-            // The rest of a new log is zeros. The time shows a write there.
-            let mut begin = Vec::new();
-            let file = File::open(path).unwrap();
-            let time = file.metadata().unwrap().modified().unwrap();
-            let _ =
-                std::io::Read::read_to_end(&mut std::io::Read::take(file, 128 << 10), &mut begin);
-            begin.extend(format!("{time:?}").bytes());
-            all.insert(path.to_owned(), Sha256::digest(begin).to_vec());
-        }
-        let mut all = BTreeMap::new();
-        add(self.root.path(), &mut all);
-        all
-    }
+/// Returns a hash of each file and folder.
+fn hashes(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let entries = fs::read_dir(path).into_iter().flatten();
+    let mut all: BTreeMap<_, _> = entries.flat_map(|it| hashes(&it.unwrap().path())).collect();
+    // The rest of a new log is zeros. The time shows a write there.
+    let (file, mut begin) = (File::open(path).unwrap(), Vec::new());
+    let time = file.metadata().unwrap().modified().unwrap();
+    let _ = file.take(128 << 10).read_to_end(&mut begin);
+    begin.extend(format!("{time:?}").bytes());
+    all.insert(path.to_owned(), Sha256::digest(begin).to_vec());
+    all
 }
 
 #[test]
 fn tells_systemd_when_it_serves_and_when_it_stops() {
-    let host = Host::new();
-    let (path, name) = (host.path("notify"), host.url());
+    let host = host();
+    let (path, name) = (host.path("notify"), host.peer_url());
     for (variable, address) in [
         (path.display().to_string(), SocketAddr::from_pathname(&path)),
         (format!("@{name}"), SocketAddr::from_abstract_name(&name)),
@@ -138,9 +73,9 @@ fn tells_systemd_when_it_serves_and_when_it_stops() {
             let length = socket.recv(&mut text).unwrap();
             text[..length].to_vec()
         };
-        let member = Launched::new(host.command(&[]).env("NOTIFY_SOCKET", variable));
+        let member = Process::new(command(&host, &[]).env("NOTIFY_SOCKET", variable));
         assert_eq!(next(), b"READY=1");
-        assert!(!host.has("key"));
+        assert!(!host.pairs().contains_key("key"));
         member.stop();
         assert_eq!(next(), b"STOPPING=1");
     }
@@ -148,25 +83,21 @@ fn tells_systemd_when_it_serves_and_when_it_stops() {
 
 #[test]
 fn founds_and_joins_by_the_name_of_its_host_and_goes_on_alone() {
-    let (a, b) = (Host::new(), Host::new());
-    let [a_named, b_named] = [&a, &b].map(|host| host.url().replace("127.0.0.1", "localhost"));
-    let first = a.start(&["--name=a", &format!("--initial-cluster=a={a_named}")]);
-    assert_eq!(a.members()[0].id, member_id(&[a_named.parse().unwrap()], "etcd-cluster").0);
+    let (a, b) = (host(), host());
+    let [a_named, b_named] = [&a, &b].map(|host| host.peer_url().replace("127.0.0.1", "localhost"));
+    let first = serve(&a, &["--name=a", &format!("--initial-cluster=a={a_named}")]);
+    assert_eq!(a.members(true)[0].id, member_id(&[a_named.parse().unwrap()], "etcd-cluster").0);
     let add = MemberAddRequest { peer_urls: vec![b_named], ..Default::default() };
-    wait(a.client().call::<_, raftwire_etcd::messages::MemberAddResponse>(
-        "/etcdserverpb.Cluster/MemberAdd",
-        add,
-    ))
-    .unwrap();
-    let cluster = format!("--initial-cluster=a={a_named},b={}", b.url());
-    let second = b.start(&["--name=b", &cluster, "--initial-cluster-state=existing"]);
+    a.call::<()>("Cluster/MemberAdd", add).unwrap();
+    let cluster = format!("--initial-cluster=a={a_named},b={}", b.peer_url());
+    let second = serve(&b, &["--name=b", &cluster, "--initial-cluster-state=existing"]);
     b.put("key", "value");
     drop(first);
     second.stop();
 
     for flags in [&["--force-new-cluster"][..], &["--force-new-cluster"], &[]] {
-        let _survivor = b.start(flags);
-        assert!(b.has("key"));
-        assert_eq!(b.members().len(), 1);
+        let _survivor = serve(&b, flags);
+        assert!(b.pairs().contains_key("key"));
+        assert_eq!(b.members(true).len(), 1);
     }
 }

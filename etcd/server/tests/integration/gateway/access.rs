@@ -3,12 +3,11 @@
 use super::errors::add_root;
 use super::streams::{connect, exchange};
 use super::web::start;
-use crate::support::cluster::Options;
 
 #[test]
 fn only_listed_hosts_are_answered_and_only_listed_pages_may_read() {
-    let options = Options::new().flag("host-whitelist", "etcd.test, ::1,");
-    let (cluster, webs) = start(options.flag("cors", "https://a.test,https://b.test"));
+    let (site, webs) =
+        start(&["--host-whitelist=etcd.test, ::1,", "--cors=https://a.test,https://b.test"]);
     for web in &webs {
         for line in ["POST /v3/lease/leases", "GET /health", "OPTIONS /v3/kv/put"] {
             for (host, status) in [("etcd.test", 200), ("[::1]:1", 200), ("etcd.test.evil:1", 421)]
@@ -23,12 +22,12 @@ fn only_listed_hosts_are_answered_and_only_listed_pages_may_read() {
         }
     }
     // As in etcd, the list does not concern gRPC.
-    cluster.put(1, "a", "b");
+    site.put("a", "b");
 }
 
 #[test]
 fn the_gateway_can_be_turned_off() {
-    let (_cluster, [web, _]) = start(Options::new().flag("enable-grpc-gateway", false));
+    let (_site, [web, _]) = start(&["--enable-grpc-gateway=false"]);
     let response = web.ask("POST /v3/lease/leases", &[], "{}");
     assert!(response.status() == 404 && response.body().contains("--enable-grpc-gateway"));
     assert_eq!(web.ask("GET /health", &[], "").headers()["access-control-allow-origin"], "*");
@@ -36,7 +35,7 @@ fn the_gateway_can_be_turned_off() {
 
 #[test]
 fn a_token_passes_in_each_of_its_places() {
-    let (_cluster, webs) = start(Options::new().flag("bcrypt-cost", 4));
+    let (_site, webs) = start(&["--bcrypt-cost=4"]);
     let (web, login) = (&webs[0], r#"{"name":"root","password":"a"}"#);
     add_root(web);
     let token = web.post("auth/authenticate", login).1["token"].as_str().unwrap().to_owned();
@@ -65,7 +64,7 @@ fn a_token_passes_in_each_of_its_places() {
 
 #[test]
 fn a_web_page_cannot_call_grpc() {
-    let (_cluster, [_, web]) = start(Options::new());
+    let (_site, [_, web]) = start(&[]);
     let plain = [("content-type", "text/plain")];
     let response = web.ask("POST /etcdserverpb.KV/Put", &plain, "\0\0\0\0\x03\x0a\x01a");
     assert_eq!(response.status(), 405);

@@ -1,9 +1,7 @@
 //! Each response of a stream is one chunk of HTTP/1.1, because some clients parse each chunk by itself.
 
 use super::raw::Raw;
-use super::web::soon;
-use crate::support::site::{Program, Site};
-use crate::support::until;
+use crate::support::{Program, Site, soon};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use raftwire::tls::Tls;
 use raftwire_testkit::authority::Authority;
@@ -27,8 +25,7 @@ impl Port {
                 format!("--key-file={}", authority.path("member.key").display()),
             ]);
         }
-        site.start(program);
-        until("the member serves clients", || site.versions());
+        site.serve(program);
         Self { address, tls, _site: site }
     }
 

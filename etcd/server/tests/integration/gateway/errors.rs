@@ -2,8 +2,7 @@
 
 use super::streams::{connect, exchange};
 use super::web::{Web, start};
-use crate::interop::MixedPair;
-use crate::support::cluster::Options;
+use crate::interop::beside_etcd;
 use crate::support::until;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -40,10 +39,8 @@ pub(super) fn add_root(web: &Web) {
 /// Patroni reads `error`, and in a stream `grpc_code`.
 #[test]
 fn a_cluster_of_3_5_has_the_errors_of_that_release() {
-    let (_cluster, webs) = start(Options::new().flag("enable-v2", true).flag("bcrypt-cost", 4));
-    until("the cluster has its version", || {
-        webs[0].ask("GET /version", &[], "").body().contains(r#"cluster":"3.5"#).then_some(())
-    });
+    let (site, webs) = start(&["--enable-v2=true", "--bcrypt-cost=4"]);
+    site.wait_for_version("3.5");
     let text = "etcdserver: requested lease not found";
     let error = json!({ "error": text, "code": 5, "message": text });
     assert_eq!(exchange(&mut connect(&webs[0], NO_LEASE.0, &[]), NO_LEASE.1), error);
@@ -69,12 +66,8 @@ fn a_cluster_of_3_5_has_the_errors_of_that_release() {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_has_the_same_errors() {
     for release in ["3.5", "3.6"] {
-        let pair = MixedPair::start(release, &["--bcrypt-cost=4"]);
-        pair.wait_for_version(release);
-        let [ours, theirs] = pair.clients.each_ref().map(|client| Web {
-            address: client.url.trim_start_matches("http://").to_owned(),
-            is_http2: false,
-        });
+        let cluster = beside_etcd(release, &["--bcrypt-cost=4"]);
+        let [ours, theirs] = [1, 2].map(|number| Web::of(&cluster[number]));
         assert_eq!(ours.post(NO_LEASE.0, NO_LEASE.1), theirs.post(NO_LEASE.0, NO_LEASE.1));
         // Go's JSON has spaces at random places.
         let plain = |web| {

@@ -2,7 +2,6 @@
 
 use super::streams::check_websocket;
 use super::web::{Web, start};
-use crate::support::cluster::Options;
 use crate::support::until;
 use prost_reflect::DescriptorPool;
 use raftwire_testkit::process::{self, Killed};
@@ -91,7 +90,7 @@ fn check_talk(web: &Web) {
 #[test]
 fn requests_and_responses_have_the_json_of_etcd() {
     for version in 0..2 {
-        let (_cluster, webs) = start(Options::new());
+        let (_site, webs) = start(&[]);
         check_talk(&webs[version]);
     }
 }
@@ -126,7 +125,7 @@ fn the_descriptors_have_no_field_that_the_gateway_would_garble() {
 
 #[test]
 fn long_requests_and_responses_pass_and_too_long_ones_are_refused() {
-    let (_cluster, webs) = start(Options::new().flag("max-request-bytes", 400_000));
+    let (_site, webs) = start(&["--max-request-bytes=400000"]);
     let value = "QUJD".repeat(100_000);
     for key in ["YTAx", "YTAy", "YTAz", "YTA0", "YTA1", "YTA2", "YTA3", "YTA4"] {
         let put = format!(r#"{{"key":"{key}","value":"{value}"}}"#);

@@ -1,9 +1,8 @@
 //! Streams, as a POST and as a WebSocket.
 
 use super::raw::Raw;
-use super::web::{Fields, Web, soon, start};
-use crate::support::cluster::Options;
-use crate::support::until;
+use super::web::{Fields, Web, start};
+use crate::support::{soon, until};
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -59,7 +58,7 @@ pub(super) fn check_websocket(web: &Web) {
 
 #[test]
 fn a_websocket_carries_a_call() {
-    let (_cluster, [web, _]) = start(Options::new());
+    let (_site, [web, _]) = start(&[]);
     check_websocket(&web);
     let closing = |mut socket: Socket| match soon(socket.next()) {
         Some(Ok(Message::Close(Some(frame)))) => frame.code,
@@ -86,7 +85,7 @@ fn a_websocket_carries_a_call() {
 /// Vitastor ignores an event that has several frames.
 #[test]
 fn each_response_of_a_watch_is_one_frame() {
-    let (_cluster, [web, _]) = start(Options::new());
+    let (_site, [web, _]) = start(&[]);
     let mut raw = soon(Raw::connect(&web.address, None));
     soon(async {
         let fields = "Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket-Version: 13";
@@ -119,7 +118,7 @@ fn each_response_of_a_watch_is_one_frame() {
 
 #[test]
 fn a_websocket_gets_answers_to_its_pings_and_its_close_between_long_responses() {
-    let (_cluster, [web, _]) = start(Options::new());
+    let (_site, [web, _]) = start(&[]);
     let (mut socket, value) = (connect(&web, "watch", &[]), "QUJD".repeat(400_000));
     exchange(&mut socket, WATCH);
     // The events fill the buffers of the connection, so that the pings arrive in the middle of a frame.
@@ -145,7 +144,7 @@ fn a_websocket_gets_answers_to_its_pings_and_its_close_between_long_responses() 
 fn pongs_do_not_pile_up_for_a_client_that_does_not_read() {
     // Their 25 MB do not fit into the buffers of the kernel.
     const PINGS: usize = 200_000;
-    let (_cluster, [web, _]) = start(Options::new());
+    let (_site, [web, _]) = start(&[]);
     let (mut socket, key) = (connect(&web, "kv/put", &[]), r#"{"key":"dw=="}"#);
     let pings = [&[0x89, 0x80 | 125, 0, 0, 0, 0][..], &[0; 125]].concat().repeat(1000);
     for _ in 0..PINGS / 1000 {
@@ -162,7 +161,7 @@ fn pongs_do_not_pile_up_for_a_client_that_does_not_read() {
 
 #[test]
 fn a_stream_takes_requests_while_it_answers() {
-    let (_cluster, webs) = start(Options::new());
+    let (_site, webs) = start(&[]);
     for web in &webs {
         let (requests, mut lines) = web.open("watch", WATCH);
         assert_eq!(lines.next().unwrap()["result"]["created"], true);
@@ -186,7 +185,7 @@ fn a_stream_takes_requests_while_it_answers() {
 
 #[test]
 fn all_clients_share_the_limit_of_streams_and_a_closed_stream_frees_its_place() {
-    let (_cluster, [web, web2]) = start(Options::new().flag("max-concurrent-streams", 3));
+    let (_site, [web, web2]) = start(&["--max-concurrent-streams=3"]);
     let status = |limit| web.ask("POST /v3/lease/leases", &[("grpc-timeout", limit)], "").status();
     let open = |kind| -> Box<dyn std::any::Any> {
         match kind {

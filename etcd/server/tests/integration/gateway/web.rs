@@ -1,8 +1,6 @@
 //! A client of plain HTTP.
 
-use crate::support::cluster::{Cluster, Options};
-use crate::support::process::wait;
-use crate::support::until;
+use crate::support::{Site, soon};
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -12,10 +10,8 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use std::convert::Infallible;
-use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::time::timeout;
 use tonic::body::Body;
 
 pub(crate) type Fields<'a> = &'a [(&'a str, &'a str)];
@@ -28,18 +24,18 @@ pub(crate) struct Web {
 }
 
 /// Starts the only member of a cluster. Returns a client for HTTP/1.1 and one for HTTP/2.
-pub(crate) fn start(options: Options) -> (Cluster, [Web; 2]) {
-    let cluster = Cluster::start(options.members(1));
-    let address = until("the member serves clients", || cluster.process(1)?.client_address());
-    (cluster, [false, true].map(|is_http2| Web { address: address.clone(), is_http2 }))
-}
-
-/// Waits for something that a member owes.
-pub(crate) fn soon<T>(future: impl Future<Output = T>) -> T {
-    wait(async { timeout(Duration::from_secs(60), future).await.unwrap() })
+pub(crate) fn start(flags: &[&str]) -> (Site, [Web; 2]) {
+    let site = Site::alone(flags);
+    let webs = [false, true].map(|is_http2| Web { is_http2, ..Web::of(&site) });
+    (site, webs)
 }
 
 impl Web {
+    /// Returns a client of HTTP/1.1.
+    pub(crate) fn of(site: &Site) -> Self {
+        Self { address: site.client_address.clone(), is_http2: false }
+    }
+
     pub(crate) async fn send(
         &self,
         line: &str,

@@ -5,8 +5,7 @@
 
 use super::{NAMES, put, revisions};
 use crate::support::faults::seed;
-use crate::support::site::{Program, Site};
-use crate::support::until;
+use crate::support::{Cluster, Program, Site, until};
 use fastrand::Rng;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
@@ -67,9 +66,9 @@ impl Drop for Writers {
 }
 
 /// Kills all `sites` first, and then starts the other program on each.
-fn swap(sites: &mut [Site], release: &'static str) {
-    let killed: Vec<_> = sites.iter_mut().map(|site| site.end(Signal::KILL)).collect();
-    for (site, killed) in sites.iter_mut().zip(killed) {
+fn swap(sites: &[Site], release: &'static str) {
+    let killed: Vec<_> = sites.iter().map(|site| site.end(Signal::KILL)).collect();
+    for (site, killed) in sites.iter().zip(killed) {
         site.start(if killed == Program::Etcd(release) {
             Program::Raftwire
         } else {
@@ -83,15 +82,15 @@ fn take_turns(release: &'static str, catch_up: Option<&str>) {
     let rounds = std::env::var("RAFTWIRE_HANDOVERS").map_or(2, |text| text.parse().unwrap());
     let mut random = Rng::with_seed(seed());
     let flags: Vec<_> = catch_up.into_iter().chain(["--snapshot-count=20"]).collect();
-    let mut sites = Site::founders(NAMES, &flags);
-    sites.iter_mut().for_each(|site| site.start(Program::Etcd(release)));
-    sites.iter().for_each(|site| site.wait_for_version(release));
-    let writers = Writers::start(&sites);
+    let cluster = Cluster::founders(NAMES.map(Site::new), &flags).run([Program::Etcd(release); 3]);
+    cluster.wait_for_version(release);
+    let sites = &cluster.members;
+    let writers = Writers::start(sites);
     for round in 0_u32..rounds {
         writers.await_writes(random.usize(25..65));
         // The first two rounds take all directories there and back.
         let (one, is_all) = (random.usize(..3), round < 2 || random.u8(..4) == 0);
-        let victims = if is_all { &mut sites[..] } else { &mut sites[one..=one] };
+        let victims = if is_all { &sites[..] } else { &sites[one..=one] };
         swap(victims, release);
         if round >= 2 && random.bool() {
             // This kill hits the start, the replay or the receipt of a snapshot.
@@ -100,7 +99,7 @@ fn take_turns(release: &'static str, catch_up: Option<&str>) {
         }
         sites.iter().for_each(|site| writers.check(site));
     }
-    sites.iter().for_each(|site| site.wait_for_version(release));
+    cluster.wait_for_version(release);
 }
 
 #[test]

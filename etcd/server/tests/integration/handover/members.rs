@@ -1,37 +1,21 @@
 //! Changes of members leave the same members here as in etcd.
 
 use super::{NAMES, put, revisions};
-use crate::support::site::{Program, Site};
-use crate::support::until;
-use raftwire_etcd::messages::{
-    ClusterMember, MemberAddRequest, MemberListRequest, MemberUpdateRequest, MembersResponse,
-};
+use crate::support::{Program, Site, until};
+use raftwire_etcd::messages::{ClusterMember, MemberAddRequest, MemberUpdateRequest};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
-use tonic::{Code, Status};
-
-/// Repeats a change while the cluster is busy with an election, or with the change before.
-fn change<Q: prost::Message + Clone + 'static>(
-    site: &Site,
-    path: &'static str,
-    request: &Q,
-) -> Result<(), Status> {
-    let is_open = |it: &Status| matches!(it.code(), Code::Unavailable | Code::DeadlineExceeded);
-    until(path, || {
-        let result = site.call(path, request.clone());
-        (!result.as_ref().is_err_and(is_open)).then_some(result)
-    })
-}
+use tonic::Status;
 
 /// Tries to add a learner. The list of members tells whether that has worked.
 fn add_learner(site: &Site, url: &str) {
     let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
-    let _ = change(site, "Cluster/MemberAdd", &request);
+    let _ = site.answer::<()>("Cluster/MemberAdd", &request);
 }
 
 fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
     let request = MemberUpdateRequest { id, peer_urls: vec![url] };
-    change(site, "Cluster/MemberUpdate", &request)
+    site.answer("Cluster/MemberUpdate", &request)
 }
 
 /// Asserts that both list the same members, and returns those that are not founders.
@@ -39,7 +23,7 @@ fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
 fn added(etcd: &Site, ours: &Site) -> Vec<ClusterMember> {
     let [theirs, mut members] = [etcd, ours].map(|site| {
         until("a put", || put(&site.client(), "key"));
-        site.ask::<MembersResponse>("Cluster/MemberList", &MemberListRequest::default()).members
+        site.members(false)
     });
     assert_eq!(members, theirs);
     members.retain(|member| member.name.is_empty());
@@ -48,7 +32,7 @@ fn added(etcd: &Site, ours: &Site) -> Vec<ClusterMember> {
 
 fn compare(release: &'static str) {
     // The third founder has a name, although it starts only to let the cluster find its version.
-    let [mut etcd, mut ours, mut third] = Site::founders(NAMES, &["--strict-reconfig-check=false"]);
+    let [etcd, mut ours, third] = Site::founders(NAMES, &["--strict-reconfig-check=false"]);
     etcd.start(Program::Etcd(release));
     ours.start(Program::Raftwire);
     revisions(&ours);

@@ -13,8 +13,7 @@ mod kills;
 mod members;
 mod moments;
 
-use crate::support::cluster::all_pairs;
-use crate::support::site::{Site, call};
+use crate::support::{Site, call};
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use std::collections::BTreeMap;
@@ -24,8 +23,7 @@ const NAMES: [&str; 3] = ["a", "b", "c&"];
 
 /// Returns the revision of each key, once the member has all acknowledged writes.
 fn revisions(site: &Site) -> BTreeMap<String, i64> {
-    let pairs = all_pairs(|all| site.ask("KV/Range", &all));
-    pairs.into_iter().map(|(key, pair)| (key, pair.mod_revision)).collect()
+    site.pairs().into_iter().map(|(key, pair)| (key, pair.mod_revision)).collect()
 }
 
 /// Puts a key. Returns the revision if the member acknowledges it.

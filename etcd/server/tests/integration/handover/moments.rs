@@ -1,8 +1,7 @@
 //! Builds the directories that etcd leaves if it is killed at a rare moment.
 
-use super::{NAMES, put, revisions};
-use crate::support::site::{Program, Site};
-use crate::support::until;
+use super::{NAMES, revisions};
+use crate::support::{Program, Site, until};
 use raftwire_etcd::program::{cluster_id, member_id};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, Wal, WalOptions};
@@ -20,12 +19,12 @@ fn the_other_program_continues_a_founding() {
         (ours, "wal", etcd),
         (ours, "wal/0000000000000000-0000000000000000.wal", etcd),
     ] {
-        let [mut site] = Site::founders(["a"], &[]);
+        let [site] = Site::founders(["a"], &[]);
         site.start(first);
         until(file, || site.data_dir().join("member").join(file).exists().then_some(()));
         site.end(Signal::KILL);
         site.start(second);
-        until("a put", || put(&site.client(), "key"));
+        site.put("key", "value");
     }
 }
 
@@ -40,7 +39,7 @@ fn either_program_founds_after_an_unfinished_log_and_the_other_goes_on() {
         fs::write(wal.join("0-raftwire-new.tmp"), [7; 5000]).unwrap();
         site.flags.push(format!("--wal-dir={}", wal.display()));
         site.start(first);
-        until("a put", || put(&site.client(), "key"));
+        site.put("key", "value");
         site.end(Signal::KILL);
         site.start(second);
         assert!(revisions(&site).contains_key("key"));
@@ -50,11 +49,11 @@ fn either_program_founds_after_an_unfinished_log_and_the_other_goes_on() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn starts_on_an_empty_log_with_or_without_a_database() {
-    let [mut a, mut b, mut c] = Site::founders(NAMES, &[]);
-    for site in [&mut a, &mut b] {
+    let [a, b, c] = Site::founders(NAMES, &[]);
+    for site in [&a, &b] {
         site.start(Program::Etcd("3.7"));
     }
-    until("a put", || put(&a.client(), "before"));
+    a.put("before", "value");
     let owner = wal::owner(&OsDisk::default(), &a.data_dir().join("member/wal")).unwrap().unwrap();
     let member = member_id(&[c.peer_url().parse().unwrap()], "etcd-cluster").0;
     let empty_log = |site: &Site| {
@@ -76,21 +75,21 @@ fn starts_on_an_empty_log_with_or_without_a_database() {
     c.end(Signal::TERM);
     fs::remove_dir_all(c.data_dir().join("member/wal")).unwrap();
     empty_log(&c);
-    for site in [&mut a, &mut b] {
+    for site in [&a, &b] {
         site.end(Signal::KILL);
     }
-    for site in [&mut a, &mut b] {
+    for site in [&a, &b] {
         site.start(Program::Etcd("3.7"));
     }
     c.start(Program::Raftwire);
-    until("a put", || put(&c.client(), "after"));
+    c.put("after", "value");
     assert_eq!(revisions(&c), revisions(&a));
     assert!(c.log().contains("ahead of the log"));
 }
 
 #[test]
 fn the_first_founder_does_not_found_again_with_the_flags_of_a_larger_cluster() {
-    let [mut a, _b] = Site::founders(["a", "b"], &[]);
+    let [a, _b] = Site::founders(["a", "b"], &[]);
     let id = member_id(&[a.peer_url().parse().unwrap()], "etcd-cluster");
     let owner = Metadata { member: id.0, cluster: cluster_id([id]).0 };
     fs::create_dir_all(a.data_dir().join("member/snap")).unwrap();
@@ -98,7 +97,7 @@ fn the_first_founder_does_not_found_again_with_the_flags_of_a_larger_cluster() {
     let log = Wal::create(Arc::new(OsDisk::default()), &dir, owner, WalOptions::default());
     log.unwrap().close().unwrap();
     a.start(Program::Raftwire);
-    until("the start", || a.log().contains("accepting members").then_some(()));
+    a.wait_for_log("accepting members");
     a.end(Signal::KILL);
     let disk = Arc::new(OsDisk::default());
     let (_, replay) = Wal::open(disk, &dir, &Default::default(), WalOptions::default()).unwrap();

@@ -1,12 +1,11 @@
 //! Compares the members: each record of their databases, and their members, voters and versions.
 
-use super::cluster::Cluster;
+use super::History;
 use super::events::LIST;
 use super::member::Member;
 use super::requests::ALARM;
 use super::users::{PASSWORDS, ROOT};
-use crate::support::process::wait;
-use crate::support::until;
+use crate::support::{until, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::raftpb::SnapshotMetadata;
@@ -36,26 +35,26 @@ struct User {
     options: Option<Bytes>,
 }
 
-impl Cluster {
+impl History {
     /// Panics unless all members are equal.
-    pub(super) fn compare(&mut self) {
+    pub(super) fn compare(&self) {
         self.wait_for_snapshots_from(self.changed_at);
         let all =
             until("the members are at one index, and have finished their compactions", || {
                 let (_, index) = self.agreement()?;
-                let all = self.running().into_iter().map(|at| self.records(at));
+                let all = self.cluster.running().into_iter().map(|at| self.records(at));
                 let all = all.collect::<Option<Vec<_>>>()?;
                 // A lease may have expired meanwhile.
                 (self.agreement()?.1 == index).then_some(all)
             });
         let name =
-            |at: usize| format!("{} ({})", self.members[at].site.name, self.members[at].program);
+            |at: u64| format!("{} ({})", self.cluster[at].site.name, self.cluster[at].program);
         let mut differences = Vec::new();
-        for (at, records) in all.iter().enumerate() {
+        for (at, records) in (1..).zip(&all) {
             for key in all[0].keys().chain(records.keys().filter(|key| !all[0].contains_key(key))) {
                 let (first, other) = (all[0].get(key), records.get(key));
                 if first != other {
-                    let (left, right) = (name(0), name(at));
+                    let (left, right) = (name(1), name(at));
                     differences.push(format!("{key:?}\n  {left}: {first:?}\n  {right}: {other:?}"));
                 }
             }
@@ -67,16 +66,16 @@ impl Cluster {
     }
 
     /// Waits until each running member has a raft snapshot with all entries so far.
-    pub(super) fn wait_for_snapshots(&mut self) {
+    pub(super) fn wait_for_snapshots(&self) {
         let (_, index) = until("the members agree", || self.agreement());
         self.wait_for_snapshots_from(index);
     }
 
-    fn wait_for_snapshots_from(&mut self, index: u64) {
+    fn wait_for_snapshots_from(&self, index: u64) {
         until("each member takes a snapshot", || {
             let has_one =
-                |at: &usize| snapshot(&self.members[*at]).is_some_and(|it| it.index >= index);
-            let running = self.running();
+                |at: &u64| snapshot(&self.cluster[*at]).is_some_and(|it| it.index >= index);
+            let running = self.cluster.running();
             if running.iter().all(has_one) {
                 return Some(());
             }
@@ -84,16 +83,16 @@ impl Cluster {
             let (action, alarm) = (AlarmAction::Deactivate as i32, AlarmType::NoSpace as i32);
             let filler = AlarmRequest { action, member_id: 99, alarm };
             for _ in 0..8 {
-                let _: Result<(), _> = self.ask(running[0], ROOT, ALARM, &filler);
+                let _: Result<(), _> = self.cluster[running[0]].ask(ROOT, ALARM, &filler);
             }
             None
         });
     }
 
     /// Returns all that a member has. Returns `None` while it removes compacted records, or if it does not answer.
-    fn records(&mut self, at: usize) -> Option<Records> {
+    fn records(&self, at: u64) -> Option<Records> {
         let MembersResponse { members, .. } =
-            self.ask(at, ROOT, LIST, &MemberListRequest::default()).ok()?;
+            self.cluster[at].ask(ROOT, LIST, &MemberListRequest::default()).ok()?;
         let mut records = self.database(at)?;
         let compaction = |name| records.get(&key("meta", name)).cloned();
         let compacted = compaction("finishedCompactRev");
@@ -107,7 +106,7 @@ impl Cluster {
         if self.release == "3.4" {
             normalize_3_4(&mut records, compacted.as_deref().unwrap_or_default());
         }
-        let voters = snapshot(&self.members[at])?.conf_state;
+        let voters = snapshot(&self.cluster[at])?.conf_state;
         for (name, mut ids) in [("voters", voters.voters), ("learners", voters.learners)] {
             ids.sort();
             records.insert(key("(raft)", name), format!("{ids:?}").into());
@@ -120,13 +119,14 @@ impl Cluster {
         }
         records.insert(
             key("(version)", ""),
-            self.members[at].site.versions()?["etcdcluster"].as_str()?.to_owned().into(),
+            self.cluster[at].site.versions()?["etcdcluster"].as_str()?.to_owned().into(),
         );
         Some(records)
     }
 
-    fn database(&mut self, at: usize) -> Option<Records> {
-        let (client, mut file) = (self.client(at, ROOT).ok()?, tempfile::tempfile().unwrap());
+    fn database(&self, at: u64) -> Option<Records> {
+        let (client, mut file) =
+            (self.cluster[at].client(ROOT).ok()?, tempfile::tempfile().unwrap());
         wait(async {
             let path = "/etcdserverpb.Maintenance/Snapshot";
             let mut parts = client.open_with_one(path, SnapshotRequest {}).await;

@@ -59,7 +59,7 @@ impl Event {
 impl History {
     pub(super) fn cause(&mut self, event: Event) {
         // Under an alarm etcd 3.4 checks rights only if it has restarted, so its members would differ.
-        if self.cluster.release == "3.4" {
+        if self.release == "3.4" {
             self.disarm_alarms();
         }
         match event {
@@ -80,17 +80,17 @@ impl History {
             Event::ChangeMembers => self.change_members(),
             Event::Replace => self.replace_member(),
         }
-        self.cluster.settle();
+        self.settle();
     }
 
-    fn member_with(&mut self, program: Program) -> usize {
+    fn member_with(&mut self, program: Program) -> u64 {
         let mut found = self.cluster.running();
-        found.retain(|at| self.cluster.members[*at].program == program);
+        found.retain(|at| self.cluster[*at].program == program);
         self.pick(&found)
     }
 
-    fn end(&mut self, at: usize, signal: Signal) {
-        let member = &mut self.cluster.members[at];
+    fn end(&mut self, at: u64, signal: Signal) {
+        let member = &self.cluster[at];
         let how = if signal == Signal::KILL { "kill" } else { "stop" };
         let (what, name) =
             (format!("{how} of {}", member.program), format!("    {}", member.site.name));
@@ -99,36 +99,36 @@ impl History {
         self.journal.push(name);
     }
 
-    fn restart(&mut self, at: usize, signal: Signal, next: Program) {
+    fn restart(&mut self, at: u64, signal: Signal, next: Program) {
         // These requests may not be in the database yet. For etcd 3.4, see `end_round`.
-        if self.cluster.release != "3.4" {
+        if self.release != "3.4" {
             self.send_requests(6);
         }
         self.end(at, signal);
-        self.cluster.settle();
+        self.settle();
         self.send_requests(6);
-        self.cluster.members[at].program = next;
-        self.cluster.start_member(at);
+        self.cluster[at].program = next;
+        self.start_member(at);
     }
 
     fn send_snapshot(&mut self, program: Program) {
         let (receiver, sender) = (self.member_with(program), self.member_with(program.other()));
-        self.cluster.lead(sender);
+        self.lead(sender);
         self.end(receiver, Signal::TERM);
         self.send_requests(SNAPSHOT_ENTRIES);
         self.end_round();
-        if self.cluster.release == "3.4" {
+        if self.release == "3.4" {
             self.disarm_alarms();
         }
-        self.cluster.wait_for_snapshots();
+        self.wait_for_snapshots();
         // After a restart the log in memory begins at the snapshot. No flag makes etcd 3.4 drop entries that early.
         self.end(sender, Signal::TERM);
-        self.cluster.start_member(sender);
-        self.cluster.lead(sender);
-        let before = self.cluster.members[receiver].received_snapshots();
-        self.cluster.start_member(receiver);
-        self.cluster.settle();
-        if self.cluster.members[receiver].received_snapshots() > before {
+        self.start_member(sender);
+        self.lead(sender);
+        let before = self.cluster[receiver].received_snapshots();
+        self.start_member(receiver);
+        self.settle();
+        if self.cluster[receiver].received_snapshots() > before {
             self.count(format!("snapshot from {} to {program}", program.other()));
         }
     }
@@ -136,11 +136,11 @@ impl History {
     fn change_members(&mut self) {
         let ports = [(); 3].map(|()| ReservedPort::new());
         let [first, second, third] = ports.each_ref().map(|it| format!("http://{}", it.address()));
-        let (taken, is_learner) = (self.cluster.members[0].site.peer_url(), true);
+        let (taken, is_learner) = (self.cluster[1].site.peer_url(), true);
         for url in [&taken, &first, &second] {
             self.change_member(ADD, &MemberAddRequest { peer_urls: vec![url.clone()], is_learner });
         }
-        let (id, voter) = (self.id_of(&first).unwrap_or(7), self.cluster.id(0));
+        let (id, voter) = (self.id_of(&first).unwrap_or(7), self.cluster[1].id());
         for id in [id, voter, 7] {
             self.change_member(PROMOTE, &MemberIdRequest { id });
         }
@@ -151,35 +151,35 @@ impl History {
         for (id, url) in [(absent, &taken), (7, &third), (absent, &third), (id, &second)] {
             self.change_member(UPDATE, &MemberUpdateRequest { id, peer_urls: vec![url.clone()] });
         }
-        self.cluster.compare();
+        self.compare();
         [first, second, third].iter().for_each(|url| self.remove_member(url));
         self.change_member(REMOVE, &MemberIdRequest { id });
     }
 
     fn replace_member(&mut self) {
         let old = self.any_member();
-        let new = Member::new(self.round + 2, self.cluster.members[old].program);
-        let (url, old_url) = (new.site.peer_url(), self.cluster.members[old].site.peer_url());
+        let new = Member::new(self.round + 2, self.cluster[old].program);
+        let (url, old_url) = (new.site.peer_url(), self.cluster[old].site.peer_url());
         let id = until("a learner is added", || {
             let request = MemberAddRequest { peer_urls: vec![url.clone()], is_learner: true };
             self.change_member(ADD, &request);
             self.id_of(&url)
         });
-        self.cluster.settle();
+        self.settle();
         self.cluster.members.push(new);
-        self.cluster.start_member(3);
+        self.start_member(4);
         until("the learner is promoted", || {
-            self.cluster.members[3].assert_alive();
+            self.cluster[4].assert_alive();
             let leader =
-                (0..3).find(|at| self.cluster.status(*at).is_some_and(|it| it.is_leader()))?;
+                (1..=3).find(|at| self.cluster[*at].status().is_some_and(|it| it.is_leader()))?;
             self.send(leader, ROOT, PROMOTE, &MemberIdRequest { id });
-            let listed = self.cluster.ask(leader, ROOT, LIST, &MemberListRequest::default());
+            let listed = self.cluster[leader].ask(ROOT, LIST, &MemberListRequest::default());
             let MembersResponse { members, .. } = listed.ok()?;
             members.iter().all(|member| !member.is_learner).then_some(())
         });
-        self.cluster.lead((old + 1) % 3);
+        self.lead(old % 3 + 1);
         // The old member runs until the others have removed it.
-        let _old = self.cluster.members.remove(old);
+        let _old = self.cluster.members.remove(usize::try_from(old - 1).unwrap());
         self.remove_member(&old_url);
     }
 
@@ -191,10 +191,10 @@ impl History {
         });
     }
 
-    fn id_of(&mut self, url: &str) -> Option<u64> {
+    fn id_of(&self, url: &str) -> Option<u64> {
         let MembersResponse { members, .. } = until("the leader lists the members", || {
-            let leader = self.cluster.settle();
-            self.cluster.ask(leader, ROOT, LIST, &MemberListRequest::default()).ok()
+            let leader = self.settle();
+            self.cluster[leader].ask(ROOT, LIST, &MemberListRequest::default()).ok()
         });
         members.iter().find(|member| member.peer_urls == [url]).map(|member| member.id)
     }
@@ -205,10 +205,10 @@ impl History {
         request: &Q,
     ) {
         // The leader drops a change while it has not applied the one before.
-        let (leader, any) = (self.cluster.settle(), self.any_member());
+        let (leader, any) = (self.settle(), self.any_member());
         // etcd 3.4 passes a promotion to the leader without the token, and then tries again until its timeout.
-        let at = if path == PROMOTE && self.cluster.release == "3.4" { leader } else { any };
+        let at = if path == PROMOTE && self.release == "3.4" { leader } else { any };
         self.send(at, ROOT, path, request);
-        self.cluster.changed_at = until("the members agree", || self.cluster.agreement()).1;
+        self.changed_at = until("the members agree", || self.agreement()).1;
     }
 }

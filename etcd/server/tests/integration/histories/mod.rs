@@ -9,8 +9,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `member.rs` | a member with either program |
-//! | `cluster.rs` | the members, their leader, and calls to them |
+//! | `member.rs` | a member with either program, and calls to it |
 //! | `keys.rs` | random puts, deletions and transactions |
 //! | `requests.rs` | requests about keys, leases and alarms |
 //! | `users.rs` | requests about users and roles |
@@ -20,7 +19,6 @@
 #![cfg(unix)]
 #![allow(clippy::disallowed_methods, reason = "tests use the clock, threads and sleep")]
 
-mod cluster;
 mod compare;
 mod events;
 mod keys;
@@ -29,11 +27,12 @@ mod requests;
 mod users;
 
 use crate::support::faults::{number, seed};
-use cluster::Cluster;
+use crate::support::{Cluster, initial_cluster, until};
 use events::Event;
 use fastrand::Rng;
+use member::{Member, Program};
 use prost::Message;
-use raftwire_etcd::messages::HeaderResponse;
+use raftwire_etcd::messages::{HeaderResponse, StatusResponse};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Instant;
@@ -89,7 +88,10 @@ const EXPECTED: &[&str] = &[
 
 /// A run against one release of etcd.
 struct History {
-    cluster: Cluster,
+    release: &'static str,
+    cluster: Cluster<Member>,
+    /// An index at or after the last change of members.
+    changed_at: u64,
     seed: u64,
     round: u64,
     random: Rng,
@@ -107,8 +109,11 @@ impl History {
         let rounds = number("RAFTWIRE_ROUNDS").unwrap_or(0);
         // The short run always has the same seed, so that it takes the same time.
         let seed = if rounds > 0 { seed() } else { number("RAFTWIRE_SEED").unwrap_or(1) };
+        let programs = [Program::Etcd, Program::Etcd, Program::Raftwire];
         let mut history = Self {
-            cluster: Cluster::start(release),
+            release,
+            cluster: Cluster::of((0..).zip(programs).map(|(at, it)| Member::new(at, it))),
+            changed_at: 0,
             seed,
             round: 0,
             random: Rng::with_seed(seed),
@@ -117,6 +122,9 @@ impl History {
             journal: Vec::new(),
             began: Instant::now(),
         };
+        (1..=3).for_each(|at| history.start_as(at, "new"));
+        history.settle();
+        history.cluster.members.iter().for_each(|member| member.site.wait_for_version(release));
         let mut first_events = Vec::new();
         history.add_users();
         while history.round < rounds || !history.missing().is_empty() {
@@ -150,17 +158,48 @@ impl History {
         self.disarm_alarms();
         if self.random.u8(..4) == 0 {
             let next = self.any_member();
-            self.cluster.lead(next);
+            self.lead(next);
         }
-        let leader = self.cluster.settle();
-        self.count(format!("led by {}", self.cluster.members[leader].program));
+        let leader = self.settle();
+        self.count(format!("led by {}", self.cluster[leader].program));
         // The short run must not wait for rare requests.
         if event.is_some() {
             self.send_rare();
         }
         self.send_requests(if event.is_some() { REQUESTS / 2 } else { REQUESTS });
         self.end_round();
-        self.cluster.compare();
+        self.compare();
+    }
+
+    fn start_member(&mut self, at: u64) {
+        self.start_as(at, "existing");
+    }
+
+    fn start_as(&mut self, at: u64, state: &str) {
+        let all = initial_cluster(self.cluster.members.iter().map(|member| &member.site));
+        self.cluster[at].start(self.release, &format!("{all} --initial-cluster-state={state}"));
+    }
+
+    /// Returns the leader and its last index, if all running members follow it and have applied that entry.
+    fn agreement(&self) -> Option<(u64, u64)> {
+        let running = self.cluster.running();
+        let all: Vec<_> =
+            running.iter().map(|at| self.cluster[*at].status()).collect::<Option<_>>()?;
+        let leader = all.iter().position(StatusResponse::is_leader)?;
+        let expected = (all[leader].leader, all[leader].raft_index);
+        let agree = all.iter().all(|it| (it.leader, it.raft_applied_index) == expected);
+        agree.then_some((running[leader], expected.1))
+    }
+
+    /// Waits for an [agreement](Self::agreement), and returns the leader.
+    fn settle(&self) -> u64 {
+        until("the members agree on the leader and the index", || self.agreement()).0
+    }
+
+    /// Makes a member the leader, and waits until all have applied its entries.
+    fn lead(&self, at: u64) {
+        self.settle();
+        self.cluster.while_leading(at, || self.settle());
     }
 
     /// Returns what should happen in each run, and has not happened yet.
@@ -177,7 +216,7 @@ impl History {
     }
 
     /// Returns a running member.
-    fn any_member(&mut self) -> usize {
+    fn any_member(&mut self) -> u64 {
         self.random.choice(self.cluster.running()).unwrap()
     }
 
@@ -186,16 +225,16 @@ impl History {
     }
 
     /// Sends a request once, and returns whether it succeeded. Any answer is right if the members stay equal.
-    fn send<Q>(&mut self, at: usize, user: &'static str, path: &'static str, request: &Q) -> bool
+    fn send<Q>(&mut self, at: u64, user: &'static str, path: &'static str, request: &Q) -> bool
     where
         Q: Message + Clone + Debug + 'static,
     {
-        let answer = self.cluster.ask::<_, HeaderResponse>(at, user, path, request);
+        let answer = self.cluster[at].ask::<HeaderResponse>(user, path, request);
         let header = answer.as_ref().ok().and_then(|response| response.header);
         self.revision = self.revision.max(header.map_or(0, |header| header.revision));
         let outcome = answer.as_ref().map_or_else(|status| status.message(), |_| "ok");
         let outcome: String = outcome.chars().filter(|it| !it.is_ascii_digit()).collect();
-        let (method, member) = (path.rsplit('/').next().unwrap(), &self.cluster.members[at]);
+        let (method, member) = (path.rsplit('/').next().unwrap(), &self.cluster[at]);
         let request = format!("    {user:?} at {}: {request:?}", member.site.name);
         self.count(format!("{outcome} {method} through {}", member.program));
         self.journal.push(request.chars().take(PRINTED_CHARS_MAX).collect());
@@ -206,7 +245,7 @@ impl History {
 impl Drop for History {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let (Self { seed, round, .. }, release) = (&*self, self.cluster.release);
+            let Self { seed, round, release, .. } = &*self;
             eprintln!(
                 "{}\netcd {release} failed in round {round}. To repeat it:\n\
                 RAFTWIRE_SEED={seed} RAFTWIRE_ROUNDS={round} cargo test -p raftwire-etcd --test integration -- \

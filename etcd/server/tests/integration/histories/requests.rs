@@ -4,8 +4,10 @@ use super::History;
 use super::keys::op;
 use super::member::{Program, REQUEST_BYTES_MAX};
 use super::users::ROOT;
-use crate::support::until;
+use crate::support::{post_proposal, until};
+use raftwire::raftpb::Entry;
 use raftwire_etcd::kv::Operation;
+use raftwire_etcd::messages::EntryHeader;
 use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, LeaseCheckpoint,
     LeaseCheckpointRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
@@ -79,11 +81,11 @@ impl History {
         };
     }
 
-    fn send_txn(&mut self, at: usize, user: &'static str) -> bool {
+    fn send_txn(&mut self, at: u64, user: &'static str) -> bool {
         let mut txn = self.txn();
         // Up to etcd 3.6 only the member with the client checks the outermost ranges. If that member is etcd and a
         // range fails, it differs from all other members of etcd.
-        if self.cluster.release != "3.7" && self.cluster.members[at].program == Program::Etcd {
+        if self.release != "3.7" && self.cluster[at].program == Program::Etcd {
             for branch in [&mut txn.success, &mut txn.failure] {
                 branch.retain(|op| !matches!(op.request, Some(Request::Range(_))));
             }
@@ -130,7 +132,7 @@ impl History {
         self.journal.push(format!("    {:.1500}", format!("{operation:?}")));
         let user = self.any_user();
         self.journal.push(format!("    by {user:?}"));
-        self.cluster.propose(user, &operation);
+        self.propose(user, &operation);
     }
 
     /// Raises some alarms, and disarms them in another order. Other requests come in between.
@@ -154,14 +156,14 @@ impl History {
 
     fn any_alarm(&mut self) -> AlarmRequest {
         let (action, at) = (AlarmAction::Activate.into(), self.any_member());
-        let member_id = if self.one_in(4) { 7 } else { self.cluster.id(at) };
+        let member_id = if self.one_in(4) { 7 } else { self.cluster[at].id() };
         AlarmRequest { action, member_id, alarm: self.pick(&[0, 1, 1, 1, 2, 2]) }
     }
 
     pub(super) fn disarm_alarms(&mut self) {
         let at = self.any_member();
         until("all alarms are disarmed", || {
-            let listed = self.cluster.ask(at, ROOT, ALARM, &AlarmRequest::default());
+            let listed = self.cluster[at].ask(ROOT, ALARM, &AlarmRequest::default());
             let AlarmResponse { alarms, .. } = listed.ok()?;
             for it in &alarms {
                 let action = AlarmAction::Deactivate.into();
@@ -179,7 +181,7 @@ impl History {
     pub(super) fn end_round(&mut self) {
         let put = PutRequest { key: "round".into(), ..Default::default() };
         until("a put succeeds", || {
-            let leader = self.cluster.settle();
+            let leader = self.settle();
             if self.send(leader, ROOT, PUT, &put) {
                 return Some(());
             }
@@ -190,5 +192,22 @@ impl History {
             let (at, alarm) = (self.any_member(), self.any_alarm());
             self.send(at, ROOT, ALARM, &alarm);
         }
+    }
+
+    /// Passes an operation to the leader, as a follower does. This is for entries that no client can cause.
+    fn propose(&self, user: &str, operation: &Operation) {
+        let number = self.settle();
+        let (leader, from) =
+            (&self.cluster[number], self.cluster[self.cluster.others(number)[0]].id());
+        let header = until("the leader answers", || leader.status()?.header);
+        let mut data = Vec::new();
+        operation.encode(&mut data);
+        let sender = EntryHeader { id: 1, username: user.into(), auth_revision: u64::MAX };
+        prost::encoding::message::encode(100, &sender, &mut data);
+        let entry = Entry { data: Some(data.into()), ..Entry::default() };
+        assert_eq!(
+            post_proposal(&leader.site.peer_address, header, from, self.release, entry),
+            Some(204)
+        );
     }
 }

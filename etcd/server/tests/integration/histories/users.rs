@@ -1,6 +1,7 @@
 //! Requests about users and roles.
 
 use super::History;
+use super::member::Member;
 use bytes::Bytes;
 use prost::Message;
 use raftwire_etcd::messages::{
@@ -39,7 +40,7 @@ impl History {
         self.grant_many_permissions(at, ROLES[0]);
     }
 
-    fn add_user(&mut self, at: usize, user: &str, role: &str) {
+    fn add_user(&mut self, at: u64, user: &str, role: &str) {
         let password = PASSWORDS[0].into();
         let add = AuthUserAddRequest { name: user.into(), password, ..Default::default() };
         self.send(at, ROOT, ADD_USER, &add);
@@ -53,7 +54,7 @@ impl History {
         }
     }
 
-    pub(super) fn change_users(&mut self, at: usize) -> bool {
+    pub(super) fn change_users(&mut self, at: u64) -> bool {
         let (name, password) = (self.pick(&USERS).to_owned(), self.pick(&PASSWORDS).to_owned());
         let role = if self.one_in(12) { self.pick(&[ROOT, ""]) } else { self.pick(&ROLES) };
         let role = role.to_owned();
@@ -107,19 +108,19 @@ impl History {
             }
             _ => return self.grant_permission(at, &role),
         };
-        self.cluster.forget_tokens();
+        self.cluster.members.iter().for_each(Member::forget_tokens);
         is_done
     }
 
     /// Go sorts more than 12 permissions in another way, and 50 or more in a third way.
-    fn grant_many_permissions(&mut self, at: usize, role: &str) {
+    fn grant_many_permissions(&mut self, at: u64, role: &str) {
         if (0..24).filter(|_| self.grant_permission(at, role)).count() > 12 {
             self.count("many permissions".into());
         }
     }
 
     /// Grants a permission. Its type may be unknown, and its range may have no keys.
-    fn grant_permission(&mut self, at: usize, role: &str) -> bool {
+    fn grant_permission(&mut self, at: u64, role: &str) -> bool {
         let key = if self.one_in(20) { Bytes::new() } else { self.key() };
         let range_end = if self.one_in(2) { self.key() } else { self.range_end() };
         let perm = Some(KeyPermission { perm_type: self.random.i32(0..4), key, range_end });
@@ -131,7 +132,7 @@ impl History {
     }
 
     /// Sends a change, mostly as `root`.
-    fn change<Q>(&mut self, at: usize, path: &'static str, request: &Q) -> bool
+    fn change<Q>(&mut self, at: u64, path: &'static str, request: &Q) -> bool
     where
         Q: Message + Clone + Debug + 'static,
     {

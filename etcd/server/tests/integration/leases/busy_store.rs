@@ -1,6 +1,6 @@
 //! A leader whose store is locked for long, as during the deletion of many keys.
 
-use super::{Cluster, LONG};
+use super::{LONG, ask, ask_renewal, ask_time_to_live, propose, serve, start};
 use crate::support::until;
 use raftwire_etcd::kv::Operation;
 use raftwire_mvcc::Store;
@@ -25,17 +25,17 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
 
 #[test]
 fn forwarded_requests_stop_neither_raft_nor_renewals() {
-    let cluster = Cluster::start();
-    let _client = cluster.serve(1, LONG);
+    let (cluster, _) = start();
+    let _client = serve(&cluster[1], LONG);
     // No entry may be applied while the store is locked. So wait for the entry with the version, which the leader proposes by
     // itself.
     let has_version =
-        || !cluster.ask("GET /version", b"").1.windows(11).any(|it| it == b"not_decided");
+        || !ask(&cluster[1], "GET /version", b"").1.windows(11).any(|it| it == b"not_decided");
     until("a version", || has_version().then_some(()));
     let put = PutRequest { key: "key".into(), lease: 1, ..Default::default() };
-    cluster.propose(1, &Operation::Put(put));
-    until("a renewal", || (cluster.ask_renewal(1).0 == 200).then_some(()));
-    let node = cluster.local.server(1).node;
+    propose(&cluster[1], &Operation::Put(put));
+    until("a renewal", || (ask_renewal(&cluster[1], 1).0 == 200).then_some(()));
+    let node = cluster[1].server().node;
     let tick = || {
         let before = node.ticks();
         until("raft ticks", || (node.ticks() > before + 2).then_some(()));
@@ -43,11 +43,11 @@ fn forwarded_requests_stop_neither_raft_nor_renewals() {
     thread::scope(|scope| {
         let _locked = lock(scope, node.machine().store());
         tick();
-        scope.spawn(|| cluster.ask_time_to_live(1));
-        scope.spawn(|| cluster.ask("GET /raftwire/running-hash/1", b""));
-        scope.spawn(|| cluster.ask("GET /members/hashkv", b"{}"));
+        scope.spawn(|| ask_time_to_live(&cluster[1], 1));
+        scope.spawn(|| ask(&cluster[1], "GET /raftwire/running-hash/1", b""));
+        scope.spawn(|| ask(&cluster[1], "GET /members/hashkv", b"{}"));
         for _ in 0..3 {
-            let renewal = scope.spawn(|| cluster.ask_renewal(1).0);
+            let renewal = scope.spawn(|| ask_renewal(&cluster[1], 1).0);
             tick();
             until("the renewal has an answer", || renewal.is_finished().then_some(()));
             assert_eq!(renewal.join().unwrap(), 200);

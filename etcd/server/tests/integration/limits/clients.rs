@@ -1,28 +1,23 @@
 //! What clients can make a member hold.
 
 use super::frames::{Answer, Connection, PUT, RANGE, WATCH, prefixed};
-use super::start;
-use crate::support::cluster::Cluster;
-use crate::support::process::wait;
+use super::{FEW_FILES, start_site};
+use crate::support::{Site, until, wait};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use raftwire_etcd::messages::HealthCheckRequest;
-use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
 };
-use raftwire_testkit::process::{self, Killed};
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::process::Stdio;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
-fn txn(cluster: &Cluster, requests: impl Iterator<Item = Request>) -> Result<TxnResponse, Status> {
+fn txn(site: &Site, requests: impl Iterator<Item = Request>) -> Result<TxnResponse, Status> {
     let success = requests.map(|request| RequestOp { request: Some(request) }).collect();
-    let client = cluster.process(1).unwrap().client().unwrap();
-    wait(client.call("/etcdserverpb.KV/Txn", TxnRequest { success, ..Default::default() }))
+    wait(site.client().call("/etcdserverpb.KV/Txn", TxnRequest { success, ..Default::default() }))
 }
 
 fn put(key: usize, bytes: usize) -> Request {
@@ -34,14 +29,14 @@ fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-fn memory_mib(cluster: &Cluster) -> usize {
-    cluster.process(1).unwrap().anonymous_bytes() >> 20
+fn memory_mib(site: &Site) -> usize {
+    site.anonymous_bytes() >> 20
 }
 
 #[test]
 fn a_message_that_is_too_long_is_refused_before_it_arrives() {
-    let (_cluster, address) = start();
-    let mut connection = Connection::new(&address, 65_535);
+    let site = Site::alone(&[]);
+    let mut connection = Connection::new(&site.client_address, 65_535);
     for path in [PUT, WATCH, "/v3electionpb.Election/Observe"] {
         let stream = connection.open(path, &[]);
         connection.send(stream, &[0, 0, 0x20, 0, 1]);
@@ -53,8 +48,8 @@ fn a_message_that_is_too_long_is_refused_before_it_arrives() {
 /// jetcd opens a stream for each watch. The client here waits at the limit that the member announces.
 #[test]
 fn many_watches_leave_room_for_the_calls_of_their_connection() {
-    let (cluster, _) = start();
-    let client = cluster.process(1).unwrap().client().unwrap();
+    let site = Site::alone(&[]);
+    let client = site.client();
     let calls = async {
         let opening = stream::iter(0..10_001).map(|_| client.watch("w"));
         let _watches: Vec<_> = opening.buffer_unordered(100).collect().await;
@@ -66,8 +61,8 @@ fn many_watches_leave_room_for_the_calls_of_their_connection() {
 /// The client sends 360 MB, which ignores that the windows shrink.
 #[test]
 fn incomplete_messages_of_watches_take_limited_memory() {
-    let (cluster, address) = start();
-    let mut connection = Connection::new(&address, 65_535);
+    let site = Site::alone(&[]);
+    let mut connection = Connection::new(&site.client_address, 65_535);
     let beginning = &prefixed(0, &vec![0; 2 << 20])[..120_000];
     let mut last = 0;
     for _ in 0..3000 {
@@ -75,45 +70,45 @@ fn incomplete_messages_of_watches_take_limited_memory() {
         connection.send(last, beginning);
     }
     assert!(matches!(connection.answer(last), Answer::Reset(7 | 11)));
-    assert!(memory_mib(&cluster) < 256, "{} MiB", memory_mib(&cluster));
-    txn(&cluster, [put(0, 1 << 20)].into_iter()).unwrap();
+    assert!(memory_mib(&site) < 256, "{} MiB", memory_mib(&site));
+    txn(&site, [put(0, 1 << 20)].into_iter()).unwrap();
 }
 
 #[test]
 fn a_watch_ends_at_its_deadline() {
-    let (_cluster, address) = start();
-    let mut connection = Connection::new(&address, 65_535);
+    let site = Site::alone(&[]);
+    let mut connection = Connection::new(&site.client_address, 65_535);
     assert_eq!(connection.call(WATCH, &[("grpc-timeout", "10m")], &[]), Answer::Reset(8));
 }
 
 #[test]
 fn a_transaction_reads_a_limited_number_of_bytes() {
-    let (cluster, _) = start();
-    (0..4).for_each(|key| drop(txn(&cluster, [put(key, 1 << 20)].into_iter()).unwrap()));
-    let ranges = |count| txn(&cluster, std::iter::repeat_n(Request::Range(all()), count));
+    let site = Site::alone(&[]);
+    (0..4).for_each(|key| drop(txn(&site, [put(key, 1 << 20)].into_iter()).unwrap()));
+    let ranges = |count| txn(&site, std::iter::repeat_n(Request::Range(all()), count));
     let found = ranges(3).unwrap();
     assert!(found.header.unwrap().member_id != 0 && found.encoded_len() > 12 << 20);
     let refused = ranges(128).unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert!(refused.message().contains("reads more than 256 MiB"), "{refused}");
-    assert!(memory_mib(&cluster) < 400);
+    assert!(memory_mib(&site) < 400);
 }
 
 #[test]
 fn long_ranges_that_are_not_read_have_a_limit() {
-    let (cluster, address) = start();
+    let site = Site::alone(&[]);
     // A range is long if it has more than 2000 keys.
     for first in (0..2048).step_by(128) {
-        txn(&cluster, (first..first + 128).map(|key| put(key, 0))).unwrap();
+        txn(&site, (first..first + 128).map(|key| put(key, 0))).unwrap();
     }
     // The member looks at all keys, and each response takes the least that is counted: 1 MiB.
     let range = prefixed(0, &RangeRequest { limit: 1, ..all() }.encode_to_vec());
-    let mut stalled = vec![Connection::new(&address, 0)];
+    let mut stalled = vec![Connection::new(&site.client_address, 0)];
     // A connection gets 32 responses, and its other requests wait.
     (0..200).for_each(|_| _ = stalled[0].begin(RANGE, &[], &range));
     let refused = (0..2000).find(|number| {
         if number % 32 == 0 {
-            stalled.push(Connection::new(&address, 0));
+            stalled.push(Connection::new(&site.client_address, 0));
         }
         let connection = stalled.last_mut().unwrap();
         let stream = connection.begin(RANGE, &[], &range);
@@ -122,28 +117,17 @@ fn long_ranges_that_are_not_read_have_a_limit() {
         answer.is_some_and(|answer| answer.is_status(8, "etcdserver: too many requests"))
     });
     assert!(refused.is_some_and(|number| number > 550), "{refused:?}");
-    assert!(memory_mib(&cluster) < 128);
+    assert!(memory_mib(&site) < 128);
     drop(stalled);
-    let client = cluster.process(1).unwrap().client().unwrap();
+    let client = site.client();
     let list = || wait(client.call::<_, RangeResponse>(RANGE, all())).ok();
-    assert_eq!(crate::support::until("there is room again", list).kvs.len(), 2048);
+    assert_eq!(until("there is room again", list).kvs.len(), 2048);
 }
 
 #[test]
 fn connections_beyond_the_open_files_wait() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut command = process::command("sh");
-    command
-        .args(["-c", r#"ulimit -n 160 && exec "$@""#, "sh", env!("CARGO_BIN_EXE_raftwire-etcd")])
-        .args(["--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"])
-        .arg("--data-dir")
-        .arg(dir.path())
-        .stderr(Stdio::piped());
-    let mut member = Killed(command.spawn().unwrap());
-    let mut log = BufReader::new(member.0.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let line = log.find(|line| line.contains("serving client traffic")).unwrap();
-    let line: serde_json::Value = serde_json::from_str(&line).unwrap();
-    let address = line["address"].as_str().unwrap();
+    let site = start_site(|site| site.wrapper = FEW_FILES.map(Into::into).into());
+    let address = &site.client_address;
 
     let mut open: Vec<_> = (0..10).map(|_| Connection::new(address, 65_535)).collect();
     let mut waiting = TcpStream::connect(address).unwrap();
@@ -163,10 +147,10 @@ fn connections_beyond_the_open_files_wait() {
 
 #[test]
 fn requests_that_stay_open_leave_room_for_others() {
-    let (cluster, address) = start();
+    let site = Site::alone(&[]);
     let (path, service) = ("/grpc.health.v1.Health/Watch", "s".repeat(1 << 20));
     wait(async {
-        let client = Client::new(&address);
+        let client = site.client();
         let mut open: Vec<Streaming<()>> = Vec::new();
         for _ in 0..31 {
             open.push(
@@ -180,5 +164,4 @@ fn requests_that_stay_open_leave_room_for_others() {
         let put = PutRequest { key: "a".into(), value: service.into(), ..Default::default() };
         client.put(put).await.unwrap();
     });
-    drop(cluster);
 }

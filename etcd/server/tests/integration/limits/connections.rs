@@ -1,9 +1,9 @@
 //! What happens to a connection before and between its requests.
 
-use super::start_site;
+use super::{FEW_FILES, start_site};
 use crate::gateway::raw::Raw;
-use crate::gateway::web::{Web, soon};
-use crate::support::until;
+use crate::gateway::web::Web;
+use crate::support::{soon, tls_flags};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
@@ -22,8 +22,7 @@ const AT_ONCE: Duration = Duration::from_secs(20);
 
 #[test]
 fn at_the_limit_an_idle_connection_makes_room() {
-    let limited = ["sh", "-c", r#"ulimit -n 160 && exec "$@""#, "sh"];
-    let site = start_site(|site| site.wrapper = limited.map(Into::into).into());
+    let site = start_site(|site| site.wrapper = FEW_FILES.map(Into::into).into());
     let connect = || Raw::connect(&site.client_address, None);
     soon(async {
         let mut watch = connect().await;
@@ -110,14 +109,7 @@ fn a_handshake_may_be_slow_and_a_probe_causes_no_warning() {
             format!("--initial-advertise-peer-urls=https://{peers}"),
             format!("--initial-cluster=a=https://{peers}"),
         ]);
-        for (flag, file) in
-            [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")]
-        {
-            let path = authority.path(file);
-            site.flags.extend(
-                ["", "peer-"].map(|side| format!("--{side}{flag}-file={}", path.display())),
-            );
-        }
+        site.flags.extend(["", "peer-"].map(|side| tls_flags(&authority, side, "member")).concat());
     });
     let addresses = [&site.client_address, &site.peer_address];
     // A probe closes or resets the connection. A client of gRPC may also leave in the middle of its hello.
@@ -146,6 +138,6 @@ fn a_handshake_may_be_slow_and_a_probe_causes_no_warning() {
         let mut socket = std::net::TcpStream::connect(address).unwrap();
         socket.write_all(&[22, 3, 1, 0, 4, 99, 0, 0, 0]).unwrap();
         let warning = format!("rejected connection on {endpoint} endpoint");
-        until("an invalid hello causes a warning", || site.log().find(&warning));
+        site.wait_for_log(&warning);
     }
 }

@@ -11,13 +11,13 @@ const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const END_STREAM: u8 = 1;
 
-pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
-pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
-pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
+pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
+pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
+pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// What the member sends on a stream, apart from the head of a response.
 #[derive(Debug, PartialEq)]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     Data(Bytes),
     /// The code and the text.
     Status(u8, String),
@@ -25,30 +25,30 @@ pub(super) enum Answer {
 }
 
 impl Answer {
-    pub(super) fn message<A: Message + Default>(self) -> A {
+    pub(crate) fn message<A: Message + Default>(self) -> A {
         let Self::Data(data) = self else { panic!("no message: {self:?}") };
         A::decode(data.slice(5..)).unwrap()
     }
 
-    pub(super) fn is_status(&self, code: u8, part: &str) -> bool {
+    pub(crate) fn is_status(&self, code: u8, part: &str) -> bool {
         matches!(self, Self::Status(own, text) if *own == code && text.contains(part))
     }
 }
 
 /// Returns a message with its prefix.
-pub(super) fn prefixed(flag: u8, message: &[u8]) -> Vec<u8> {
+pub(crate) fn prefixed(flag: u8, message: &[u8]) -> Vec<u8> {
     [&[flag], &u32::try_from(message.len()).unwrap().to_be_bytes()[..], message].concat()
 }
 
 /// It ignores the windows of the member.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     socket: TcpStream,
     next_stream: u32,
 }
 
 impl Connection {
     /// Connects, and lets the member send `window` bytes on each stream.
-    pub(super) fn new(address: &str, window: u32) -> Self {
+    pub(crate) fn new(address: &str, window: u32) -> Self {
         let mut socket = TcpStream::connect(address).unwrap();
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -65,7 +65,7 @@ impl Connection {
     }
 
     /// Begins a request, and returns its stream.
-    pub(super) fn open(&mut self, path: &str, more: &[(&str, &str)]) -> u32 {
+    pub(crate) fn open(&mut self, path: &str, more: &[(&str, &str)]) -> u32 {
         // `:method: POST` and `:scheme: http`
         let mut fields = vec![0x83, 0x86];
         for (name, value) in
@@ -83,31 +83,31 @@ impl Connection {
         stream
     }
 
-    pub(super) fn send(&mut self, stream: u32, data: &[u8]) {
+    pub(crate) fn send(&mut self, stream: u32, data: &[u8]) {
         data.chunks(16 << 10).for_each(|part| self.write(DATA, 0, stream, part));
     }
 
     /// Sends a whole request, and returns its stream.
-    pub(super) fn begin(&mut self, path: &str, fields: &[(&str, &str)], body: &[u8]) -> u32 {
+    pub(crate) fn begin(&mut self, path: &str, fields: &[(&str, &str)], body: &[u8]) -> u32 {
         let stream = self.open(path, fields);
         self.end(stream, body);
         stream
     }
 
     /// Sends the rest of a request.
-    pub(super) fn end(&mut self, stream: u32, rest: &[u8]) {
+    pub(crate) fn end(&mut self, stream: u32, rest: &[u8]) {
         self.send(stream, rest);
         self.write(DATA, END_STREAM, stream, &[]);
     }
 
     /// Sends a whole request, and returns the first answer to it.
-    pub(super) fn call(&mut self, path: &str, fields: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub(crate) fn call(&mut self, path: &str, fields: &[(&str, &str)], body: &[u8]) -> Answer {
         let stream = self.begin(path, fields, body);
         self.answer(stream)
     }
 
     /// Returns the next answer on a stream, and drops those on others.
-    pub(super) fn answer(&mut self, stream: u32) -> Answer {
+    pub(crate) fn answer(&mut self, stream: u32) -> Answer {
         loop {
             match self.next() {
                 (id, Some(answer)) if id == stream => return answer,
@@ -117,7 +117,7 @@ impl Connection {
     }
 
     /// Reads a frame, and returns its stream.
-    pub(super) fn next(&mut self) -> (u32, Option<Answer>) {
+    pub(crate) fn next(&mut self) -> (u32, Option<Answer>) {
         let mut head = [0; 9];
         self.socket.read_exact(&mut head).unwrap();
         let mut head = &head[..];

@@ -1,7 +1,7 @@
 //! Clients that compress their messages.
 
 use super::frames::{Connection, PUT, RANGE, WATCH, prefixed};
-use super::start;
+use crate::support::Site;
 use flate2::Compression;
 use flate2::bufread::GzEncoder;
 use prost::Message;
@@ -27,8 +27,8 @@ fn packed(message: &impl Message) -> Vec<u8> {
 
 #[test]
 fn calls_and_streams_may_be_compressed() {
-    let (_cluster, address) = start();
-    let mut connection = Connection::new(&address, 65_535);
+    let site = Site::alone(&[]);
+    let mut connection = Connection::new(&site.client_address, 65_535);
     let put = PutRequest { key: "a".into(), value: vec![7; 5000].into(), ..Default::default() };
     connection.call(PUT, GZIP, &packed(&put)).message::<PutResponse>();
 
@@ -48,8 +48,8 @@ fn calls_and_streams_may_be_compressed() {
 
 #[test]
 fn bombs_and_other_encodings_are_refused() {
-    let (cluster, address) = start();
-    let mut connection = Connection::new(&address, 65_535);
+    let site = Site::alone(&[]);
+    let mut connection = Connection::new(&site.client_address, 65_535);
     let bomb = prefixed(1, &pack(&vec![0; 1 << 20]).repeat(100));
     let empty = pack(&[]);
     for path in [RANGE, RANGE_STREAM, WATCH] {
@@ -64,5 +64,5 @@ fn bombs_and_other_encodings_are_refused() {
             assert!(answer.is_status(code, text), "{path}: {answer:?}");
         }
     }
-    assert!(cluster.process(1).unwrap().anonymous_bytes() < 64 << 20);
+    assert!(site.anonymous_bytes() < 64 << 20);
 }

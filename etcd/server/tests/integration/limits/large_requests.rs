@@ -1,9 +1,7 @@
 //! Requests that are larger than the queues and budgets on their way.
 
-use crate::interop::MixedPair;
-use crate::support::cluster::{Cluster, Options};
-use crate::support::process::wait;
-use crate::support::until;
+use crate::interop::beside_etcd;
+use crate::support::{Cluster, until, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire_memberkit::client::Client;
@@ -11,7 +9,6 @@ use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, Response, TxnRequest, TxnResponse,
 };
-use std::fs;
 use tonic::Code;
 
 /// Vitastor sets this limit.
@@ -48,12 +45,12 @@ fn read(client: &Client, key: &'static str) -> Bytes {
 
 #[test]
 fn a_cluster_commits_the_largest_request_and_restarts_with_it() {
-    let options = Options::new().flag("max-request-bytes", REQUEST_BYTES);
-    let cluster = Cluster::start(options.flag("election-timeout", 3000));
-    let client = |number| until("a client", || cluster.process(number)?.client());
+    let limit = format!("--max-request-bytes={REQUEST_BYTES}");
+    let cluster = Cluster::start(&[&limit, "--election-timeout=3000"]);
+    let client = |number| cluster[number].ready().client();
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let (late, large) = (6 - leader - follower, largest("a"));
-    cluster.put(late, "small", "1");
+    cluster[late].put("small", "1");
     cluster.kill(late);
 
     let mut watch = wait(client(leader).watch("a"));
@@ -69,15 +66,15 @@ fn a_cluster_commits_the_largest_request_and_restarts_with_it() {
     cluster.start_member(late);
     assert!(read(&client(late), "a") == large.value);
     for number in 1..=3 {
-        let bytes = cluster.process(number).unwrap().anonymous_bytes();
+        let bytes = cluster[number].anonymous_bytes();
         assert!(bytes < 12 * REQUEST_BYTES, "member {number} has {} MiB", bytes >> 20);
     }
-    let log = fs::read_to_string(cluster.log(leader)).unwrap();
+    let log = cluster[leader].log();
     assert!(!log.contains("it will need a snapshot"), "{log}");
 
     (1..=3).for_each(|number| cluster.kill(number));
     (1..=3).for_each(|number| cluster.start_member(number));
-    cluster.put(follower, "small", "2");
+    cluster[follower].put("small", "2");
     let range = Request::Range(RangeRequest { key: "a".into(), ..Default::default() });
     let txn =
         TxnRequest { success: vec![RequestOp { request: Some(range) }], ..Default::default() };
@@ -92,9 +89,8 @@ fn a_cluster_commits_the_largest_request_and_restarts_with_it() {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_and_the_member_pass_the_largest_request_to_each_other() {
     let limit = format!("--max-request-bytes={REQUEST_BYTES}");
-    let pair = MixedPair::start("3.7", &[&limit, "--election-timeout=3000"]);
-    pair.wait_for_version("3.7");
-    let [ours, theirs] = &pair.clients;
+    let cluster = beside_etcd("3.7", &[&limit, "--election-timeout=3000"]);
+    let [ours, theirs] = &[1, 2].map(|number| cluster[number].client());
     for (key, writer, reader) in [("a", ours, theirs), ("b", theirs, ours)] {
         let large = largest(key);
         put(writer, &large);

@@ -5,7 +5,7 @@
 mod clients;
 mod connections;
 mod followers;
-mod frames;
+pub(crate) mod frames;
 mod gzip;
 mod large_requests;
 mod overload;
@@ -13,23 +13,15 @@ mod pauses;
 mod probes;
 mod snapshot_cost;
 mod stop;
+use crate::support::{Program, Site};
 
-use crate::support::cluster::{Cluster, Options};
-use crate::support::site::{Program, Site};
-use crate::support::until;
-
-/// Starts the only member of a cluster. Returns its address for clients, too.
-fn start() -> (Cluster, String) {
-    let cluster = Cluster::start(Options::new().members(1));
-    let address = until("the member serves clients", || cluster.process(1)?.client_address());
-    (cluster, address)
-}
+/// A wrapper that leaves a member 10 places for clients.
+const FEW_FILES: [&str; 4] = ["sh", "-c", r#"ulimit -n 160 && exec "$@""#, "sh"];
 
 /// Starts the only member of a cluster with the v2 API, after `change` has adapted its site.
 fn start_site(change: impl FnOnce(&mut Site)) -> Site {
     let [mut site] = Site::founders(["a"], &["--enable-v2"]);
     change(&mut site);
-    site.start(Program::Raftwire);
-    until("the member serves clients", || site.versions());
+    site.serve(Program::Raftwire);
     site
 }

@@ -5,8 +5,7 @@
 
 use super::frames::{PUT, RANGE, prefixed};
 use crate::gateway::web::{Web, start};
-use crate::support::cluster::Options;
-use crate::support::process::wait;
+use crate::support::{ETCD_TIMING, wait};
 use bytes::BufMut;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -115,9 +114,8 @@ fn first_requests_take_less_than_100_ms_at_twice_the_load() {
     let range = RangeRequest { key: "a".into(), ..Default::default() };
     let mut worst = Duration::ZERO;
     for (path, request) in [(PUT, put.encode_to_vec()), (RANGE, range.encode_to_vec())] {
-        let options = Options::new().flag("heartbeat-interval", 100).flag("election-timeout", 1000);
-        let (cluster, [web, _]) = start(options.flag("quota-backend-bytes", -1));
-        let (client, body) = (cluster.process(1).unwrap().client().unwrap(), prefixed(0, &request));
+        let (site, [web, _]) = start(&[&ETCD_TIMING[..], &["--quota-backend-bytes=-1"]].concat());
+        let (client, body) = (site.client(), prefixed(0, &request));
         web.post("lease/grant", r#"{"ID":1,"TTL":600}"#);
         wait(client.put(put.clone())).unwrap();
         let all = |rate: f64, open_max| {

@@ -4,16 +4,13 @@
 
 use super::frames::{Answer, Connection, RANGE, prefixed};
 use crate::gateway::raw::Raw;
-use crate::support::servers::{listen, start_all};
+use crate::support::{Cluster, Local, listen};
 use prost::Message;
 use raftwire_etcd::api::Api;
 use raftwire_etcd::messages::RangeStreamResponse;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, SortOrder};
-use raftwire_storage::disk::OsDisk;
-use std::sync::Arc;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{advance, pause, resume};
 use tonic::{Code, Streaming};
@@ -22,20 +19,16 @@ use tonic::{Code, Streaming};
 const KEYS: usize = 12;
 
 /// Starts a member with the keys of [`all`]. Returns its address.
-async fn start() -> (String, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    let server = start_all(
-        &[dir.path()],
-        |config| config.request_timeout = Duration::from_secs(3600),
-        |_| Arc::new(OsDisk::default()),
-    );
-    let address = listen(Api::new(server[0].clone())).await;
+async fn start() -> (String, Cluster<Local>) {
+    let cluster =
+        Cluster::local(1, |config| config.request_timeout = Duration::from_secs(3600)).start_all();
+    let address = listen(Api::new(cluster[1].server())).await;
     let client = Client::new(&address);
     for key in 0..KEYS {
         let (key, value) = (format!("k{key}").into(), vec![7; 1 << 20].into());
         client.put(PutRequest { key, value, ..Default::default() }).await.unwrap();
     }
-    (address, dir)
+    (address, cluster)
 }
 
 fn all() -> RangeRequest {
@@ -66,7 +59,7 @@ async fn pass(seconds: u32) {
 
 #[tokio::test]
 async fn clients_go_on_after_a_pause() {
-    let (address, _dir) = start().await;
+    let (address, _cluster) = start().await;
     let connect = || Raw::connect(&address, None);
     let client = Client::new(&address);
     let stream = stream(&client).await;
@@ -96,7 +89,7 @@ async fn clients_go_on_after_a_pause() {
 
 #[tokio::test]
 async fn a_paused_range_ends_when_another_range_is_refused() {
-    let (address, _dir) = start().await;
+    let (address, _cluster) = start().await;
     let client = Client::new(&address);
     let stream = stream(&client).await;
     pass(60).await;
@@ -121,7 +114,7 @@ async fn a_paused_range_ends_when_another_range_is_refused() {
 
 #[tokio::test]
 async fn a_paused_body_ends_when_another_one_waits_for_its_memory() {
-    let (address, _dir) = start().await;
+    let (address, _cluster) = start().await;
     let beginning = format!(r#"{{"key":"YQ==","value":"{}"#, "QUJD".repeat(1000));
     // The memory has room for 32 of these at most.
     let mut paused = Vec::new();

@@ -1,18 +1,17 @@
 //! Probes on the port for metrics get their answer, whatever other connections do.
 
 use super::frames::Connection;
-use super::start_site;
+use super::{FEW_FILES, start_site};
 use crate::gateway::raw::Raw;
-use crate::gateway::web::soon;
+use crate::support::soon;
 use raftwire_testkit::port::ReservedPort;
 
 #[test]
 fn idle_connections_do_not_take_the_places_of_probes() {
-    let (port, limited) =
-        (ReservedPort::new(), ["sh", "-c", r#"ulimit -n 160 && exec "$@""#, "sh"]);
+    let port = ReservedPort::new();
     let metrics = port.address().to_string();
     let site = start_site(|site| {
-        site.wrapper = limited.map(Into::into).into();
+        site.wrapper = FEW_FILES.map(Into::into).into();
         site.flags.push(format!("--listen-metrics-urls=http://{metrics}"));
     });
     // Clients have 10 places, and probes 16. An idle client of HTTP/2 keeps its place.

@@ -3,8 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "a measurement needs the clock")]
 
 use crate::support::load::StopOnDrop;
-use crate::support::site::{Program, Site, call, initial_cluster, lead};
-use crate::support::until;
+use crate::support::{Cluster, Program, Site, call, until};
 use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest, MembersResponse};
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use raftwire_testkit::process::folder_in;
@@ -49,17 +48,14 @@ fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
 }
 
 /// Adds a learner, and returns how much the 99th percentile rises while it gets its snapshot.
-fn round(voters: &[Site; 3], round: usize) -> f64 {
-    let (leader, mut learner) = (&voters[0], Site::new("learner"));
+fn round(voters: &Cluster, round: usize) -> f64 {
+    let (leader, mut learner) = (&voters[1], Site::new("learner"));
     // In a real cluster, a learner takes neither the disk nor the processors of the others.
     learner.wrapper = ["chrt", "--idle", "0"].map(Into::into).into();
     let dir = folder_in(env::var_os("RAFTWIRE_LEARNER_DIR").unwrap_or_else(|| "/dev/shm".into()));
     learner.flags.clone_from(&leader.flags);
-    learner.flags.extend([
-        initial_cluster(voters.iter().chain([&learner])),
-        "--initial-cluster-state=existing".to_owned(),
-        format!("--data-dir={}/data", dir.path().display()),
-    ]);
+    learner.prepare_join(&voters.members);
+    learner.flags.push(format!("--data-dir={}/data", dir.path().display()));
     let before = p99_during(leader, || thread::sleep(Duration::from_secs(15)));
 
     let add = MemberAddRequest { peer_urls: vec![learner.peer_url()], is_learner: true };
@@ -87,11 +83,10 @@ fn round(voters: &[Site; 3], round: usize) -> f64 {
 fn a_snapshot_of_2_gib_raises_the_p99_of_puts_by_at_most_a_fifth() {
     let flags =
         ["--quota-backend-bytes=8000000000", "--heartbeat-interval=100", "--election-timeout=5000"];
-    let mut voters = Site::founders(["a", "b", "c"], &flags);
-    voters.iter_mut().for_each(|site| site.start(Program::Raftwire));
-    lead(&voters, 0);
+    let voters = Cluster::new(3, &flags).run([Program::Raftwire; 3]);
+    voters.lead(1);
     for key in 0..DATA_BYTES / LARGE_VALUE_BYTES {
-        voters[0].ask::<PutResponse>("KV/Put", &put(format!("large/{key}"), LARGE_VALUE_BYTES));
+        voters[1].put(&format!("large/{key}"), vec![7; LARGE_VALUE_BYTES]);
     }
     let mut rises: Vec<_> = (0..ROUNDS).map(|number| round(&voters, number)).collect();
     rises.sort_by(f64::total_cmp);

@@ -3,10 +3,8 @@
 use super::frames::{Connection, PUT, RANGE, WATCH, prefixed};
 use super::start_site;
 use crate::gateway::raw::Raw;
-use crate::gateway::web::soon;
 use crate::support::faults::wait;
-use crate::support::site::Site;
-use crate::support::until;
+use crate::support::{Site, soon, until};
 use prost::Message;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_mvcc::messages::{
@@ -24,7 +22,7 @@ fn start() -> Site {
 }
 
 /// Stops a member, and runs `go_on` when it has been stopping for a while.
-fn during_a_stop(mut site: Site, go_on: impl FnOnce()) {
+fn during_a_stop(site: Site, go_on: impl FnOnce()) {
     let address = site.client_address.clone();
     thread::scope(|scope| {
         scope.spawn(|| site.end(Signal::TERM));
@@ -68,9 +66,8 @@ fn a_request_of_the_gateway_or_the_v2_api_gets_its_answer() {
 #[test]
 fn a_download_goes_on_to_its_end() {
     let site = start();
-    let put = PutRequest { key: "a".into(), value: vec![7; 1 << 20].into(), ..Default::default() };
     // The sockets hold less than this.
-    (0..10).for_each(|_| _ = site.ask::<PutResponse>("KV/Put", &put));
+    (0..10).for_each(|_| site.put("a", vec![7; 1 << 20]));
     let mut raw = soon(Raw::connect(&site.client_address, None));
     let head = soon(raw.send("POST /v3/maintenance/snapshot", ""));
     during_a_stop(site, || {
@@ -81,7 +78,7 @@ fn a_download_goes_on_to_its_end() {
 
 #[test]
 fn watches_and_idle_connections_do_not_delay_a_stop() {
-    let mut site = start();
+    let site = start();
     let mut connection = Connection::new(&site.client_address, 65_535);
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };

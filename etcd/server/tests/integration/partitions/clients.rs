@@ -1,8 +1,6 @@
 //! Clients that write keys and renew leases until they are stopped.
 
-use crate::peer_port::mixed::Member;
-use crate::support::process::wait;
-use crate::support::until;
+use crate::support::{Site, until, wait};
 use futures_util::{StreamExt, stream};
 use raftwire_etcd::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use raftwire_mvcc::messages::PutRequest;
@@ -47,8 +45,8 @@ impl Clients {
     }
 
     /// Starts a client that puts new keys through a member.
-    pub(super) fn write(&mut self, member: &Member) {
-        let ((number, seen), client) = (self.add(), member.client.clone());
+    pub(super) fn write(&mut self, member: &Site) {
+        let ((number, seen), client) = (self.add(), member.client());
         let write = async move {
             for count in 0.. {
                 let (key, begin) = (format!("{number}/{count}"), Instant::now());
@@ -67,11 +65,11 @@ impl Clients {
     /// Starts a client for each group of leases, which renews them through a member once in each period.
     pub(super) fn renew<'a>(
         &mut self,
-        member: &Member,
+        member: &Site,
         groups: impl Iterator<Item = &'a [i64]>,
         period: Duration,
     ) {
-        let endpoint = Endpoint::from_shared(member.client.url.clone()).unwrap();
+        let endpoint = Endpoint::from_shared(member.client().url).unwrap();
         let channel = wait(async { endpoint.connect_lazy() });
         for ids in groups {
             let ((number, seen), channel, ids) = (self.add(), channel.clone(), ids.to_vec());

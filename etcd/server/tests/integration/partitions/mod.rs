@@ -8,10 +8,8 @@
 mod clients;
 mod network;
 
-use crate::peer_port::mixed::{Mixed, OURS};
-use crate::support::cluster::all_pairs;
-use crate::support::process::wait;
-use crate::support::until;
+use crate::support::Program::{self, Etcd, Raftwire};
+use crate::support::{Cluster, ETCD_TIMING, until, wait};
 use clients::Clients;
 use futures_util::{StreamExt, stream};
 use network::{Network, in_private_network};
@@ -24,13 +22,13 @@ use std::env;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const LEADER: usize = 0;
+const LEADER: u64 = 1;
 /// The follower through which the leases are renewed.
-const FOLLOWER: usize = 1;
-const THIRD: usize = 2;
+const FOLLOWER: u64 = 2;
+const THIRD: u64 = 3;
 
 /// The senders and receivers between which packets are lost.
-type Partition = (&'static str, &'static [(usize, usize)]);
+type Partition = (&'static str, &'static [(u64, u64)]);
 
 const PARTITIONS: [Partition; 6] = [
     ("the leader cannot reach the follower", &[(LEADER, FOLLOWER)]),
@@ -75,42 +73,41 @@ impl Plan {
     }
 }
 
-fn grant(cluster: &Mixed, ids: &[i64], ttl: i64) {
-    let client = &cluster.members[LEADER].client;
+fn grant(cluster: &Cluster, ids: &[i64], ttl: i64) {
+    let client = &cluster[LEADER].client();
     let grant = |&id: &i64| async move {
         let request = LeaseGrantRequest { id, ttl };
         (id, client.call::<_, ()>("/etcdserverpb.Lease/LeaseGrant", request).await)
     };
     let answers: Vec<_> = wait(stream::iter(ids).map(grant).buffer_unordered(500).collect());
     for (id, _) in answers.into_iter().filter(|(_, answer)| answer.is_err()) {
-        cluster.members[LEADER].change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl });
+        cluster[LEADER].change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl });
     }
 }
 
-fn leases(cluster: &Mixed, member: usize) -> Vec<i64> {
-    let list = || cluster.members[member].call("Lease/LeaseLeases", LeaseLeasesRequest {}).ok();
-    let LeaseLeasesResponse { leases, .. } = until("the leases", list);
+fn leases(cluster: &Cluster, member: u64) -> Vec<i64> {
+    let LeaseLeasesResponse { leases, .. } =
+        cluster[member].ask("Lease/LeaseLeases", &LeaseLeasesRequest {});
     leases.into_iter().map(|lease| lease.id).collect()
 }
 
 /// Returns the keys of a member, with the revisions that created them.
-fn keys(cluster: &Mixed, member: usize) -> BTreeMap<String, i64> {
-    let member = &cluster.members[member];
-    let pairs = all_pairs(|all| until("the keys", || member.call("KV/Range", all.clone()).ok()));
+fn keys(cluster: &Cluster, member: u64) -> BTreeMap<String, i64> {
+    let pairs = cluster[member].pairs();
     pairs.into_iter().map(|(key, pair)| (key, pair.create_revision)).collect()
 }
 
-fn run(releases: [&'static str; 3]) {
+fn run(programs: [Program; 3]) {
     let (plan, network) = (Plan::from_variable(), Network::new(3));
-    let members = releases.into_iter().enumerate().map(|(at, it)| (it, network.site(at)));
-    let cluster = Mixed::start(members.collect(), &[]);
+    let cluster = Cluster::founders((0..3).map(|at| network.site(at)), &ETCD_TIMING).run(programs);
+    cluster.lead(LEADER);
     let (ids, mut clients) = (Vec::from_iter(1..=plan.leases), Clients::default());
     // etcd renews the leases of a stream one after the other, so it needs many streams.
-    let is_ours = releases[FOLLOWER] == OURS;
+    let is_ours = cluster[FOLLOWER].program() == Some(Raftwire);
     for ids in ids.chunks(2500) {
         grant(&cluster, ids, plan.ttl);
         let streams = ids.chunks(if is_ours { ids.len() } else { 10 });
-        clients.renew(&cluster.members[FOLLOWER], streams, plan.period);
+        clients.renew(&cluster[FOLLOWER], streams, plan.period);
     }
     cluster.members.iter().for_each(|member| clients.write(member));
     clients.await_progress();
@@ -121,7 +118,7 @@ fn run(releases: [&'static str; 3]) {
         wait(async { sleep(plan.length).await });
         network.cut(&[]);
         let healed = clients.await_progress();
-        eprintln!("{releases:?}, {name}: all clients have succeeded {healed:.1?} after the end");
+        eprintln!("{programs:?}, {name}: all clients have succeeded {healed:.1?} after the end");
     }
 
     // A new leader gives each lease its full time. So only a lease without renewals shows that the renewals work.
@@ -134,16 +131,14 @@ fn run(releases: [&'static str; 3]) {
         network.hang_renewals();
         let replaced = clients.await_progress();
         eprintln!(
-            "{releases:?}, connections hang: all clients have succeeded after {replaced:.1?}"
+            "{programs:?}, connections hang: all clients have succeeded after {replaced:.1?}"
         );
         let failed = clients.seen().failed_streams - failed;
         assert_eq!(failed, 0, "a renewal has timed out");
     }
     let left = |id| {
         let request = LeaseTimeToLiveRequest { id, keys: false };
-        let ask = || cluster.members[LEADER].call("Lease/LeaseTimeToLive", request).ok();
-        let LeaseTimeToLiveResponse { ttl, .. } = until("a time to live", ask);
-        ttl
+        cluster[LEADER].ask::<LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", &request).ttl
     };
     until("the renewed leases outlive the other one", || {
         wait(async { sleep(plan.period / 4).await });
@@ -167,23 +162,23 @@ fn run(releases: [&'static str; 3]) {
         let lost: Vec<_> = seen.keys.iter().filter(|(key, at)| keys.get(key) != Some(at)).collect();
         assert!(lost.is_empty(), "member {member} has lost {lost:?}");
     }
-    eprintln!("{releases:?}: all members have {} keys and {} leases", seen.keys.len(), ids.len());
+    eprintln!("{programs:?}: all members have {} keys and {} leases", seen.keys.len(), ids.len());
 }
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs, and network namespaces"]
 fn etcd_renews_at_our_leader() {
-    in_private_network(|| run([OURS, "3.7", "3.7"]));
+    in_private_network(|| run([Raftwire, Etcd("3.7"), Etcd("3.7")]));
 }
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs, and network namespaces"]
 fn we_renew_at_a_leader_of_etcd() {
-    in_private_network(|| run(["3.7", OURS, OURS]));
+    in_private_network(|| run([Etcd("3.7"), Raftwire, Raftwire]));
 }
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs, and network namespaces"]
 fn we_renew_at_our_leader() {
-    in_private_network(|| run([OURS, OURS, "3.7"]));
+    in_private_network(|| run([Raftwire, Raftwire, Etcd("3.7")]));
 }

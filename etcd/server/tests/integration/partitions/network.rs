@@ -3,7 +3,7 @@
 //! Each namespace has a veth pair for clients, and a TUN device for the other members. The test copies the packets
 //! between the TUN devices, because many kernels lack netem.
 
-use crate::support::site::Site;
+use crate::support::Site;
 use raftwire_testkit::process;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use std::collections::HashSet;
@@ -110,16 +110,18 @@ impl Network {
 
     pub(super) fn site(&self, member: usize) -> Site {
         let target = format!("--target={}", self.holders[member].id());
-        let mut site = Site::new(&format!("m{member}"));
+        let mut site = Site::new(&format!("m{}", member + 1));
         site.peer_address = format!("10.0.0.{}:2380", member + 1);
         site.client_address = format!("10.1.{}.2:2379", member + 1);
         site.wrapper = vec!["nsenter".into(), "--net".into(), target.into()];
         site
     }
 
-    /// Loses the packets from these senders to these receivers, and no others.
-    pub(super) fn cut(&self, cuts: &[(usize, usize)]) {
-        self.rules.lock().unwrap().cuts = cuts.to_vec();
+    /// Loses the packets from these senders to these receivers, and no others. The numbers are those of the cluster.
+    pub(super) fn cut(&self, cuts: &[(u64, u64)]) {
+        let at = |number| usize::try_from(number - 1).unwrap();
+        self.rules.lock().unwrap().cuts =
+            cuts.iter().map(|&(from, to)| (at(from), at(to))).collect();
     }
 
     /// Silences the connections that have carried renewals, as a firewall does that has forgotten them.

@@ -2,10 +2,9 @@
 
 use super::cases::{self, Case, DIFFERENCES, Ids};
 use super::http::{Request, Response, connect, request};
-use super::mixed::{Member, Mixed, OURS};
-use crate::support::process::wait;
-use crate::support::site::Site;
-use crate::support::until;
+use super::{add_learner, start};
+use crate::support::Program::{Etcd, Raftwire};
+use crate::support::{Cluster, Site, until, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -14,18 +13,10 @@ use raftwire_mvcc::messages::PutRequest;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-fn add_learner(cluster: &Mixed, url: String) -> u64 {
-    let (peer_urls, member) = (vec![url], &cluster.members[0]);
-    member.change("Cluster/MemberAdd", MemberAddRequest { peer_urls, is_learner: true });
-    let listed = || member.call("Cluster/MemberList", MemberListRequest::default()).ok();
-    let MembersResponse { members, .. } = until("the members", listed);
-    members.iter().find(|member| member.is_learner).unwrap().id
-}
-
-fn remove(cluster: &Mixed, id: u64) {
+fn remove(cluster: &Cluster, id: u64) {
     until("a member is removed", || {
-        let removed = cluster.members[0].call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
-        removed.map_or_else(|error| error.contains("not found"), |()| true).then_some(())
+        let removed = cluster[1].call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
+        removed.map_or_else(|error| error.message().contains("not found"), |()| true).then_some(())
     });
 }
 
@@ -59,7 +50,7 @@ fn normalize(request: &Request, mut response: Response) -> Response {
 }
 
 /// Sends the requests together, because etcd keeps a connection silent for 5 s after a panic of its handler.
-fn ask_all(member: &Member, cases: &[Case]) -> Vec<(Case, Response)> {
+fn ask_all(member: &Site, cases: &[Case]) -> Vec<(Case, Response)> {
     // Our member refuses a fifth snapshot at a time.
     let snapshots = Semaphore::new(3);
     let ask = async |case: &Case| {
@@ -75,15 +66,15 @@ fn ask_all(member: &Member, cases: &[Case]) -> Vec<(Case, Response)> {
 
 /// Compares the answers of both members as leaders, and then as followers. `cases` gets the id of the member that is
 /// asked, and that of the leader.
-fn compare(cluster: &Mixed, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Case>) {
+fn compare(cluster: &Cluster, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Case>) {
     let mut faults = Vec::new();
     for &role in roles {
-        let [ours, etcd] = [0, 1].map(|number| {
-            let leader = if role == "leader" { number } else { 1 - number };
-            let member = &cluster.members[number];
-            let cases = cases(member.id(), cluster.members[leader].id());
+        let [ours, etcd] = [1, 2].map(|number| {
+            let leader = if role == "leader" { number } else { 3 - number };
+            let member = &cluster[number];
+            let cases = cases(member.id(), cluster[leader].id());
             cluster.while_leading(leader, || {
-                settle(cluster, &cluster.members[leader]);
+                settle(cluster, &cluster[leader]);
                 ask_all(member, &cases)
             })
         });
@@ -102,7 +93,7 @@ fn compare(cluster: &Mixed, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Case
 }
 
 /// Waits until both members have applied all entries, and the leader knows how long each lease still lives.
-fn settle(cluster: &Mixed, leader: &Member) {
+fn settle(cluster: &Cluster, leader: &Site) {
     for member in &cluster.members {
         let read = request("GET /downgrade/enabled");
         until("a read", || (read.send(member).status == 200).then_some(()));
@@ -113,8 +104,8 @@ fn settle(cluster: &Mixed, leader: &Member) {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn each_path_and_each_error_has_etcds_answer() {
-    let cluster = Mixed::on_loopback(&[OURS, "3.7"]);
-    let (first, absent) = (&cluster.members[0], Site::new("new"));
+    let cluster = start([Raftwire, Etcd("3.7")]);
+    let (first, absent) = (&cluster[1], Site::new("new"));
     for member in &cluster.members {
         let version =
             || serde_json::from_slice::<Value>(&request("GET /version").send(member).body);
@@ -138,11 +129,13 @@ fn each_path_and_each_error_has_etcds_answer() {
 
     // A promotion that succeeds returns the new members.
     remove(&cluster, learner);
-    let [ours, etcd] = [0, 1].map(|number| {
-        let (member, site) = (&cluster.members[number], Site::new("new"));
-        let id = add_learner(&cluster, site.peer_url());
+    let [ours, etcd] = [1, 2].map(|number| {
+        let (member, mut learner) = (&cluster[number], Site::new("new"));
+        let id = add_learner(&cluster, learner.peer_url());
         cluster.while_leading(number, || settle(&cluster, member));
-        let learner = cluster.join("3.7", site);
+        learner.flags.clone_from(&cluster[1].flags);
+        learner.prepare_join(&cluster.members);
+        learner.start(Etcd("3.7"));
         learner.status();
         let promote = request(format!("POST /members/promote/{id}"));
         let promoted =
@@ -157,8 +150,8 @@ fn each_path_and_each_error_has_etcds_answer() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn a_promotion_needs_the_token_of_root() {
-    let mut cluster = Mixed::on_loopback(&[OURS, "3.7"]);
-    let first = &cluster.members[0];
+    let mut cluster = start([Raftwire, Etcd("3.7")]);
+    let first = &cluster[1];
     for name in ["root", "ann"].map(str::to_owned) {
         let (password, options) = (name.clone(), Some(UserAddOptions::default()));
         first.change(
@@ -173,13 +166,9 @@ fn a_promotion_needs_the_token_of_root() {
     first.change("Auth/AuthEnable", AuthEnableRequest {});
     let [root, ann] = ["root", "ann"].map(|name| {
         let login = AuthenticateRequest { name: name.into(), password: name.into() };
-        let log_in = || first.call::<AuthenticateResponse>("Auth/Authenticate", login.clone()).ok();
-        until("a login", log_in).token
+        first.ask::<AuthenticateResponse>("Auth/Authenticate", &login).token
     });
-    for member in &mut cluster.members {
-        member.site.token = Some(root.clone());
-        member.client = member.site.client();
-    }
+    cluster.members.iter_mut().for_each(|site| site.token = Some(root.clone()));
     compare(&cluster, &["leader", "follower"], |_, voter| {
         let promote = request(format!("POST /members/promote/{voter}"));
         let with = |token: &str| promote.clone().with("Authorization", token);

@@ -1,46 +1,34 @@
 //! The followers of each release forward requests to our leader, and our followers to its leader.
 
 use super::http::{connect, request};
-use super::mixed::{Member, Mixed, OURS};
-use crate::support::process::wait;
-use crate::support::site::Site;
-use crate::support::until;
+use super::{add_learner, start};
+use crate::support::Program::{Etcd, Raftwire};
+use crate::support::{Site, post_proposal, until, wait};
 use futures_util::future::join_all;
 use prost::Message as _;
-use raftwire::MemberId;
-use raftwire::raftpb::{Dialect, Entry, Message, MessageType, Wire};
+use raftwire::raftpb::Entry;
 use raftwire_etcd::kv::{InternalRaftRequest, Operation, RequestHeader};
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::PutRequest;
 
 const TTL: i64 = 9000;
 
-fn time_to_live(member: &Member, id: i64) -> LeaseTimeToLiveResponse {
-    let request = LeaseTimeToLiveRequest { id, keys: true };
-    until("a time to live", || member.call("Lease/LeaseTimeToLive", request).ok())
+fn time_to_live(member: &Site, id: i64) -> LeaseTimeToLiveResponse {
+    member.ask("Lease/LeaseTimeToLive", &LeaseTimeToLiveRequest { id, keys: true })
 }
 
-fn renew(member: &Member, id: i64) -> i64 {
-    until("a renewal", || wait(member.client.renew(id)).ok())
+fn renew(member: &Site, id: i64) -> i64 {
+    until("a renewal", || wait(member.client().renew(id)).ok())
 }
 
 /// Makes `leader` commit a checkpoint that leaves 1000 s. By itself, etcd does that only after 5 minutes.
-fn checkpoint(leader: &Member, follower: &Member, ids: [i64; 2]) {
+fn checkpoint(leader: &Site, follower: &Site, ids: [i64; 2]) {
     let checkpoints = ids.map(|id| LeaseCheckpoint { id, remaining_ttl: 1000 }).into();
     let operation = Some(Operation::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints }));
     let header = Some(RequestHeader { id: 1 });
     let data = Some(InternalRaftRequest { operation, header }.encode_to_vec().into());
-    let (from, to) = (follower.id(), leader.id());
-    let proposal = Message {
-        message_type: MessageType::PROP,
-        from: MemberId(from),
-        to: MemberId(to),
-        entries: vec![Entry { data, ..Entry::default() }].into(),
-        ..Message::default()
-    };
-    let post =
-        request("POST /raft").of_member(leader.status().header.unwrap().cluster_id, from, to);
-    assert_eq!(post.body(proposal.encode(Dialect::V3_6)).send(leader).status, 204);
+    let (header, entry) = (leader.status().header.unwrap(), Entry { data, ..Entry::default() });
+    assert_eq!(post_proposal(&leader.peer_address, header, follower.id(), "3.7", entry), Some(204));
     // This entry comes after the checkpoint.
     leader.change("KV/Put", PutRequest { key: "b".into(), ..Default::default() });
 }
@@ -49,22 +37,19 @@ fn checkpoint(leader: &Member, follower: &Member, ids: [i64; 2]) {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn both_sides_understand_the_answers_of_the_other() {
     for release in ["3.4", "3.5", "3.6", "3.7"] {
-        let cluster = Mixed::on_loopback(&[release, OURS]);
+        let cluster = start([Etcd(release), Raftwire]);
         let ([etcd, ours], absent) = (&cluster.members[..], Site::new("new")) else { panic!() };
         for id in [1, 2] {
             etcd.change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl: TTL });
         }
         etcd.change("KV/Put", PutRequest { key: "a".into(), lease: 1, ..Default::default() });
-        let peer_urls = vec![absent.peer_url()];
-        etcd.change("Cluster/MemberAdd", MemberAddRequest { peer_urls, is_learner: true });
-        let listed = || etcd.call("Cluster/MemberList", MemberListRequest::default()).ok();
-        let MembersResponse { members, .. } = until("the members", listed);
-        let learner = members.iter().find(|member| member.is_learner).unwrap().id;
+        let learner = add_learner(&cluster, absent.peer_url());
 
-        for (leader, follower) in [(0, ours), (1, etcd)] {
-            let ids = [learner, cluster.members[leader].id(), 7];
+        for (leader, follower) in [(1, ours), (2, etcd)] {
+            let ids = [learner, cluster[leader].id(), 7];
             let promote = |id| follower.call::<()>("Cluster/MemberPromote", MemberIdRequest { id });
             let refusals = cluster.while_leading(leader, || ids.map(promote));
+            let refusals = refusals.map(|it| it.map_err(|status| status.message().to_owned()));
             let texts = [
                 "can only promote a learner member which is in sync with leader",
                 "can only promote a learner member",
@@ -77,10 +62,10 @@ fn both_sides_understand_the_answers_of_the_other() {
         }
 
         // Our member writes no checkpoints, but a renewal removes those of etcd.
-        cluster.while_leading(0, || checkpoint(etcd, ours, [1, 2]));
-        cluster.lead(1);
+        cluster.while_leading(1, || checkpoint(etcd, ours, [1, 2]));
+        cluster.lead(2);
         assert_eq!(renew(etcd, 1), TTL);
-        for leader in [0, 1] {
+        for leader in [1, 2] {
             cluster.lead(leader);
             let left = [1, 2].map(|id| {
                 // A new leader of etcd 3.4 reports an endless time at first.
@@ -94,20 +79,21 @@ fn both_sides_understand_the_answers_of_the_other() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn a_follower_may_forward_500_renewals_at_once() {
-    let cluster = Mixed::on_loopback(&[OURS, "3.7"]);
+    let cluster = start([Raftwire, Etcd("3.7")]);
     let [ours, etcd] = &cluster.members[..] else { panic!() };
     ours.change("Lease/LeaseGrant", LeaseGrantRequest { id: 1, ttl: TTL });
     let renewal = request("POST /leases").body(LeaseKeepAliveRequest { id: 1 }.encode_to_vec());
     // A busy machine can make a request time out. So a round may fail, but not for a lack of connections.
     until("each connection gets its answer", || {
-        cluster.lead(0);
+        cluster.lead(1);
         renew(ours, 1);
         let connections = wait(join_all((0..500).map(|_| connect(ours))));
         let answers = wait(join_all(connections.into_iter().map(|it| renewal.send_on(it))));
         answers.iter().all(|answer| answer.status == 200).then_some(())
     });
+    let client = etcd.client();
     until("etcd has renewed all", || {
-        let ttls = wait(join_all((0..500).map(|_| etcd.client.renew(1))));
+        let ttls = wait(join_all((0..500).map(|_| client.renew(1))));
         ttls.iter().all(|ttl| matches!(ttl, Ok(TTL))).then_some(())
     });
     assert!(!ours.log().contains("too many connections"));

@@ -1,7 +1,6 @@
 //! A client of the peer port.
 
-use super::mixed::Member;
-use crate::support::process::wait;
+use crate::support::{Site, wait};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -48,7 +47,7 @@ impl Request {
             .with("X-Min-Cluster-Version", "3.0.0")
     }
 
-    pub(super) fn send(&self, to: &Member) -> Response {
+    pub(super) fn send(&self, to: &Site) -> Response {
         wait(async { self.send_on(connect(to).await).await })
     }
 
@@ -75,7 +74,7 @@ impl Request {
     }
 }
 
-pub(super) async fn connect(to: &Member) -> SendRequest<Full<Bytes>> {
+pub(super) async fn connect(to: &Site) -> SendRequest<Full<Bytes>> {
     let socket = TcpStream::connect(&to.peer_address).await.unwrap();
     let (connection, task) = handshake(TokioIo::new(socket)).await.unwrap();
     tokio::spawn(task);

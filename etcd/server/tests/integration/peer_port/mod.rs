@@ -2,7 +2,6 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `mixed.rs` | a cluster whose members run either program |
 //! | `http.rs` | a client of the peer port |
 //! | `cases.rs` | a request for each path and each error |
 //! | `answers.rs` | compares our answers with those of etcd 3.7 |
@@ -14,4 +13,20 @@ mod answers;
 mod cases;
 mod forwarding;
 mod http;
-pub(crate) mod mixed;
+
+use crate::support::{Cluster, Program};
+use raftwire_etcd::messages::MemberAddRequest;
+
+/// Founds a cluster that accepts new members at once, and waits until member 1 leads.
+fn start(programs: [Program; 2]) -> Cluster {
+    let cluster =
+        Cluster::new(2, &["--strict-reconfig-check=false", "--bcrypt-cost=4"]).run(programs);
+    cluster.lead(1);
+    cluster
+}
+
+fn add_learner(cluster: &Cluster, url: String) -> u64 {
+    cluster[1]
+        .change("Cluster/MemberAdd", MemberAddRequest { peer_urls: vec![url], is_learner: true });
+    cluster[1].members(false).iter().find(|member| member.is_learner).unwrap().id
+}

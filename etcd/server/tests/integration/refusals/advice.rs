@@ -1,23 +1,16 @@
 //! The last words of a member say what to do, and that does no harm.
 
-use super::{Launched, member, refused};
-use crate::support::cluster::{Cluster, Options};
-use crate::support::until;
-use raftwire_etcd::messages::{ClusterMember, MemberIdRequest, MemberListRequest, MembersResponse};
+use super::{member, refused};
+use crate::support::{Cluster, Process, until};
+use raftwire_etcd::messages::{ClusterMember, MemberIdRequest};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Duration;
-
-const ANSWER: Duration = Duration::from_secs(20);
 
 /// Waits until the first member lists all members as started.
 fn started_members(cluster: &Cluster) -> Vec<ClusterMember> {
     until("the first member knows that all have started", || {
-        let (path, request) =
-            ("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true });
-        let listed = cluster.process(1)?.ask(path, request, ANSWER)?;
-        let MembersResponse { members, .. } = listed.ok()?;
+        let members = cluster[1].members(true);
         members.iter().all(|member| !member.client_urls.is_empty()).then_some(members)
     })
 }
@@ -39,7 +32,7 @@ fn flip_log(dir: &Path) {
 #[test]
 fn says_that_the_directory_is_in_use() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Launched::settled(&mut member(dir.path()));
+    let first = Process::settled(&mut member(dir.path()));
     let log = refused(&mut member(dir.path()), "is in use by another process");
     assert!(!log.contains("remove"), "{log}");
     first.stop();
@@ -49,7 +42,7 @@ fn says_that_the_directory_is_in_use() {
 fn the_only_member_needs_a_backup() {
     for damage in [cut_database, flip_log] {
         let dir = tempfile::tempdir().unwrap();
-        Launched::settled(&mut member(dir.path())).stop();
+        Process::settled(&mut member(dir.path())).stop();
         damage(dir.path());
         let log = refused(&mut member(dir.path()), "restore a backup");
         assert!(!log.contains("remove"), "{log}");
@@ -58,19 +51,19 @@ fn the_only_member_needs_a_backup() {
 
 #[test]
 fn a_member_with_lost_data_must_be_replaced() {
-    let cluster = Cluster::start(Options::new());
+    let cluster = Cluster::start(&[]);
     let listed = started_members(&cluster);
     for (number, damage) in [(2, cut_database as fn(&Path)), (3, flip_log)] {
-        assert!(cluster.process(number).unwrap().stop().success());
-        damage(&cluster.dir(number));
-        refused(&mut member(&cluster.dir(number)), "remove this member from the cluster");
+        cluster[number].stop();
+        damage(&cluster[number].data_dir());
+        refused(&mut member(&cluster[number].data_dir()), "remove this member from the cluster");
     }
 
     // Without its directory, the member has forgotten its votes.
-    fs::remove_dir_all(cluster.dir(3)).unwrap();
-    let first = cluster.process(1).unwrap().address;
+    fs::remove_dir_all(cluster[3].data_dir()).unwrap();
+    let first = &cluster[1].peer_address;
     let own = &listed.iter().find(|member| member.name == "m3").unwrap().peer_urls[0];
-    let mut command = member(&cluster.dir(3));
+    let mut command = member(&cluster[3].data_dir());
     command.args([
         "--name=m3",
         "--initial-cluster-state=existing",
@@ -79,26 +72,22 @@ fn a_member_with_lost_data_must_be_replaced() {
     ]);
     command.arg(format!("--initial-cluster=m1=http://{first},m3={own}"));
     refused(&mut command, "has already been bootstrapped");
-    assert!(!cluster.dir(3).exists());
+    assert!(!cluster[3].data_dir().exists());
 }
 
 #[test]
 fn a_removed_founder_does_not_found_the_cluster_again() {
-    let cluster = Cluster::start(Options::new().flag("strict-reconfig-check", false));
+    let cluster = Cluster::start(&["--strict-reconfig-check=false"]);
     let members = started_members(&cluster);
     let third = members.iter().find(|member| member.name == "m3").unwrap();
     cluster.kill(3);
-    let first = cluster.process(1).unwrap();
     until("the first member has removed the third one", || {
         let remove = MemberIdRequest { id: third.id };
-        first.ask::<_, MembersResponse>("/etcdserverpb.Cluster/MemberRemove", remove, ANSWER);
+        let _ = cluster[1].call::<()>("Cluster/MemberRemove", remove);
         (started_members(&cluster).len() == 2).then_some(())
     });
-    until("the second member has removed it too", || {
-        let (path, request) =
-            ("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true });
-        cluster.process(2)?.ask::<_, MembersResponse>(path, request, ANSWER)?.ok()
-    });
+    // After this read, the second member has removed it too.
+    cluster[2].members(true);
     let dir = tempfile::tempdir().unwrap();
     let founders: Vec<_> =
         members.iter().map(|it| format!("{}={}", it.name, it.peer_urls[0])).collect();

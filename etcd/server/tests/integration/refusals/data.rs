@@ -1,6 +1,7 @@
 //! The member refuses a data directory that needs more of etcd, and changes no byte of it.
 
-use super::{Launched, UNKNOWN, member, refused};
+use super::{UNKNOWN, member, refused};
+use crate::support::{Process, check_dir};
 use raftwire::raftpb::{
     ConfState, Entry, HardState, Message, RaftMessage, Snapshot, SnapshotMetadata,
 };
@@ -10,7 +11,6 @@ use raftwire_storage::snap;
 use raftwire_storage::wal::{
     Metadata, PrepareSpares, RecordKind, SnapshotRecord, Wal, WalOptions, WalReader,
 };
-use raftwire_testkit::process;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -133,13 +133,13 @@ fn the_folder_member_is_no_data_directory() {
 #[test]
 fn keeps_users_while_the_authentication_is_off() {
     let dir = tempfile::tempdir().unwrap();
-    Launched::settled(&mut member(dir.path())).stop();
+    Process::settled(&mut member(dir.path())).stop();
     let open = || Database::open(&dir.path().join("member/snap/db"), &Default::default()).unwrap();
     let mut batch = Batch::new();
     batch.put("auth", "authEnabled", "\0");
     batch.put("authUsers", "root", "\x0a\x04root");
     open().commit(batch).unwrap();
-    Launched::settled(&mut member(dir.path())).stop();
+    Process::settled(&mut member(dir.path())).stop();
     let users = open().snapshot().bucket(b"authUsers").unwrap().unwrap();
     assert!(users.get(b"root").unwrap().is_some());
 }
@@ -157,14 +157,6 @@ fn a_check_finds_a_record_of_an_unknown_kind() {
     // The kind follows the length of the frame and its own tag.
     log[usize::try_from(entry.unwrap().offset).unwrap() + 9] = 77;
     fs::write(file, log).unwrap();
-    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let output = check
-        .env_clear()
-        .args(crate::support::CHECK)
-        .arg("--data-dir")
-        .arg(dir.path())
-        .output()
-        .unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains("unknown record"), "{output:?}");
-    assert_eq!(output.status.code(), Some(1));
+    let (has_passed, report) = check_dir(dir.path(), &[]);
+    assert!(!has_passed && report.contains("unknown record"), "{report}");
 }

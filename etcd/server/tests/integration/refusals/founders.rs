@@ -1,9 +1,7 @@
 //! A founder that has lost its directory does not start again, also just after the founding.
 
-use crate::support::site::{Program, Site};
-use crate::support::until;
+use crate::support::{Program, Site, until};
 use raftwire::raftpb::HardState;
-use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{Wal, WalOptions};
 use rustix::process::Signal;
@@ -11,10 +9,6 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
-
-fn put(site: &Site) {
-    site.ask::<()>("KV/Put", &PutRequest { key: "key".into(), ..Default::default() });
-}
 
 /// Leaves what a member has if it is killed before its first commit of the database, and before
 /// a later entry takes the commit index to the disk.
@@ -30,17 +24,17 @@ fn forget_commits(site: &Site, founders: u64) {
 
 #[test]
 fn a_killed_member_remembers_who_has_started() {
-    let [mut a, mut b, mut c] = Site::founders(["a", "b", "c"], &[]);
-    [&mut a, &mut b, &mut c].into_iter().for_each(|site| site.start(Program::Raftwire));
+    let [a, b, c] = Site::founders(["a", "b", "c"], &[]);
+    [&a, &b, &c].into_iter().for_each(|site| site.start(Program::Raftwire));
     // b applies its put after the start of c.
-    put(&c);
-    put(&b);
-    for site in [&mut b, &mut a, &mut c] {
+    c.put("key", "");
+    b.put("key", "");
+    for site in [&b, &a, &c] {
         site.end(Signal::KILL);
     }
     forget_commits(&b, 3);
     fs::remove_dir_all(c.data_dir()).unwrap();
-    [&mut c, &mut b].into_iter().for_each(|site| site.start(Program::Raftwire));
+    [&c, &b].into_iter().for_each(|site| site.start(Program::Raftwire));
     let status = until("c ends", || {
         assert!(!c.data_dir().join("member/wal").exists(), "c has founded the cluster again");
         c.exit_status()
@@ -50,10 +44,10 @@ fn a_killed_member_remembers_who_has_started() {
 
 #[test]
 fn a_new_member_asks_whether_the_others_know_of_its_start() {
-    let [mut a, b, mut c] = Site::founders(["a", "b", "c"], &[]);
+    let [a, b, c] = Site::founders(["a", "b", "c"], &[]);
     let slow = TcpListener::bind(&b.peer_address).unwrap();
     slow.set_nonblocking(true).unwrap();
-    [&mut a, &mut c].into_iter().for_each(|site| site.start(Program::Raftwire));
+    [&a, &c].into_iter().for_each(|site| site.start(Program::Raftwire));
     until("a member with a log asks b", || {
         let has_logs = [&a, &c].iter().all(|site| site.data_dir().join("member/wal").exists());
         let mut connections = slow.incoming().map_while(Result::ok);
@@ -65,5 +59,5 @@ fn a_new_member_asks_whether_the_others_know_of_its_start() {
         (has_logs && is_asked).then_some(())
     });
     // The others do not wait for ever.
-    put(&c);
+    c.put("key", "");
 }

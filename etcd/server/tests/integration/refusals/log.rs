@@ -1,11 +1,8 @@
 //! A member whose log has lost durable records does not start, and `check` says the same.
 
-use crate::support::site::{Program, Site};
-use crate::support::until;
-use raftwire_mvcc::messages::PutRequest;
+use crate::support::{Program, Site, check_dir, until};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{RecordKind, WITNESS_NAME, WalReader};
-use raftwire_testkit::process;
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -13,8 +10,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 fn put(site: &Site, count: usize) {
-    let put = PutRequest { key: "key".into(), value: vec![7; 1500].into(), ..Default::default() };
-    (0..count).for_each(|_| site.ask("KV/Put", &put));
+    (0..count).for_each(|_| site.put("key", [7; 1500]));
 }
 
 /// The only segment of a member that has ended.
@@ -49,29 +45,17 @@ impl Segment {
     }
 }
 
-/// Returns whether `check` passes, and what it prints.
-fn check(site: &Site, flags: &[&str]) -> (bool, String) {
-    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let check = check
-        .env_clear()
-        .args(crate::support::CHECK)
-        .arg("--data-dir")
-        .arg(site.data_dir())
-        .args(flags);
-    let output = check.output().unwrap();
-    (output.status.success(), String::from_utf8(output.stdout).unwrap())
-}
-
 /// Asserts that the start and `check` both fail with all these texts.
 #[track_caller]
-fn assert_refused(site: &mut Site, texts: &[&str]) {
+fn assert_refused(site: &Site, texts: &[&str]) {
     let logged = site.log().len();
     site.start(Program::Raftwire);
     let status = until("the member ends", || {
         assert!(!site.log()[logged..].contains("ready to serve"), "it has started");
         site.exit_status()
     });
-    let (log, (has_passed, report)) = (site.log().split_off(logged), check(site, &[]));
+    let (log, (has_passed, report)) =
+        (site.log().split_off(logged), check_dir(&site.data_dir(), &[]));
     assert!(status.code() == Some(1) && !has_passed, "{report}");
     for text in texts {
         assert!(log.contains(text) && report.contains(text), "{text}: {report}");
@@ -80,8 +64,7 @@ fn assert_refused(site: &mut Site, texts: &[&str]) {
 
 #[test]
 fn the_only_member_tells_lost_records_from_a_torn_write() {
-    let [mut site] = Site::founders(["a"], &[]);
-    site.start(Program::Raftwire);
+    let site = Site::alone(&[]);
     // After that entry, the member writes only the puts.
     site.wait_for_version("3.7");
     put(&site, 10);
@@ -99,31 +82,30 @@ fn the_only_member_tells_lost_records_from_a_torn_write() {
     ];
     for (damage, reason) in damages {
         damage();
-        assert_refused(&mut site, &[reason, "estore a backup"]);
+        assert_refused(&site, &[reason, "estore a backup"]);
         segment.write(0, &segment.bytes);
     }
 
     // Only the first sector of a further write has reached the disk.
     segment.write(segment.end(), &[0, 8, 0, 0, 0, 0, 0, 0, 0x08, 0x02, 0x10]);
-    assert!(check(&site, &[]).0);
+    assert!(check_dir(&site.data_dir(), &[]).0);
     site.start(Program::Raftwire);
     put(&site, 1);
     assert!(site.status().header.unwrap().revision >= 12);
     site.end(Signal::TERM);
     Segment::of(&site).write(4096, &[0; 512]);
-    assert_refused(&mut site, &["has lost entries", "--skip-hash-check"]);
+    assert_refused(&site, &["has lost entries", "--skip-hash-check"]);
 }
 
 #[test]
 fn a_forced_cluster_accepts_the_loss() {
-    let [mut site] = Site::founders(["a"], &[]);
-    site.start(Program::Raftwire);
+    let mut site = Site::alone(&[]);
     put(&site, 10);
     site.end(Signal::KILL);
     fs::remove_file(site.data_dir().join("member/snap/db")).unwrap();
     let segment = Segment::of(&site);
     segment.write(8192, &[0; 512]);
-    let (has_passed, report) = check(&site, &["--force-new-cluster"]);
+    let (has_passed, report) = check_dir(&site.data_dir(), &["--force-new-cluster"]);
     assert!(has_passed && report.contains("would accept"), "{report}");
     site.flags.push("--force-new-cluster".into());
     for _ in 0..2 {
@@ -138,8 +120,7 @@ fn a_forced_cluster_accepts_the_loss() {
 
 #[test]
 fn a_copy_of_the_only_member_may_lack_its_last_writes() {
-    let [mut site] = Site::founders(["a"], &[]);
-    site.start(Program::Raftwire);
+    let site = Site::alone(&[]);
     put(&site, 3);
     site.end(Signal::TERM);
     let [member, copy] = ["member", "copy"].map(|name| site.data_dir().join(name));
@@ -154,9 +135,9 @@ fn a_copy_of_the_only_member_may_lack_its_last_writes() {
     fs::remove_dir_all(&member).unwrap();
     fs::rename(&copy, &member).unwrap();
     if !knows_copies {
-        return assert_refused(&mut site, &["has lost entries"]);
+        return assert_refused(&site, &["has lost entries"]);
     }
-    let (has_passed, report) = check(&site, &[]);
+    let (has_passed, report) = check_dir(&site.data_dir(), &[]);
     assert!(has_passed && report.contains("is a copy"), "{report}");
     site.start(Program::Raftwire);
     put(&site, 1);
@@ -165,23 +146,22 @@ fn a_copy_of_the_only_member_may_lack_its_last_writes() {
 
 #[test]
 fn a_member_with_a_hole_in_its_log_must_be_replaced() {
-    let [mut a, mut b] = Site::founders(["a", "b"], &[]);
-    [&mut a, &mut b].into_iter().for_each(|site| site.start(Program::Raftwire));
+    let [a, b] = Site::founders(["a", "b"], &[]);
+    [&a, &b].into_iter().for_each(|site| site.start(Program::Raftwire));
     put(&b, 10);
     b.end(Signal::TERM);
     // A directory of etcd has no witness.
     let _ = fs::remove_file(b.data_dir().join("member/wal").join(WITNESS_NAME));
     Segment::of(&b).write(4096, &[0; 512]);
-    assert_refused(&mut b, &["has lost entries", "remove this member from the cluster"]);
+    assert_refused(&b, &["has lost entries", "remove this member from the cluster"]);
 }
 
 #[test]
 fn a_log_without_any_segment_is_not_a_new_one() {
-    let [mut site] = Site::founders(["a"], &[]);
-    site.start(Program::Raftwire);
+    let site = Site::alone(&[]);
     put(&site, 1);
     site.end(Signal::KILL);
     fs::remove_file(site.data_dir().join("member/snap/db")).unwrap();
     fs::remove_file(Segment::of(&site).path).unwrap();
-    assert_refused(&mut site, &["has no log segments"]);
+    assert_refused(&site, &["has no log segments"]);
 }

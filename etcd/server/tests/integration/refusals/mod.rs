@@ -11,8 +11,7 @@ mod protection;
 mod settings;
 mod transactions;
 
-use crate::support::launched::Launched;
-use raftwire_testkit::process;
+use crate::support::{Process, our_program};
 use std::path::Path;
 use std::process::Command;
 
@@ -21,7 +20,7 @@ const UNKNOWN: &[u8] = b"\x62\x00";
 
 /// Returns the command for a single member with the data directory `dir`.
 fn member(dir: &Path) -> Command {
-    let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
+    let mut command = our_program();
     command.env_clear().arg("--data-dir").arg(dir);
     command
         .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
@@ -32,7 +31,7 @@ fn member(dir: &Path) -> Command {
 /// Asserts that a member ends with an error that has `reason`, and never serves. Returns its log.
 #[track_caller]
 fn refused(command: &mut Command, reason: &str) -> String {
-    let mut started = Launched::settled(command);
+    let started = Process::settled(command);
     let (status, log) = (started.status(), started.log());
     assert!(status.is_some_and(|status| matches!(status.code(), Some(1 | 2))), "{reason}: {log}");
     assert!(log.contains(reason) && !log.contains("serving client traffic"), "{reason}: {log}");

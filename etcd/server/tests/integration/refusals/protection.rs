@@ -1,17 +1,14 @@
 //! A flag that asks for protection takes effect, or stops the start.
 
-use super::{Launched, member, refused};
-use crate::support::process::wait;
+use super::{member, refused};
+use crate::support::{Process, http_status, tunnel, wait};
 use raftwire::tls::{Tls, TlsConfig};
-use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::process::Command;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
-use tokio::net::{TcpListener, TcpStream};
 
 /// Returns a member whose two ports use TLS, without a CA.
 fn with_certificates(dir: &Path, authority: &Authority) -> Command {
@@ -34,13 +31,7 @@ fn is_served(address: &str, mut client: TlsConfig) -> bool {
     client.check_servers = false;
     client.handshake_timeout *= 10;
     let tls = Tls::new(client).unwrap();
-    let get = async {
-        let mut socket = tls.connect(TcpStream::connect(address).await?, "127.0.0.1").await?;
-        socket.write_all(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n").await?;
-        let mut status = [0; 12];
-        socket.read_exact(&mut status).await.map(|_| &status == b"HTTP/1.1 200")
-    };
-    wait(get).unwrap_or(false)
+    http_status(&format!("https://{address}"), Some(&tls), "/version", "") == Some(200)
 }
 
 #[test]
@@ -49,7 +40,7 @@ fn without_a_ca_file_certificates_must_come_from_the_system() {
         (tempfile::tempdir().unwrap(), Authority::new(), Authority::new());
     let mut command = with_certificates(dir.path(), &stranger);
     command.args(["--client-cert-auth", "--peer-client-cert-auth"]);
-    let started = Launched::settled(command.env("SSL_CERT_FILE", system.path("ca.crt")));
+    let started = Process::settled(command.env("SSL_CERT_FILE", system.path("ca.crt")));
     for address in [started.address(), started.address_of("accepting members")] {
         assert!(is_served(&address, system.issue("known", &["127.0.0.1"])));
         assert!(!is_served(&address, stranger.issue("unknown", &["127.0.0.1"])));
@@ -62,7 +53,7 @@ fn a_client_needs_an_allowed_host_name() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let mut command = with_certificates(dir.path(), &authority);
     command.arg("--trusted-ca-file").arg(authority.path("ca.crt"));
-    let started = Launched::settled(command.env("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", "a"));
+    let started = Process::settled(command.env("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", "a"));
     assert!(is_served(&started.address(), authority.issue("first", &["a"])));
     assert!(!is_served(&started.address(), authority.issue("second", &["b"])));
 }
@@ -75,7 +66,7 @@ fn every_ca_of_joined_files_counts() {
     let bundle = authorities[0].path("bundle");
     std::fs::write(&bundle, format!("\u{feff}{}\u{feff}{}{c}", a.replace('\n', "\r\n"), b.trim()))
         .unwrap();
-    let started = Launched::settled(
+    let started = Process::settled(
         with_certificates(dir.path(), &authorities[0]).arg("--trusted-ca-file").arg(bundle),
     );
     for authority in &authorities {
@@ -122,21 +113,11 @@ fn with_client_cert_auth_an_entry_names_the_user_of_the_certificate() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = with_certificates(dir.path(), &authority);
         command.arg("--trusted-ca-file").arg(authority.path("ca.crt"));
-        let started = Launched::settled(command.arg(format!("--client-cert-auth={names_users}")));
+        let started = Process::settled(command.arg(format!("--client-cert-auth={names_users}")));
         let mut config = authority.issue("margarete", &["a"]);
         config.handshake_timeout *= 10;
-        let (tls, address) = (Tls::new(config).unwrap(), started.address());
-        wait(async {
-            // The client has no TLS, so it gets a tunnel.
-            let tunnel = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let client = Client::new(&tunnel.local_addr().unwrap().to_string());
-            tokio::spawn(async move {
-                let mut outer =
-                    tls.connect(TcpStream::connect(address).await?, "127.0.0.1").await?;
-                copy_bidirectional(&mut tunnel.accept().await?.0, &mut outer).await
-            });
-            client.put(PutRequest { key: "a".into(), ..Default::default() }).await.unwrap();
-        });
+        let client = tunnel(started.address(), Tls::new(config).unwrap());
+        wait(client.put(PutRequest { key: "a".into(), ..Default::default() })).unwrap();
         started.stop();
         let log = File::open(dir.path().join("member/wal/0000000000000000-0000000000000000.wal"));
         let mut begin = Vec::new();

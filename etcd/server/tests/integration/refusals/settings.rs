@@ -1,8 +1,7 @@
 //! Each flag and variable is honoured, stops the start, or gets one warning.
 
-use super::{Launched, member, refused};
-use crate::support::process::wait;
-use crate::support::until;
+use super::{member, refused};
+use crate::support::{Process, until, wait};
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_memberkit::client::Client;
@@ -40,7 +39,7 @@ fn any_other_setting_gets_one_warning() {
             .map(|name| (name, "secret")),
     );
     command.envs([("ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES", "77"), ("ETCD_PROXY", "off")]);
-    let started = Launched::settled(&mut command);
+    let started = Process::settled(&mut command);
     let log = started.log();
     let warnings: Vec<_> = log.lines().filter(|line| line.contains(r#""msg":"ignored "#)).collect();
     let names = [
@@ -85,7 +84,7 @@ fn a_file_has_all_settings_and_errors_name_their_lines() {
         command
     };
     refused(&mut with_election(400), "election-timeout in line 1 of ");
-    let started = Launched::settled(&mut with_election(500));
+    let started = Process::settled(&mut with_election(500));
     assert!(started.log().contains("ignored --data-dir: the file of --config-file replaces it"));
     started.stop();
     assert!(used.exists() && !unused.exists());
@@ -96,9 +95,9 @@ fn a_member_with_data_starts_with_the_flags_of_an_old_unit() {
     let dir = tempfile::tempdir().unwrap();
     let old = "--enable-v2 --proxy=off --logger=capnslog --log-package-levels=a=DEBUG --debug=false \
         --initial-cluster=default=http://localhost:2380 --name=a";
-    Launched::settled(member(dir.path()).args(old.split(' '))).stop();
+    Process::settled(member(dir.path()).args(old.split(' '))).stop();
     let old = ["--name=a", "--discovery=http://127.0.0.1:9/token"];
-    Launched::settled(member(dir.path()).args(old)).stop();
+    Process::settled(member(dir.path()).args(old)).stop();
 }
 
 #[test]
@@ -110,7 +109,7 @@ fn a_limit_that_no_request_fits_stops_the_start() {
 #[test]
 fn several_threads_serve_the_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let started = Launched::settled(member(dir.path()).env("RAFTWIRE_CLIENT_THREADS", "4"));
+    let started = Process::settled(member(dir.path()).env("RAFTWIRE_CLIENT_THREADS", "4"));
     let threads = std::fs::read_dir(format!("/proc/{}/task", started.id())).unwrap();
     let threads: Vec<_> = threads.map(|thread| thread.unwrap().path().join("comm")).collect();
     let serves = |name: &&PathBuf| std::fs::read_to_string(name).is_ok_and(|it| it == "clients\n");
@@ -149,8 +148,8 @@ fn the_log_goes_to_each_output_and_a_full_disk_stops_nothing() {
     command
         .arg(format!("--log-outputs=stdout, {}, /dev/full", file.display()))
         .arg("--enable-pprof");
-    // `Launched` finds the address in standard error, which gets the lines that /dev/full refuses.
-    Launched::settled(command.stdout(std::fs::File::create(&stdout).unwrap())).stop();
+    // `Process` finds the address in standard error, which gets the lines that /dev/full refuses.
+    Process::settled(command.stdout(std::fs::File::create(&stdout).unwrap())).stop();
     for log in [file, stdout].map(|path| std::fs::read_to_string(path).unwrap()) {
         assert!(log.contains("ignored --enable-pprof") && log.contains("serving client"), "{log}");
     }

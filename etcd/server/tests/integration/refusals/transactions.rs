@@ -1,7 +1,7 @@
 //! A request with too many parts is refused before it takes memory.
 
-use super::{Launched, member};
-use crate::support::process::wait;
+use super::member;
+use crate::support::{Process, memory_bytes, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
@@ -37,14 +37,14 @@ fn nested(levels: usize) -> Lists {
     (1..levels).fold(put, |nested, _| txn(vec![inner(&nested)]))
 }
 
-fn call(started: &Launched, path: &'static str, request: Lists) -> Result<(), Status> {
+fn call(started: &Process, path: &'static str, request: Lists) -> Result<(), Status> {
     wait(async { Client::new(&started.address()).call(path, request).await })
 }
 
 #[test]
 fn a_transaction_may_be_as_deep_as_in_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let started = Launched::settled(&mut member(dir.path()));
+    let started = Process::settled(&mut member(dir.path()));
     for levels in [49, 50, 51, 128] {
         call(&started, TXN, nested(levels)).unwrap();
     }
@@ -58,7 +58,7 @@ fn a_transaction_may_be_as_deep_as_in_etcd() {
 #[test]
 fn the_flag_limits_the_operations() {
     let dir = tempfile::tempdir().unwrap();
-    let started = Launched::settled(member(dir.path()).arg("--max-txn-ops=200"));
+    let started = Process::settled(member(dir.path()).arg("--max-txn-ops=200"));
     let ranges = |count| txn(vec![Bytes::from_static(b"\x0a\x03\x0a\x01k"); count]);
     call(&started, TXN, ranges(200)).unwrap();
     assert_eq!(call(&started, TXN, ranges(201)).unwrap_err().message(), TOO_MANY);
@@ -67,12 +67,8 @@ fn the_flag_limits_the_operations() {
 #[test]
 fn requests_with_many_empty_parts_take_little_memory() {
     let dir = tempfile::tempdir().unwrap();
-    let started = Launched::settled(&mut member(dir.path()));
-    let peak_mib = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", started.id())).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        kib.trim().trim_end_matches(" kB").parse::<usize>().unwrap() >> 10
-    };
+    let started = Process::settled(&mut member(dir.path()));
+    let peak_mib = || memory_bytes(started.id(), "VmHWM") >> 20;
     let before = peak_mib();
     let empty = vec![Bytes::new(); 300_000];
     // No list of this one is too long.

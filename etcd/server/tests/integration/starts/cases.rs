@@ -3,16 +3,13 @@
 use super::scene::Scene;
 use super::steps::{copy, ending, found, has, join, put, replace_dir, restore, site};
 use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
-use crate::support::site::Program::Raftwire;
-use crate::support::site::{Site, initial_cluster, lead};
-use crate::support::until;
-use raftwire_etcd::messages::{
-    MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest, MembersResponse,
-};
+use crate::support::Program::Raftwire;
+use crate::support::{Site, initial_cluster, lead, until};
+use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse, MemberIdRequest};
 use rustix::process::Signal;
 use std::fs;
 
-fn lose_directory(site: &mut Site) {
+fn lose_directory(site: &Site) {
     site.end(Signal::KILL);
     fs::remove_dir_all(site.data_dir()).unwrap();
 }
@@ -27,8 +24,8 @@ fn start_alone(name: &str) -> Site {
 
 #[test]
 fn the_only_voter_restarts_without_listening_after_a_clean_stop() {
-    let mut a = start_alone("a");
-    let listens_after = |a: &mut Site, signal| {
+    let a = start_alone("a");
+    let listens_after = |a: &Site, signal| {
         let count = |a: &Site| a.log().matches("first listens for members").count();
         let before = count(a);
         a.end(signal);
@@ -36,12 +33,12 @@ fn the_only_voter_restarts_without_listening_after_a_clean_stop() {
         assert!(has(a, "early"));
         count(a) > before
     };
-    assert!(listens_after(&mut a, Signal::KILL));
+    assert!(listens_after(&a, Signal::KILL));
     if fs::metadata(a.data_dir()).unwrap().created().is_ok() {
         // On a loaded machine, a restart may take too long.
-        until("a restart does not listen", || (!listens_after(&mut a, Signal::TERM)).then_some(()));
+        until("a restart does not listen", || (!listens_after(&a, Signal::TERM)).then_some(()));
     }
-    assert!(listens_after(&mut a, Signal::KILL));
+    assert!(listens_after(&a, Signal::KILL));
 }
 
 #[test]
@@ -60,14 +57,10 @@ fn a_removed_founder_that_has_founded_again_cannot_join_with_that_directory() {
     let (mut a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
     join(&mut b, Raftwire, &[&a]);
     join(&mut c, Raftwire, &[&a, &b]);
-    let id = a.status().header.unwrap().member_id;
-    lose_directory(&mut a);
+    let id = a.id();
+    lose_directory(&a);
     let peer_urls = vec![a.peer_url()];
-    let has_a = |site: &Site| {
-        let list = MemberListRequest { linearizable: true };
-        let members = site.ask::<MembersResponse>("Cluster/MemberList", &list).members;
-        members.iter().any(|member| member.peer_urls == peer_urls)
-    };
+    let has_a = |site: &Site| site.members(true).iter().any(|member| member.peer_urls == peer_urls);
     until("a is removed", || {
         let _ = b.call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
         (!has_a(&b) && !has_a(&c)).then_some(())
@@ -82,19 +75,19 @@ fn a_removed_founder_that_has_founded_again_cannot_join_with_that_directory() {
     a.end(Signal::TERM);
     a.flags.push("--initial-cluster-state=existing".into());
     a.start(Raftwire);
-    assert!(ending(&mut a).contains("has gone on without that log"));
+    assert!(ending(&a).contains("has gone on without that log"));
 }
 
 #[test]
 fn founders_without_data_hear_of_a_member_that_has_joined() {
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(site);
     found(&mut [&mut a, &mut b]);
-    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
+    [&a, &b].into_iter().for_each(|site| site.start(Raftwire));
     [&a, &b].into_iter().for_each(|site| put(site, "early"));
     join(&mut c, Raftwire, &[&a, &b]);
-    [&mut a, &mut b].into_iter().for_each(lose_directory);
-    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
-    for site in [&mut a, &mut b] {
+    [&a, &b].into_iter().for_each(lose_directory);
+    [&a, &b].into_iter().for_each(|site| site.start(Raftwire));
+    for site in [&a, &b] {
         let words = ending(site);
         assert!(words.contains("has already been bootstrapped"), "{words}");
         assert!(words.contains(&c.peer_url()) && words.contains("stop the old members"), "{words}");
@@ -106,12 +99,12 @@ fn founders_without_data_hear_of_a_member_that_has_joined() {
 fn a_founder_without_data_needs_another_token_to_begin_alone() {
     let [mut a, mut b] = ["a", "b"].map(site);
     found(&mut [&mut a, &mut b]);
-    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
+    [&a, &b].into_iter().for_each(|site| site.start(Raftwire));
     put(&a, "early");
-    lose_directory(&mut a);
+    lose_directory(&a);
     found(&mut [&mut a]);
     a.start(Raftwire);
-    assert!(ending(&mut a).contains("another --initial-cluster-token"));
+    assert!(ending(&a).contains("another --initial-cluster-token"));
     a.flags.push("--initial-cluster-token=another".into());
     a.start(Raftwire);
     assert!(!has(&a, "early"));
@@ -123,7 +116,7 @@ fn the_only_founder_starts_beside_a_founder_with_wrong_flags() {
     let [mut a, mut b] = ["a", "b"].map(site);
     b.flags.push(initial_cluster([&a, &b]));
     b.start(super::ETCD);
-    until("b calls a", || b.log().contains("started stream reader").then_some(()));
+    b.wait_for_log("started stream reader");
     found(&mut [&mut a]);
     a.start(Raftwire);
     put(&a, "early");
@@ -131,10 +124,10 @@ fn the_only_founder_starts_beside_a_founder_with_wrong_flags() {
 
 #[test]
 fn the_only_voter_starts_beside_its_learner_but_not_with_a_copy_from_before_the_promotion() {
-    let (mut a, mut b) = (start_alone("a"), site("b"));
+    let (a, mut b) = (start_alone("a"), site("b"));
     let add = MemberAddRequest { peer_urls: vec![b.peer_url()], is_learner: true };
     let id = a.ask::<MemberAddResponse>("Cluster/MemberAdd", &add).member.unwrap().id;
-    b.flags.extend([initial_cluster([&a, &b]), "--initial-cluster-state=existing".into()]);
+    b.prepare_join([&a]);
     b.start(Raftwire);
     b.status();
     a.end(Signal::TERM);
@@ -146,12 +139,12 @@ fn the_only_voter_starts_beside_its_learner_but_not_with_a_copy_from_before_the_
     a.end(Signal::KILL);
     replace_dir(&a, &old);
     a.start(Raftwire);
-    assert!(ending(&mut a).contains("has gone on without that log"));
+    assert!(ending(&a).contains("has gone on without that log"));
 }
 
 #[test]
 fn a_restored_member_starts_beside_old_members_without_a_quorum() {
-    let (mut a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
+    let (a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
     let restored = a.data_dir().with_extension("restored");
     a.end(Signal::TERM);
     restore(&a, &restored);
@@ -163,7 +156,7 @@ fn a_restored_member_starts_beside_old_members_without_a_quorum() {
     a.end(Signal::KILL);
     replace_dir(&a, &restored);
     a.start(Raftwire);
-    assert!(ending(&mut a).contains("stop the other members"));
+    assert!(ending(&a).contains("stop the other members"));
     c.end(Signal::KILL);
     // A leader steps down when it misses its quorum.
     until("b has no leader", || (b.status().leader == 0).then_some(()));
@@ -176,7 +169,7 @@ fn a_restored_member_starts_beside_old_members_without_a_quorum() {
 
 #[test]
 fn a_restore_may_be_copied_over_the_old_directory() {
-    let mut a = start_alone("a");
+    let a = start_alone("a");
     a.end(Signal::TERM);
     let (restored, wal) = (a.data_dir().with_extension("restored"), "member/wal");
     restore(&a, &restored);
@@ -186,7 +179,7 @@ fn a_restore_may_be_copied_over_the_old_directory() {
     // The old database shows that the log alone is no restore.
     copy(&restored.join(wal), &a.data_dir().join(wal));
     a.start(Raftwire);
-    assert!(ending(&mut a).contains("0-raftwire-durable.tmp"));
+    assert!(ending(&a).contains("0-raftwire-durable.tmp"));
     copy(&restored, &a.data_dir());
     for _ in 0..2 {
         a.start(Raftwire);
@@ -208,21 +201,21 @@ fn the_member_with_the_only_copy_of_a_write_says_how_to_save_it() {
 fn lose_a_write_and_save_it(first_leader: usize) {
     let [mut a, mut b, mut c, mut saved] = ["a", "b", "c", "a"].map(site);
     found(&mut [&mut a, &mut b, &mut c]);
-    [&mut a, &mut b].into_iter().for_each(|site| site.start(Raftwire));
-    lead(&[&a, &b], first_leader);
+    [&a, &b].into_iter().for_each(|site| site.start(Raftwire));
+    lead([&a, &b], [&a, &b][first_leader]);
     put(&b, "early");
     b.end(Signal::KILL);
     c.start(Raftwire);
     put(&c, "only");
     put(&a, "last");
     a.end(Signal::KILL);
-    lose_directory(&mut c);
-    [&mut b, &mut c].into_iter().for_each(|site| site.start(Raftwire));
+    lose_directory(&c);
+    [&b, &c].into_iter().for_each(|site| site.start(Raftwire));
     assert!(!has(&b, "only"));
     put(&b, "other");
     for _ in 0..2 {
         a.start(Raftwire);
-        let words = ending(&mut a);
+        let words = ending(&a);
         assert!(words.contains("entries that the others lack"), "{words}");
         assert!(words.contains("--force-new-cluster"), "{words}");
     }

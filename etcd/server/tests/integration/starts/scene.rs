@@ -2,8 +2,7 @@
 
 use super::steps::{self, found, has, join, put, site, try_has, try_put};
 use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
-use crate::support::site::{Program, Site, initial_cluster, lead};
-use crate::support::until;
+use crate::support::{Program, Site, initial_cluster, lead, until};
 use rustix::process::Signal;
 use std::fs;
 use std::path::PathBuf;
@@ -56,7 +55,7 @@ impl Scene {
             if c.program().is_none() {
                 join(c, peers, &[a, b]);
             }
-            lead(&[&*a, b, c], usize::from(cell.others == Others::Lead));
+            lead([&*a, b, c], if cell.others == Others::Lead { b } else { a });
             assert!([c, b, a].into_iter().all(|site| has(site, "late")));
         }
         scene
@@ -116,7 +115,7 @@ impl Scene {
         let mut outcome = Outcome::Waits;
         if matches!(self.cell.others, Others::OneDown | Others::Down) {
             outcome = self.watch((!is_decided_alone).then_some(ALONE_TIME));
-            let down = [&mut self.b, &mut self.c].into_iter().filter(|it| it.program().is_none());
+            let down = [&self.b, &self.c].into_iter().filter(|it| it.program().is_none());
             down.for_each(|site| site.start(self.peers));
         }
         if outcome == Outcome::Waits {
@@ -180,11 +179,11 @@ impl Scene {
         })
     }
 
-    fn check_advice(&mut self, outcome: Outcome) {
+    fn check_advice(&self, outcome: Outcome) {
         let words = match outcome {
             Outcome::Refuses => steps::last_words(&self.a),
             // The others are back, and can reach it.
-            Outcome::ServesOld if self.cell.others != Others::None => steps::ending(&mut self.a),
+            Outcome::ServesOld if self.cell.others != Others::None => steps::ending(&self.a),
             Outcome::Waits => return assert!(self.a.log().contains("waiting for a founder")),
             Outcome::Serves | Outcome::ServesOld => return,
         };

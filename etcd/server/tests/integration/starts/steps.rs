@@ -1,12 +1,10 @@
 //! What operators and clients do with members.
 
-use crate::support::process::wait;
-use crate::support::site::{Program, Site, initial_cluster};
-use crate::support::until;
+use crate::support::{Program, Site, call_within, initial_cluster, until, wait};
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use raftwire_bolt::{Batch, Database};
-use raftwire_etcd::messages::{MemberAddRequest, MemberListRequest, MembersResponse};
+use raftwire_etcd::messages::MemberAddRequest;
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
@@ -38,26 +36,22 @@ pub(super) fn found(sites: &mut [&mut Site]) {
 /// Adds `new` to the running `members`, and waits until it serves.
 pub(super) fn join(new: &mut Site, program: Program, members: &[&Site]) {
     let add = MemberAddRequest { peer_urls: vec![new.peer_url()], is_learner: false };
-    let lists_it = |site: &&Site| {
-        let list = MemberListRequest { linearizable: false };
-        let list: MembersResponse = site.ask("Cluster/MemberList", &list);
-        list.members.iter().any(|member| member.peer_urls == add.peer_urls)
-    };
+    let lists_it =
+        |site: &&Site| site.members(false).iter().any(|it| it.peer_urls == add.peer_urls);
     until("the member is added", || {
         // The list shows whether that has worked.
         let _ = members[0].call::<()>("Cluster/MemberAdd", add.clone());
         members.iter().all(lists_it).then_some(())
     });
-    let all = initial_cluster(members.iter().copied().chain([&*new]));
-    new.flags.extend([all, "--initial-cluster-state=existing".into()]);
+    new.prepare_join(members.iter().copied());
     new.start(program);
     has(new, "any");
 }
 
 /// Returns whether the member acknowledges a put at the first attempt.
 pub(super) fn try_put(site: &Site, key: &'static str) -> bool {
-    let (client, put) = (site.client(), PutRequest { key: key.into(), ..Default::default() });
-    matches!(wait(async { timeout(ATTEMPT, client.put(put)).await }), Ok(Ok(_)))
+    let put = PutRequest { key: key.into(), ..Default::default() };
+    call_within::<()>(ATTEMPT, &site.client(), "/etcdserverpb.KV/Put", put).is_ok()
 }
 
 #[track_caller]
@@ -78,8 +72,8 @@ pub(super) fn has(site: &Site, key: &'static str) -> bool {
 
 /// Waits until the member ends with an error, and returns its last words.
 #[track_caller]
-pub(super) fn ending(site: &mut Site) -> String {
-    assert_eq!(until("the member ends", || site.exit_status()).code(), Some(1));
+pub(super) fn ending(site: &Site) -> String {
+    site.fails("");
     last_words(site)
 }
 

@@ -61,8 +61,8 @@ fn last_state(cluster: &Cluster, requests: &mut Vec<Request>) -> State {
     let keys: BTreeSet<Key> = requests.iter().map(|request| request.key).collect();
     let end = requests.iter().map(|request| request.returned).max().unwrap_or_default() + 1;
     let mut state = State::new();
-    for member in cluster.numbers() {
-        let pairs = cluster.pairs(member);
+    for member in cluster.running() {
+        let pairs = cluster[member].pairs();
         for key in &keys {
             let found = pairs.get(&key.text()).map(found);
             state.insert(*key, found);

@@ -4,6 +4,7 @@ use super::cluster::Cluster;
 use super::load::Running;
 use super::until;
 use fastrand::Rng;
+use rustix::process::Signal;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -79,7 +80,7 @@ impl Faults<'_> {
 
     /// Kills one, two or all members, and restarts them.
     fn kill(&mut self) {
-        let mut ids = self.cluster.numbers();
+        let mut ids = self.cluster.running();
         self.rng.shuffle(&mut ids);
         ids.truncate(match self.rng.u8(..10) {
             0..7 => 1,
@@ -100,17 +101,17 @@ impl Faults<'_> {
     }
 
     fn pause(&mut self) {
-        let ids = self.cluster.numbers();
-        let process = self.cluster.process(ids[self.rng.usize(..ids.len())]).unwrap();
-        process.pause();
+        let ids = self.cluster.running();
+        let site = &self.cluster[ids[self.rng.usize(..ids.len())]];
+        site.signal(Signal::STOP);
         thread::sleep(self.millis(1500));
-        process.resume();
+        site.signal(Signal::CONT);
         self.counts.pauses += 1;
     }
 
     /// Cuts or delays the links between a member and one or all others, in one direction or both.
     fn cut_or_hold(&mut self) {
-        let mut ids = self.cluster.numbers();
+        let mut ids = self.cluster.running();
         self.rng.shuffle(&mut ids);
         let (member, others) = ids.split_first().unwrap();
         let others = if self.rng.bool() { others } else { &others[..1] };
@@ -144,8 +145,8 @@ pub(crate) fn kills(default: u32) -> u32 {
 }
 
 /// Returns the number of members: `RAFTWIRE_MEMBERS`, or the default.
-pub(crate) fn members(default: u64) -> u64 {
-    number("RAFTWIRE_MEMBERS").unwrap_or(default)
+pub(crate) fn members(default: usize) -> usize {
+    number("RAFTWIRE_MEMBERS").map_or(default, |members| members.try_into().unwrap())
 }
 
 pub(crate) fn number(variable: &str) -> Option<u64> {

@@ -48,8 +48,6 @@ struct Shared {
     cut: BTreeSet<Link>,
     /// The addresses of closed proxies.
     closed: BTreeSet<SocketAddr>,
-    /// The real addresses of the members.
-    members: BTreeMap<u64, SocketAddr>,
     /// The numbers of members with other ids.
     numbers: BTreeMap<u64, u64>,
     connections: HashMap<u64, Connection>,
@@ -68,37 +66,31 @@ impl Links {
         Self { state: Arc::default(), addresses: BTreeMap::new(), acceptors: Vec::new() }
     }
 
-    /// Returns the URL of a member's proxy. Creates the proxy on the first call.
-    pub(crate) fn url(&mut self, member: u64) -> String {
+    /// Returns the URL of a member's proxy. Creates the proxy on the first call. The member listens at `real`.
+    pub(crate) fn url(&mut self, member: u64, real: SocketAddr) -> String {
         let state = &self.state;
         let acceptors = &mut self.acceptors;
         let address = self.addresses.entry(member).or_insert_with(|| {
-            let (address, acceptor) = serve(state, member);
+            let (address, acceptor) = serve(state, member, real);
             acceptors.push(acceptor);
             address
         });
         format!("http://{address}")
     }
 
-    /// Replaces the proxy of a member, as if the member had moved. Returns its new URL.
-    pub(crate) fn move_member(&mut self, member: u64) -> String {
+    /// Closes the proxy of a member, as if the member had moved. Its next URL is a new one.
+    pub(crate) fn move_member(&mut self, member: u64) {
         let address = self.addresses.remove(&member).expect("the member has a proxy");
         let mut shared = self.state.lock();
         shared.closed.insert(address);
         shared.end_connections(|connection| connection.proxy == address);
         drop(shared);
         self.state.changed.notify_all();
-        self.url(member)
     }
 
     /// Sets the number of the member with this id.
     pub(crate) fn name(&self, id: u64, number: u64) {
         self.state.lock().numbers.insert(id, number);
-    }
-
-    /// Sets the real address of a member.
-    pub(crate) fn reach(&self, member: u64, at: SocketAddr) {
-        self.state.lock().members.insert(member, at);
     }
 
     pub(crate) fn cut(&self, link: Link) {
@@ -174,7 +166,11 @@ impl Shared {
 }
 
 /// Starts the proxy of a member.
-fn serve(state: &Arc<State>, member: u64) -> (SocketAddr, thread::JoinHandle<()>) {
+fn serve(
+    state: &Arc<State>,
+    member: u64,
+    real: SocketAddr,
+) -> (SocketAddr, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     // The thread must notice its end without a new connection.
@@ -188,13 +184,18 @@ fn serve(state: &Arc<State>, member: u64) -> (SocketAddr, thread::JoinHandle<()>
             };
             let state = Arc::clone(&state);
             // The thread ends with its connection.
-            thread::spawn(move || forward(&state, member, address, dialed));
+            thread::spawn(move || forward(&state, member, [address, real], dialed));
         }
     });
     (address, acceptor)
 }
 
-fn forward(state: &State, member: u64, proxy: SocketAddr, mut dialed: TcpStream) -> io::Result<()> {
+fn forward(
+    state: &State,
+    member: u64,
+    [proxy, real]: [SocketAddr; 2],
+    mut dialed: TcpStream,
+) -> io::Result<()> {
     dialed.set_nonblocking(false)?;
     dialed.set_nodelay(true)?;
     let head = head(&mut dialed)?;
@@ -203,8 +204,7 @@ fn forward(state: &State, member: u64, proxy: SocketAddr, mut dialed: TcpStream)
     let is_stream = head.starts_with(b"GET /raft/stream");
     let link = if is_stream { (member, from) } else { (from, member) };
 
-    let Some(address) = state.lock().members.get(&member).copied() else { return Ok(()) };
-    let mut accepted = TcpStream::connect(address)?;
+    let mut accepted = TcpStream::connect(real)?;
     accepted.set_nodelay(true)?;
     let number = {
         let mut shared = state.lock();

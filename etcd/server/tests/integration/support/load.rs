@@ -8,8 +8,7 @@
 //! | `register-N`, N odd | put, delete, get | many clients write |
 //! | `once-CLIENT-N` | one put | must never be lost |
 
-use super::cluster::Cluster;
-use super::process::Failure;
+use super::{Cluster, call_within};
 use fastrand::Rng;
 use prost::Message;
 use raftwire_mvcc::KeyValue;
@@ -21,6 +20,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
+use tonic::Status;
 
 /// How long a client waits for an answer. Some writes take effect later.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
@@ -35,7 +35,6 @@ const LARGE_VALUE_BYTES: usize = 40 << 10;
 pub(crate) struct Load {
     pub(crate) clients: u32,
     pub(crate) registers: u32,
-    pub(crate) members: u64,
     pub(crate) seed: u64,
 }
 
@@ -257,10 +256,10 @@ impl<'a> Client<'a> {
         path: &'static str,
         request: Q,
     ) -> Option<Exchange<A>> {
-        let member = self.rng.u64(1..=self.running.load.members);
-        let process = self.running.cluster.process(member);
+        let member = self.rng.u64(1..=self.running.cluster.members.len() as u64);
+        let client = self.running.cluster[member].process().and_then(|process| process.client());
         let called = self.running.now();
-        let outcome = process.and_then(|process| process.ask(path, request, ANSWER_TIMEOUT));
+        let outcome = client.map(|client| call_within(ANSWER_TIMEOUT, &client, path, request));
         let returned = self.running.now();
         if matches!(outcome, Some(Ok(_))) {
             self.running.answered.fetch_add(1, Ordering::Relaxed);
@@ -277,7 +276,7 @@ impl<'a> Client<'a> {
 }
 
 struct Exchange<A> {
-    outcome: Result<A, Failure>,
+    outcome: Result<A, Status>,
     member: u64,
     called: u64,
     returned: u64,
@@ -291,8 +290,10 @@ impl<A> Exchange<A> {
                 let (header, version) = applied(response);
                 Write::Applied { revision: header.map_or(0, |header| header.revision), version }
             }
-            Err(Failure::Dropped) => Write::Dropped,
-            Err(Failure::Unknown) => Write::Unknown,
+            Err(status) => match status.message() {
+                "etcdserver: no leader" | "etcdserver: too many requests" => Write::Dropped,
+                _ => Write::Unknown,
+            },
         }
     }
 }

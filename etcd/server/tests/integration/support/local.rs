@@ -1,178 +1,210 @@
-//! A cluster in the process of the test, with a network that can be cut.
-//!
-//! Tests of consensus use it, because they need details that the API does not show.
+//! Members in the process of the test. The id of such a member is its number.
 
-use super::links::Links;
-use super::{DEADLINE, until};
-use raftwire::transport::{Driver, PeerUrl};
+use super::{Cluster, Member, View, soon, until, wait};
+use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{
-    ChangeRefused, Founder, MemberChange, NodeConfig, NodeError, ProposeError, ReadError, Role,
-    Status,
+    ChangeRefused, Founder, MemberChange, NodeConfig, NodeError, ProposeError, ReadError, Status,
 };
 use raftwire_etcd::Server;
+use raftwire_etcd::api::{self, Api, PeerHandler};
 use raftwire_etcd::kv::Digest;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
-use raftwire_storage::disk::OsDisk;
-use std::collections::BTreeMap;
+use raftwire_storage::disk::{Disk, OsDisk};
+use raftwire_testkit::port::ReservedPort;
 use std::net::TcpListener;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::time::timeout;
 
-pub(crate) struct LocalCluster {
-    // This is dropped before the directory, because the members write to it.
-    running: Mutex<BTreeMap<u64, Server>>,
-    links: Mutex<Links>,
-    configure: fn(&mut NodeConfig),
-    driver: Driver,
-    dir: TempDir,
+pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
+
+pub(crate) struct Local {
+    /// The settings of the next start.
+    pub(crate) config: NodeConfig,
+    pub(crate) disk: Arc<dyn Disk>,
+    /// Passes the requests of peers to the first API that the member serves, if `config` names it.
+    pub(crate) handler: PeerHandler,
+    // This is dropped before the directory, because the member writes to it.
+    running: Mutex<Option<Server>>,
+    port: ReservedPort,
+    _dir: TempDir,
 }
 
-impl LocalCluster {
-    /// Starts three members with the ids 1 to 3, and waits for their leader. Elections are fast, but not
-    /// so fast that a busy machine causes some.
-    pub(crate) fn start(configure: fn(&mut NodeConfig)) -> Self {
-        let cluster = Self::new(configure);
-        (1..=3).for_each(|id| cluster.start_member(id));
-        cluster.leader();
-        cluster
-    }
-
-    /// Starts three members. Member 1 stays the leader, also on a busy machine.
-    ///
-    /// Members 1 and 3 have an election timeout of hours. So they start no election, and ignore vote requests from member 2.
-    pub(crate) fn start_steady() -> Self {
-        let cluster = Self::new(|config| {
-            if config.id.0 != 2 {
-                config.election_ticks = 1_000_000;
-            }
-        });
-        [1, 3].into_iter().for_each(|id| cluster.start_member(id));
-        let [first, third] = [1, 3].map(|id| cluster.server(id).node);
-        until("member 1 leads", || {
-            let can_ask = first.open_streams() == 4 && third.open_streams() == 4;
-            let role = first.status().role;
-            if can_ask && role == Role::Follower {
-                first.campaign();
-            }
-            (role == Role::Leader).then_some(())
-        });
-        cluster.leader();
-        cluster.start_member(2);
-        cluster.leader();
-        cluster
-    }
-
-    fn new(configure: fn(&mut NodeConfig)) -> Self {
-        raftwire_testkit::deadline();
+impl Local {
+    fn new(id: u64) -> Self {
+        let (port, dir) = (ReservedPort::new(), tempfile::tempdir().unwrap());
         Self {
+            config: NodeConfig::new(MemberId(id), CLUSTER, dir.path().join("data")),
+            disk: Arc::new(OsDisk::new()),
+            handler: PeerHandler::default(),
             running: Mutex::default(),
-            links: Mutex::new(Links::new()),
-            configure,
-            driver: Driver::start().unwrap(),
-            dir: tempfile::tempdir().unwrap(),
+            port,
+            _dir: dir,
         }
     }
 
-    pub(crate) fn links(&self) -> MutexGuard<'_, Links> {
-        self.links.lock().unwrap()
+    pub(crate) fn try_start(&self) -> Result<(), NodeError> {
+        let listener = until("the port is free", || TcpListener::bind(self.port.address()).ok());
+        let server = Server::start(self.config.clone(), listener, self.disk.clone())?;
+        *self.running.lock().unwrap() = Some(server);
+        Ok(())
+    }
+
+    #[track_caller]
+    pub(crate) fn server(&self) -> Server {
+        let server = self.running.lock().unwrap().clone();
+        server.expect("the member runs")
+    }
+
+    /// Serves clients and peers, and does the work of a leader, on the current runtime.
+    pub(crate) async fn serve(&self, api: Arc<Api>) -> Client {
+        self.handler.set(&api);
+        tokio::spawn(raftwire_etcd::lead(api.clone()));
+        Client::new(&listen(api).await)
+    }
+}
+
+/// Serves only clients, on a free port and on the current runtime. Returns the address.
+pub(crate) async fn listen(api: impl Into<Arc<Api>>) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(api::serve(api.into(), listener, None));
+    address
+}
+
+impl Member for Local {
+    fn peer_address(&self) -> String {
+        self.port.address().to_string()
+    }
+
+    fn is_running(&self) -> bool {
+        self.running.lock().unwrap().is_some()
+    }
+
+    fn view(&self) -> Option<View> {
+        let Status { id, term, leader, .. } = self.server().node.status();
+        Some(View { id: id.0, term, leader: leader.map_or(0, |leader| leader.0) })
+    }
+
+    fn hand_over(&self, to: u64) {
+        self.server().node.transfer_leader(MemberId(to));
+    }
+}
+
+/// Async tests must not stop a member or send a request with these methods, because those block on a runtime.
+impl Cluster<Local> {
+    /// Returns the founders of a cluster. None of them runs yet.
+    pub(crate) fn local(count: u64, configure: impl Fn(&mut NodeConfig)) -> Self {
+        Self::of((1..=count).map(Local::new)).found(configure)
+    }
+
+    /// Returns three founders whose links can be cut. Elections are fast, but not so fast that a busy machine causes some.
+    pub(crate) fn linked_local(configure: impl Fn(&mut NodeConfig)) -> Self {
+        Self::of((1..=3).map(Local::new)).behind_links().found(|config| {
+            config.tick = Duration::from_millis(30);
+            configure(config);
+        })
+    }
+
+    /// Starts three linked members, and waits for their leader.
+    pub(crate) fn start_local(configure: impl Fn(&mut NodeConfig)) -> Self {
+        let cluster = Self::linked_local(configure).start_all();
+        cluster.leader();
+        cluster
+    }
+
+    fn found(mut self, configure: impl Fn(&mut NodeConfig)) -> Self {
+        let founders: Vec<_> = (1..=self.members.len() as u64).map(|id| self.founder(id)).collect();
+        for member in &mut self.members {
+            member.config.members.clone_from(&founders);
+            configure(&mut member.config);
+        }
+        self
+    }
+
+    fn founder(&self, id: u64) -> Founder {
+        Founder { id: MemberId(id), urls: self.urls(id), is_learner: false }
     }
 
     pub(crate) fn urls(&self, id: u64) -> Vec<PeerUrl> {
-        vec![self.links().url(id).parse().unwrap()]
+        vec![self.url(id).parse().unwrap()]
     }
 
-    /// Returns the data directory of a member.
-    pub(crate) fn dir(&self, id: u64) -> PathBuf {
-        self.dir.path().join(format!("member-{id}"))
+    /// Makes the members answer the requests of etcd's API that their peers forward.
+    pub(crate) fn with_handlers(mut self) -> Self {
+        for member in &mut self.members {
+            member.config.http_handler = Some(Arc::new(member.handler.clone()));
+        }
+        self
     }
 
-    /// Starts or restarts a founding member.
+    /// Starts all members, and does not wait for a leader.
+    pub(crate) fn start_all(self) -> Self {
+        self.members.iter().for_each(|member| member.try_start().unwrap());
+        self
+    }
+
     #[track_caller]
     pub(crate) fn start_member(&self, id: u64) {
-        self.try_start_member(id, &[1, 2, 3], false).unwrap();
+        self[id].try_start().unwrap();
+    }
+
+    /// Makes a member the first leader, without waiting for an election timeout.
+    pub(crate) fn elect(self, id: u64) -> Self {
+        let streams = 4 * (self.members.len() - 1);
+        let is_connected = |member: &Local| member.server().node.open_streams() == streams;
+        until("all streams are open", || self.members.iter().all(is_connected).then_some(()));
+        self[id].server().node.campaign();
+        // Another member may have won an earlier election.
+        self.lead(id);
+        self
+    }
+
+    /// Prepares one more member with the settings of the first one. Returns its id and its URLs.
+    pub(crate) fn add(&mut self) -> (MemberId, Vec<PeerUrl>) {
+        let mut new = Local::new(self.members.len() as u64 + 1);
+        let (id, mut config) = (new.config.id, self[1].config.clone());
+        (config.id, config.dir, config.pool) = (id, new.config.dir, new.config.pool);
+        new.config = config;
+        self.members.push(new);
+        (id, self.urls(id.0))
     }
 
     /// Starts a member that was added. `members` are the current members of the cluster.
     #[track_caller]
-    pub(crate) fn join_member(&self, id: u64, members: &[u64]) {
-        self.try_start_member(id, members, true).unwrap();
-    }
-
-    pub(crate) fn try_start_member(
-        &self,
-        id: u64,
-        members: &[u64],
-        join: bool,
-    ) -> Result<(), NodeError> {
-        let mut config = NodeConfig::new(MemberId(id), ClusterId(0xc1), self.dir(id));
-        let founder = |id: &u64| {
-            let urls = self.urls(*id);
-            Founder { id: MemberId(*id), urls, is_learner: false }
-        };
-        config.members = members.iter().map(founder).collect();
-        (config.join, config.tick) = (join, Duration::from_millis(30));
-        (self.configure)(&mut config);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let server = Server::start(config, listener, Arc::new(OsDisk::new()))?;
-        self.links().reach(id, address);
-        self.running().insert(id, server);
-        Ok(())
-    }
-
-    fn running(&self) -> MutexGuard<'_, BTreeMap<u64, Server>> {
-        self.running.lock().unwrap()
-    }
-
-    #[track_caller]
-    pub(crate) fn server(&self, id: u64) -> Server {
-        self.running().get(&id).expect("the member runs").clone()
-    }
-
-    /// Returns the running members.
-    pub(crate) fn ids(&self) -> Vec<u64> {
-        self.running().keys().copied().collect()
-    }
-
-    pub(crate) fn others(&self, id: u64) -> Vec<u64> {
-        self.ids().into_iter().filter(|other| *other != id).collect()
-    }
-
-    pub(crate) fn wait<T>(&self, future: impl Future<Output = T>) -> T {
-        self.driver.handle().block_on(future)
+    pub(crate) fn join_member(&mut self, id: u64, members: &[u64]) {
+        self[id].config.members = members.iter().map(|id| self.founder(*id)).collect();
+        self[id].config.join = true;
+        self.start_member(id);
     }
 
     pub(crate) fn stop_member(&self, id: u64) {
-        let server = self.running().remove(&id).expect("the member runs");
-        self.wait(server.node.stop());
+        let server = self[id].running.lock().unwrap().take();
+        wait(server.expect("the member runs").node.stop());
     }
 
     /// Waits until a member has ended by itself. Returns the error.
+    #[track_caller]
     pub(crate) fn ended(&self, id: u64) -> Arc<NodeError> {
-        let server = self.server(id);
-        let ended = self.wait(async { timeout(DEADLINE, server.node.ended()).await });
-        let error = ended.expect("the member ends").expect("an error ended the member");
-        self.running().remove(&id);
-        error
+        let server = self[id].running.lock().unwrap().take();
+        soon(server.expect("the member runs").node.ended()).expect("an error ended the member")
     }
 
     pub(crate) fn status(&self, id: u64) -> Status {
-        self.server(id).node.status()
+        self[id].server().node.status()
     }
 
     pub(crate) fn try_put(&self, id: u64, key: &str, value: &str) -> Result<(), ProposeError> {
         let (key, value) = (key.to_owned().into(), value.to_owned().into());
-        self.wait(self.server(id).put(key, value)).map(|_| ())
+        wait(self[id].server().put(key, value)).map(|_| ())
     }
 
     /// Deletes a key through a member. Repeats failed requests.
     #[track_caller]
     pub(crate) fn delete(&self, id: u64, key: &'static str) {
-        until("a deletion", || self.wait(self.server(id).delete(key.into())).ok());
+        until("a deletion", || wait(self[id].server().delete(key.into())).ok());
     }
 
     /// Puts a value through a member. Repeats failed requests, so the put may take effect twice.
@@ -195,9 +227,9 @@ impl LocalCluster {
     }
 
     pub(crate) fn try_get(&self, id: u64, key: &str) -> Result<Option<String>, ReadError> {
-        let server = self.server(id);
-        self.wait(server.read())?;
-        Ok(self.local(id, key))
+        let server = self[id].server();
+        wait(server.read())?;
+        Ok(self.get_stale(id, key))
     }
 
     /// Reads a key through a member. Repeats failed requests.
@@ -207,14 +239,14 @@ impl LocalCluster {
     }
 
     /// Reads a key on one member, which may return an old value.
-    pub(crate) fn local(&self, id: u64, key: &str) -> Option<String> {
+    pub(crate) fn get_stale(&self, id: u64, key: &str) -> Option<String> {
         let pair: Option<KeyValue> =
-            self.server(id).node.machine().value(key.to_owned().into()).unwrap();
+            self[id].server().node.machine().value(key.to_owned().into()).unwrap();
         Some(String::from_utf8(pair?.value.to_vec()).unwrap())
     }
 
     pub(crate) fn try_change(&self, id: u64, change: &MemberChange) -> Result<(), ProposeError> {
-        self.wait(self.server(id).node.change(change.clone()))
+        wait(self[id].server().node.change(change.clone()))
     }
 
     /// Changes the membership. Repeats the request while another change is pending.
@@ -224,42 +256,6 @@ impl LocalCluster {
             Ok(()) => Some(()),
             Err(ProposeError::Dropped | ProposeError::Refused(ChangeRefused::Pending)) => None,
             Err(error) => panic!("{change:?}: {error}"),
-        });
-    }
-
-    /// Waits until one member leads and all running members follow it.
-    #[track_caller]
-    pub(crate) fn leader(&self) -> u64 {
-        self.leader_of(&self.ids())
-    }
-
-    /// Waits until one of these members leads and the others follow it.
-    #[track_caller]
-    pub(crate) fn leader_of(&self, ids: &[u64]) -> u64 {
-        until(&format!("members {ids:?} agree on a leader"), || {
-            let statuses: Vec<Status> = ids.iter().map(|id| self.status(*id)).collect();
-            let leads = statuses.iter().find(|status| status.role == Role::Leader)?;
-            let follows =
-                |status: &Status| status.leader == Some(leads.id) && status.term == leads.term;
-            statuses.iter().all(follows).then_some(leads.id.0)
-        })
-    }
-
-    /// Returns a running member that does not lead.
-    #[track_caller]
-    pub(crate) fn follower(&self) -> u64 {
-        self.others(self.leader())[0]
-    }
-
-    /// Makes a member the leader.
-    pub(crate) fn transfer(&self, to: u64) {
-        until(&format!("member {to} leads"), || {
-            let leader = self.leader();
-            if leader == to {
-                return Some(());
-            }
-            self.server(leader).node.transfer_leader(MemberId(to));
-            None
         });
     }
 
@@ -278,8 +274,8 @@ impl LocalCluster {
     /// client may write meanwhile.
     #[track_caller]
     pub(crate) fn assert_equal(&self) -> Digest {
-        let ids = self.ids();
-        let digest = |id: &u64| self.server(*id).node.machine().digest().unwrap();
+        let ids = self.running();
+        let digest = |id: &u64| self[*id].server().node.machine().digest().unwrap();
         let digests = until("all members have applied the same entries", || {
             let last = ids.iter().map(|id| self.status(*id).last_index).max()?;
             let digests: Vec<Digest> = ids.iter().map(digest).collect();
@@ -290,19 +286,4 @@ impl LocalCluster {
         }
         digests[0]
     }
-}
-
-/// Makes the first of three running members the leader.
-pub(crate) async fn lead_first(servers: &[Server]) {
-    raftwire_testkit::until(|| servers.iter().all(|it| it.node.open_streams() == 8).then_some(()))
-        .await;
-    let node = &servers[0].node;
-    node.campaign();
-    // Another member may have won an earlier election. Then it must hand over the leadership.
-    raftwire_testkit::until(|| {
-        let status = node.status();
-        node.transfer_leader(status.id);
-        (status.role == Role::Leader).then_some(())
-    })
-    .await;
 }

@@ -1,40 +1,40 @@
-//! Helpers for tests of whole clusters.
+//! The harness of all tests that start members.
+//!
+//! A [`Cluster`] has numbered members. A member is a [`Site`] if it runs as a process, and a [`Local`] if it runs in the
+//! process of the test. A test whose members come and go one by one uses sites without a cluster.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `cluster.rs` | a cluster, with a process for each member |
-//! | `process.rs` | the process of one member |
-//! | `launched.rs` | the program with a test's own command line |
-//! | `site.rs` | a member at which raftwire and etcd take turns |
-//! | `local.rs` | a cluster in the process of the test |
-//! | `servers.rs` | starts members inside the test's process, for async tests |
+//! | `cluster.rs` | the members, their links and their leader |
+//! | `site.rs` | a member that runs as a process of raftwire or etcd |
+//! | `local.rs` | a member in the process of the test, for details that the API does not show |
+//! | `process.rs` | the process of a site, or of a test's own command line |
+//! | `client.rs` | single requests of gRPC and HTTP |
 //! | `links.rs` | the network between members |
 //! | `load.rs` | clients that write and read |
 //! | `checks.rs` | checks of the clients' requests |
 //! | `faults.rs` | random faults |
 
-#![allow(dead_code, reason = "some tests run only on Linux")]
+#![allow(dead_code, unused_imports, reason = "each test program uses only a part")]
 #![allow(clippy::disallowed_methods, reason = "tests use the clock, threads and sleep")]
 
 pub(crate) mod checks;
-pub(crate) mod cluster;
+mod client;
+mod cluster;
 pub(crate) mod faults;
-pub(crate) mod launched;
-pub(crate) mod links;
+mod links;
 pub(crate) mod load;
-pub(crate) mod local;
-pub(crate) mod process;
-pub(crate) mod servers;
-pub(crate) mod site;
+mod local;
+mod process;
+mod site;
+
+pub(crate) use {client::*, cluster::*, local::*, process::*, site::*};
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// The interval between two polls.
 pub(crate) const POLL: Duration = Duration::from_millis(5);
-/// The arguments of `check` on ports that no other program has.
-pub(crate) const CHECK: [&str; 3] =
-    ["check", "--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"];
 /// How long a condition may take on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 

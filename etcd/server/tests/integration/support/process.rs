@@ -1,198 +1,216 @@
-//! The process of one member: the program `raftwire-etcd`, and a client of its API.
+//! The process of one member, and its log.
 //!
-//! Dropping it kills the process.
+//! The programs of etcd come from the folder `RAFTWIRE_PEERS`. `RAFTWIRE_SERVER` selects another build of raftwire.
 
-use super::until;
-use prost::Message;
-use raftwire::transport::Driver;
+use super::{connect, until};
 use raftwire_memberkit::client::Client;
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
-use std::fs::File;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
-use std::sync::{LazyLock, Mutex, OnceLock};
-use std::time::Duration;
-use tokio::time::timeout;
+use std::env;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::sync::{Arc, Mutex, OnceLock};
+use tempfile::NamedTempFile;
 
-/// The thread of all clients.
-static CLIENTS: LazyLock<Driver> = LazyLock::new(|| Driver::start().unwrap());
+pub(super) const SERVING: &str = "serving client traffic";
+/// How many lines of each log a failed test prints.
+const LOG_LINES_SHOWN: usize = 200;
 
-/// Runs a client.
-pub(crate) fn wait<T>(client: impl Future<Output = T>) -> T {
-    CLIENTS.handle().block_on(client)
-}
-
-/// Returns the whole response to a GET.
-pub(crate) fn http_get(address: &str, path: &str) -> String {
-    let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
-    write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    socket.read_to_string(&mut response).unwrap();
-    response
-}
-
-/// Why there is no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// The request has no effect.
-    Dropped,
-    /// The request may take effect or not.
-    Unknown,
+pub(crate) enum Program {
+    /// A release such as `3.5`.
+    Etcd(&'static str),
+    Raftwire,
 }
 
+impl Program {
+    pub(super) fn words(self) -> Vec<OsString> {
+        let Self::Etcd(release) = self else {
+            let built = || env!("CARGO_BIN_EXE_raftwire-etcd").into();
+            return vec![env::var_os("RAFTWIRE_SERVER").unwrap_or_else(built)];
+        };
+        let folder = env::var_os("RAFTWIRE_PEERS")
+            .expect("set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh");
+        vec![Path::new(&folder).join(format!("member-{release}")).into(), "etcd".into()]
+    }
+}
+
+/// Returns `raftwire-etcd` without arguments.
+pub(crate) fn our_program() -> Command {
+    process::command(&Program::Raftwire.words()[0])
+}
+
+/// Runs a command of `check`. Returns whether the check has passed, and its lines.
+pub(crate) fn run_check(command: &mut Command) -> (bool, String) {
+    let output = command.output().unwrap();
+    assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+/// Runs `check` on a data directory, with ports that no other program has.
+pub(crate) fn check_dir(dir: &Path, flags: &[&str]) -> (bool, String) {
+    let ports =
+        ["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"];
+    run_check(
+        our_program().env_clear().arg("check").args(ports).arg("--data-dir").arg(dir).args(flags),
+    )
+}
+
+/// The log of one or more processes. A test that fails gets its end.
+pub(super) struct Log {
+    name: String,
+    file: NamedTempFile,
+}
+
+impl Log {
+    pub(super) fn new(name: &str) -> Arc<Self> {
+        Arc::new(Self { name: name.to_owned(), file: NamedTempFile::new().unwrap() })
+    }
+
+    pub(super) fn read_from(&self, offset: usize) -> String {
+        String::from_utf8_lossy(&fs::read(&self.file).unwrap()[offset..]).into()
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = self.read_from(0);
+            for line in log.lines().skip(log.lines().count().saturating_sub(LOG_LINES_SHOWN)) {
+                eprintln!("{}: {line:.2000}", self.name);
+            }
+        }
+    }
+}
+
+/// Dropping it kills the process.
 pub(crate) struct Process {
-    child: Mutex<Child>,
-    log: PathBuf,
+    child: Mutex<Killed>,
+    log: Arc<Log>,
     /// The length of the log before the start.
     log_begin: usize,
-    /// The address for its peers.
-    pub(crate) address: SocketAddr,
     client: OnceLock<Client>,
 }
 
 impl Process {
-    /// Starts a member and waits until it accepts peers. Appends its log to a file. The error has
-    /// the last line of the log.
-    pub(crate) fn start(flags: &[String], log: &Path) -> Result<Self, String> {
-        let file = File::options().create(true).append(true).open(log).unwrap();
+    /// Starts a member, and does not wait for it.
+    pub(crate) fn new(command: &mut Command) -> Self {
+        Self::with_log(command, Log::new("member"))
+    }
+
+    pub(super) fn with_log(command: &mut Command, log: Arc<Log>) -> Self {
+        let file = File::options().append(true).open(&log.file).unwrap();
         let log_begin = file.metadata().unwrap().len().try_into().unwrap();
-        let child = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"))
-            .arg("--listen-client-urls=http://127.0.0.1:0")
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(file)
-            .spawn()
-            .unwrap();
-        let mut process = Self {
-            child: Mutex::new(child),
-            log: log.to_owned(),
-            log_begin,
-            address: "0.0.0.0:0".parse().unwrap(),
-            client: OnceLock::new(),
-        };
-        process.address = until("a member accepts peers", || {
-            // Read the exit status before the log. A member may log its address and exit right after that.
-            let status = process.child.lock().unwrap().try_wait().unwrap();
-            if let Some(address) = process.logged("accepting members") {
-                return Some(Ok(address.parse().unwrap()));
-            }
-            let status = status?;
-            let log = std::fs::read_to_string(log).unwrap();
-            Some(Err(format!("{status}: {}", log.lines().last().unwrap_or_default())))
-        })?;
-        Ok(process)
+        let child = Mutex::new(Killed(command.stderr(file).spawn().unwrap()));
+        Self { child, log, log_begin, client: OnceLock::new() }
     }
 
-    /// Returns the address in a log line, once there is one with this message.
-    fn logged(&self, message: &str) -> Option<String> {
-        let log = std::fs::read(&self.log).unwrap();
-        let log = String::from_utf8_lossy(&log[self.log_begin..]);
-        let line = log.lines().find(|line| line.contains(message))?;
-        // The last line may be incomplete.
-        let line: Value = serde_json::from_str(line).ok()?;
-        Some(line["address"].as_str().unwrap().to_owned())
+    /// Starts a member, and waits until it serves clients or has ended.
+    pub(crate) fn settled(command: &mut Command) -> Self {
+        let member = Self::new(command);
+        until("the member serves or ends", || {
+            (member.status().is_some() || member.logged_address(SERVING).is_some()).then_some(())
+        });
+        member
     }
 
-    /// Returns a client, if the member serves clients already.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.lock().unwrap().0.id()
+    }
+
+    pub(crate) fn status(&self) -> Option<ExitStatus> {
+        self.child.lock().unwrap().0.try_wait().unwrap()
+    }
+
+    /// Returns what this process has logged.
+    pub(crate) fn log(&self) -> String {
+        self.log.read_from(self.log_begin)
+    }
+
+    fn logged_address(&self, message: &str) -> Option<String> {
+        let log = self.log();
+        let mut lines = log.lines().flat_map(serde_json::from_str::<Value>);
+        Some(lines.find(|line| line["msg"] == message)?["address"].as_str()?.to_owned())
+    }
+
+    /// Waits for the line with this message, and returns its address.
+    #[track_caller]
+    pub(crate) fn address_of(&self, message: &str) -> String {
+        until(message, || self.logged_address(message))
+    }
+
+    /// Waits until the member serves clients, which needs a quorum. Returns where it does.
+    #[track_caller]
+    pub(crate) fn address(&self) -> String {
+        self.address_of(SERVING)
+    }
+
+    /// Returns a client, if the member serves clients already. All of them share a connection.
     pub(crate) fn client(&self) -> Option<Client> {
         if self.client.get().is_none() {
-            let _ = self.client.set(self.new_client()?);
+            let _ = self.client.set(connect(&self.logged_address(SERVING)?));
         }
         self.client.get().cloned()
     }
 
-    /// Returns a client with a connection of its own.
-    pub(crate) fn new_client(&self) -> Option<Client> {
-        let _entered = CLIENTS.handle().enter();
-        Some(Client::new(&self.client_address()?))
+    /// Waits until the member logs `text`. It must not end before.
+    #[track_caller]
+    pub(crate) fn wait_for_log(&self, text: &str) {
+        until(text, || {
+            // Read the status first, because a member may end right after the line.
+            let (status, has_logged) = (self.status(), self.log().contains(text));
+            assert!(
+                has_logged || status.is_none(),
+                "the member has ended without {text:?}: {status:?}"
+            );
+            has_logged.then_some(())
+        });
     }
 
-    /// Returns where the member serves clients, once it does.
-    pub(crate) fn client_address(&self) -> Option<String> {
-        self.logged("serving client traffic")
+    #[track_caller]
+    pub(crate) fn ready(self) -> Self {
+        self.wait_for_log(SERVING);
+        self
     }
 
-    /// Returns the whole response to a GET on the port for clients.
-    pub(crate) fn http_get(&self, path: &str) -> String {
-        http_get(&until("the member serves clients", || self.client_address()), path)
+    /// Asserts that the member ends with the status 1, and logs `reason`. Returns the log.
+    #[track_caller]
+    pub(crate) fn fails(&self, reason: &str) -> String {
+        let (status, log) = (until("the member ends", || self.status()), self.log());
+        assert!(status.code() == Some(1) && log.contains(reason), "{status}, {reason}");
+        log
     }
 
-    /// Returns how much memory the process uses, without the files that it has mapped.
-    #[cfg(target_os = "linux")]
-    pub(crate) fn anonymous_bytes(&self) -> usize {
-        let id = self.child.lock().unwrap().id();
-        let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        kib.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
-    }
-
-    /// Sends a request. Returns `None` if the member does not serve clients yet.
-    pub(crate) fn ask<Q: Message + 'static, A: Message + Default + 'static>(
-        &self,
-        path: &'static str,
-        request: Q,
-        time_max: Duration,
-    ) -> Option<Result<A, Failure>> {
-        let client = self.client()?;
-        let answer = async { timeout(time_max, client.call(path, request)).await };
-        Some(match wait(answer) {
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(status)) => match status.message() {
-                "etcdserver: no leader" | "etcdserver: too many requests" => Err(Failure::Dropped),
-                _ => Err(Failure::Unknown),
-            },
-            Err(_) => Err(Failure::Unknown),
-        })
-    }
-
-    /// Kills the process with SIGKILL.
-    pub(crate) fn kill(&self) {
-        let mut child = self.child.lock().unwrap();
-        // The process may have ended already.
-        let _ = child.kill();
-        child.wait().unwrap();
-    }
-
-    /// Pauses the process until `resume`.
-    pub(crate) fn pause(&self) {
-        self.signal(Signal::STOP);
-    }
-
-    pub(crate) fn resume(&self) {
-        self.signal(Signal::CONT);
-    }
-
-    /// Stops the member with SIGTERM.
-    pub(crate) fn stop(&self) -> ExitStatus {
-        self.signal(Signal::TERM);
-        until("a member ends", || self.child.lock().unwrap().try_wait().unwrap())
-    }
-
-    fn signal(&self, signal: Signal) {
-        let mut child = self.child.lock().unwrap();
+    /// Sends a signal. After SIGSTOP it waits until all threads have stopped, because some may run on for a while.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let Killed(child) = &mut *self.child.lock().unwrap();
         // After the end of the process, its id may belong to another one.
-        if child.try_wait().unwrap().is_none() {
-            send_signal(&child, signal);
+        if child.try_wait().unwrap().is_some() {
+            return;
+        }
+        let pid = Pid::from_child(child);
+        kill_process(pid, signal).unwrap();
+        if signal == Signal::STOP {
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).unwrap();
         }
     }
-}
 
-/// Sends a signal. After SIGSTOP it waits until all threads have stopped, because some may run on for a while.
-pub(crate) fn send_signal(child: &Child, signal: Signal) {
-    let pid = Pid::from_child(child);
-    kill_process(pid, signal).unwrap();
-    if signal == Signal::STOP {
-        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).unwrap();
+    /// Asserts that the member runs, and that SIGTERM ends it without an error.
+    #[track_caller]
+    pub(crate) fn stop(&self) {
+        assert_eq!(self.status(), None);
+        self.signal(Signal::TERM);
+        assert!(until("the member ends", || self.status()).success());
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
+/// Returns a figure of Linux about a process, such as its peak `VmHWM`.
+pub(crate) fn memory_bytes(process: u32, name: &str) -> usize {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let kib = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap();
+    kib.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
 }

@@ -1,52 +1,32 @@
 //! The directory and the addresses of a member, at which raftwire or any release of etcd can run.
-//!
-//! The programs of etcd come from the folder `RAFTWIRE_PEERS`. `RAFTWIRE_SERVER` selects another build of raftwire.
 
-use super::process::wait;
-use super::until;
+use super::{Cluster, Log, Member, Process, Program, SERVING, View};
+use super::{call, connect, http_send, memory_bytes, until};
 use prost::Message;
-use raftwire_etcd::messages::{MoveLeaderRequest, StatusRequest, StatusResponse};
+use raftwire_etcd::messages::{
+    ClusterMember, HashKvRequest, HashKvResponse, MemberListRequest, MembersResponse,
+    MoveLeaderRequest, StatusRequest, StatusResponse,
+};
+use raftwire_etcd::program::member_id;
 use raftwire_memberkit::client::Client;
+use raftwire_mvcc::KeyValue;
+use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
 use rustix::process::Signal;
 use serde_json::Value;
-use std::borrow::Borrow;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
-use std::time::Duration;
-use std::{env, thread};
+use std::fs;
+use std::path::PathBuf;
+use std::process::{ExitStatus, Stdio};
+use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
-use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
-/// How long a client waits for an answer.
-const ANSWER: Duration = Duration::from_secs(20);
-/// How many log lines of each member a failed test prints.
-const LOG_LINES_SHOWN: usize = 30;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Program {
-    /// A release such as `3.5`.
-    Etcd(&'static str),
-    Raftwire,
-}
-
-impl Program {
-    fn words(self) -> Vec<OsString> {
-        let Self::Etcd(release) = self else {
-            let built = || env!("CARGO_BIN_EXE_raftwire-etcd").into();
-            return vec![env::var_os("RAFTWIRE_SERVER").unwrap_or_else(built)];
-        };
-        let folder = env::var_os("RAFTWIRE_PEERS")
-            .expect("set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh");
-        vec![Path::new(&folder).join(format!("member-{release}")).into(), "etcd".into()]
-    }
-}
+/// The flags with etcd's default times. A site is faster without them.
+pub(crate) const ETCD_TIMING: [&str; 2] = ["--heartbeat-interval=100", "--election-timeout=1000"];
 
 /// Dropping it kills the process. A test that fails gets the end of the log.
 pub(crate) struct Site {
@@ -59,7 +39,9 @@ pub(crate) struct Site {
     pub(crate) wrapper: Vec<OsString>,
     /// The token that new clients send.
     pub(crate) token: Option<String>,
-    running: Option<(Program, Child)>,
+    // This is dropped before the directory, because the member writes to it.
+    running: Mutex<Option<(Program, Arc<Process>)>>,
+    log: Arc<Log>,
     _ports: [ReservedPort; 2],
     dir: TempDir,
 }
@@ -76,7 +58,8 @@ impl Site {
             flags: vec!["--heartbeat-interval=50".into(), "--election-timeout=500".into()],
             wrapper: Vec::new(),
             token: None,
-            running: None,
+            running: Mutex::default(),
+            log: Log::new(name),
             _ports: ports,
             dir: tempfile::tempdir().unwrap(),
         }
@@ -84,20 +67,33 @@ impl Site {
 
     /// Returns the founders of a cluster, with more flags. None of them runs yet.
     pub(crate) fn founders<const N: usize>(names: [&str; N], flags: &[&str]) -> [Self; N] {
-        let mut sites = names.map(Self::new);
-        let founders = initial_cluster(&sites);
-        for site in &mut sites {
-            site.flags.extend(flags.iter().chain([&&*founders]).map(ToString::to_string));
-        }
-        sites
+        Cluster::founders(names.map(Self::new), flags).members.try_into().ok().unwrap()
+    }
+
+    /// Starts raftwire as the only member of a cluster, and waits until it serves clients.
+    pub(crate) fn alone(flags: &[&str]) -> Self {
+        let [site] = Self::founders(["a"], flags);
+        site.serve(Program::Raftwire);
+        site
+    }
+
+    /// Adds the flags with which this site joins the cluster of `members`.
+    pub(crate) fn prepare_join<'a>(&mut self, members: impl IntoIterator<Item = &'a Self>) {
+        let all = format!("{},{}={}", initial_cluster(members), self.name, self.peer_url());
+        self.flags.extend([all, "--initial-cluster-state=existing".into()]);
     }
 
     pub(crate) fn peer_url(&self) -> String {
         format!("http://{}", self.peer_address)
     }
 
+    /// Returns a path in the folder of the site.
+    pub(crate) fn path(&self, path: &str) -> PathBuf {
+        self.dir.path().join(path)
+    }
+
     pub(crate) fn data_dir(&self) -> PathBuf {
-        self.dir.path().join("data")
+        self.path("data")
     }
 
     /// Returns the member's `.snap` files, with the newest one last. There are none before its first start.
@@ -112,21 +108,29 @@ impl Site {
 
     /// Returns the program that was started and not ended.
     pub(crate) fn program(&self) -> Option<Program> {
-        self.running.as_ref().map(|(program, _)| *program)
+        self.running.lock().unwrap().as_ref().map(|(program, _)| *program)
     }
 
-    /// Returns a file of the running process in `/proc`, such as `status`.
-    pub(crate) fn proc_file(&self, name: &str) -> String {
-        let (_, child) = self.running.as_ref().expect("the member runs");
-        fs::read_to_string(format!("/proc/{}/{name}", child.id())).unwrap()
+    pub(crate) fn process(&self) -> Option<Arc<Process>> {
+        self.running.lock().unwrap().as_ref().map(|(_, process)| process.clone())
+    }
+
+    #[track_caller]
+    fn running(&self) -> Arc<Process> {
+        self.process().expect("the member runs")
+    }
+
+    /// Returns how much memory the process uses, without the files that it has mapped.
+    pub(crate) fn anonymous_bytes(&self) -> usize {
+        memory_bytes(self.running().id(), "RssAnon")
     }
 
     /// Starts a program, and does not wait for it.
-    pub(crate) fn start(&mut self, program: Program) {
+    pub(crate) fn start(&self, program: Program) {
         assert_eq!(self.program(), None);
         let words = [self.wrapper.clone(), program.words()].concat();
-        let log = File::options().create(true).append(true).open(self.dir.path().join("log"));
-        let child = process::command(&words[0])
+        let mut command = process::command(&words[0]);
+        command
             .args(&words[1..])
             .arg(format!("--name={}", self.name))
             .arg(format!("--data-dir={}", self.data_dir().display()))
@@ -135,44 +139,77 @@ impl Site {
             .arg(format!("--listen-client-urls=http://{}", self.client_address))
             .arg(format!("--advertise-client-urls=http://{}", self.client_address))
             .args(&self.flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.unwrap())
-            .spawn();
-        self.running = Some((program, child.unwrap()));
+            .stdout(Stdio::null());
+        let process = Process::with_log(&mut command, self.log.clone());
+        *self.running.lock().unwrap() = Some((program, Arc::new(process)));
+    }
+
+    /// Waits until the member serves clients.
+    #[track_caller]
+    pub(crate) fn ready(&self) -> &Self {
+        match self.program() {
+            Some(Program::Raftwire) => self.running().wait_for_log(SERVING),
+            _ => drop(until("the member serves clients", || self.versions())),
+        }
+        self
+    }
+
+    /// Starts a program, and waits until it serves clients.
+    #[track_caller]
+    pub(crate) fn serve(&self, program: Program) {
+        self.start(program);
+        self.ready();
     }
 
     /// Returns the status of the process, if it has ended by itself.
-    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        let status = self.running.as_mut()?.1.try_wait().unwrap()?;
-        self.running = None;
+    pub(crate) fn exit_status(&self) -> Option<ExitStatus> {
+        let status = self.process()?.status()?;
+        *self.running.lock().unwrap() = None;
         Some(status)
     }
 
-    /// Sends a signal to the process, and does not wait.
     pub(crate) fn signal(&self, signal: Signal) {
-        let (_, child) = self.running.as_ref().expect("the member runs");
-        super::process::send_signal(child, signal);
+        self.running().signal(signal);
     }
 
     /// Ends the process with a signal, and returns its program. It must not have ended by itself.
     #[track_caller]
-    pub(crate) fn end(&mut self, signal: Signal) -> Program {
+    pub(crate) fn end(&self, signal: Signal) -> Program {
         assert_eq!(self.exit_status(), None, "{} has ended", self.name);
-        let program = self.program().expect("the member runs");
-        self.signal(signal);
-        until("a member ends", || self.exit_status());
+        let (program, process) = self.running.lock().unwrap().take().expect("the member runs");
+        process.signal(signal);
+        until("a member ends", || process.status());
         program
+    }
+
+    /// Does what [`Process::stop`] does.
+    #[track_caller]
+    pub(crate) fn stop(&self) {
+        self.running().stop();
+        self.exit_status();
+    }
+
+    /// Does what [`Process::fails`] does.
+    #[track_caller]
+    pub(crate) fn fails(&self, reason: &str) -> String {
+        let log = self.running().fails(reason);
+        self.exit_status();
+        log
     }
 
     /// Returns what all programs have logged here.
     pub(crate) fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.dir.path().join("log")).unwrap_or_default()).into()
+        self.log.read_from(0)
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for_log(&self, text: &str) {
+        until(text, || self.log().find(text));
     }
 
     /// Returns a client with a connection of its own.
     pub(crate) fn client(&self) -> Client {
-        let mut client = wait(async { Client::new(&self.client_address) });
+        let mut client = connect(&self.client_address);
         if let Some(token) = &self.token {
             client.metadata.insert("token", token.parse().unwrap());
         }
@@ -200,6 +237,51 @@ impl Site {
         })
     }
 
+    /// Calls a method until it succeeds or is refused. An election or an earlier change of members is no refusal.
+    #[track_caller]
+    pub(crate) fn answer<A: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: &(impl Message + Clone + 'static),
+    ) -> Result<A, Status> {
+        let is_open = |it: &Status| matches!(it.code(), Code::Unavailable | Code::DeadlineExceeded);
+        until(method, || {
+            Some(self.call(method, request.clone())).filter(|it| !it.as_ref().is_err_and(is_open))
+        })
+    }
+
+    /// Calls a method until its change is made. An election can lose the answer to such a change.
+    #[track_caller]
+    pub(crate) fn change(&self, method: &str, request: impl Message + Clone + 'static) {
+        let is_done = |it: Status| {
+            ["already exists", "compacted"].iter().any(|text| it.message().contains(text))
+        };
+        until(method, || {
+            self.call::<()>(method, request.clone()).err().is_none_or(is_done).then_some(())
+        });
+    }
+
+    #[track_caller]
+    pub(crate) fn put(&self, key: &str, value: impl Into<Vec<u8>>) {
+        let (key, value) = (key.to_owned().into(), value.into().into());
+        self.ask::<PutResponse>("KV/Put", &PutRequest { key, value, ..Default::default() });
+    }
+
+    /// Reads all keys, once the member has all acknowledged writes.
+    #[track_caller]
+    pub(crate) fn pairs(&self) -> BTreeMap<String, KeyValue> {
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        let found: RangeResponse = self.ask("KV/Range", &all);
+        let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
+        pairs.map(|pair| (String::from_utf8(pair.key.to_vec()).unwrap(), pair)).collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn members(&self, linearizable: bool) -> Vec<ClusterMember> {
+        self.ask::<MembersResponse>("Cluster/MemberList", &MemberListRequest { linearizable })
+            .members
+    }
+
     #[track_caller]
     pub(crate) fn status(&self) -> StatusResponse {
         self.ask("Maintenance/Status", &StatusRequest {})
@@ -212,12 +294,7 @@ impl Site {
 
     /// Returns the answer to `GET /version`, if the member serves clients.
     pub(crate) fn versions(&self) -> Option<Value> {
-        let (mut socket, mut response) =
-            (TcpStream::connect(&self.client_address).ok()?, String::new());
-        socket.set_read_timeout(Some(ANSWER)).ok()?;
-        socket.write_all(b"GET /version HTTP/1.0\r\nHost: localhost\r\n\r\n").ok()?;
-        socket.read_to_string(&mut response).ok()?;
-        serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()
+        serde_json::from_slice(&http_send(&self.client_address, "GET /version", "", b"")?.1).ok()
     }
 
     /// Waits until the member serves clients, and its cluster has the version of this release.
@@ -231,29 +308,132 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        if let Some((_, child)) = &mut self.running {
-            // The process may have ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-        if thread::panicking() {
-            let log = self.log();
-            for line in log.lines().skip(log.lines().count().saturating_sub(LOG_LINES_SHOWN)) {
-                eprintln!("{} ({:?}): {line:.600}", self.name, self.program());
-            }
+        if std::thread::panicking() {
+            eprintln!("{} runs {:?}", self.name, self.program());
         }
     }
 }
 
-/// Calls a method of the package `etcdserverpb`, such as `KV/Put`, once.
-pub(crate) fn call<A: Message + Default + 'static>(
-    client: &Client,
-    method: &str,
-    request: impl Message + 'static,
-) -> Result<A, Status> {
-    let path = format!("/etcdserverpb.{method}").leak();
-    let answer = wait(async { timeout(ANSWER, client.call(path, request)).await });
-    answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")))
+impl Member for Site {
+    fn peer_address(&self) -> String {
+        self.peer_address.clone()
+    }
+
+    fn is_running(&self) -> bool {
+        self.program().is_some()
+    }
+
+    fn view(&self) -> Option<View> {
+        self.call::<StatusResponse>("Maintenance/Status", StatusRequest {}).ok().map(View::from)
+    }
+
+    fn hand_over(&self, target_id: u64) {
+        let _ = self.call::<()>("Maintenance/MoveLeader", MoveLeaderRequest { target_id });
+    }
+}
+
+impl From<StatusResponse> for View {
+    fn from(status: StatusResponse) -> Self {
+        Self { id: status.header.unwrap().member_id, term: status.raft_term, leader: status.leader }
+    }
+}
+
+impl Cluster<Site> {
+    /// Makes the sites the founders of a cluster, with more flags. None of them runs yet.
+    pub(crate) fn founders(sites: impl IntoIterator<Item = Site>, flags: &[&str]) -> Self {
+        let mut cluster = Self::of(sites);
+        let founders = initial_cluster(&cluster.members);
+        for site in &mut cluster.members {
+            site.flags.extend(flags.iter().chain([&&*founders]).map(ToString::to_string));
+        }
+        cluster
+    }
+
+    /// Returns founders with the names `m1`, `m2`, and so on.
+    pub(crate) fn new(count: usize, flags: &[&str]) -> Self {
+        Self::founders((1..=count).map(|number| Site::new(&format!("m{number}"))), flags)
+    }
+
+    /// Returns founders whose links can be cut. `scheme` is that of their peer URLs.
+    ///
+    /// Their elections are very fast, but not so fast that a busy machine causes some.
+    pub(crate) fn linked(count: usize, scheme: &str, flags: &[&str]) -> Self {
+        let flags = [&["--heartbeat-interval=30", "--election-timeout=300"], flags].concat();
+        let mut cluster = Self::new(count, &flags).behind_links();
+        let url = |number| cluster.url(number).replacen("http", scheme, 1);
+        let urls: Vec<_> = (1..=count as u64).map(url).collect();
+        let all: Vec<_> =
+            (1..).zip(&urls).map(|(number, url)| format!("m{number}={url}")).collect();
+        for (number, url) in (1..).zip(&urls) {
+            cluster.links().name(member_id(&[url.parse().unwrap()], "etcd-cluster").0, number);
+            let site = &mut cluster[number];
+            site.flags.extend([
+                format!("--initial-cluster={}", all.join(",")),
+                format!("--initial-advertise-peer-urls={url}"),
+                format!("--listen-peer-urls={scheme}://{}", site.peer_address),
+            ]);
+        }
+        cluster
+    }
+
+    /// Starts three linked members of raftwire, and waits for their leader.
+    pub(crate) fn start(flags: &[&str]) -> Self {
+        Self::linked(3, "http", flags).run_ours()
+    }
+
+    /// Starts raftwire at each site, and waits for the leader.
+    pub(crate) fn run_ours(self) -> Self {
+        (1..=self.members.len() as u64).for_each(|number| self.start_member(number));
+        self.leader();
+        self
+    }
+
+    /// Starts a program at each site, and does not wait.
+    pub(crate) fn run(self, programs: impl IntoIterator<Item = Program>) -> Self {
+        self.members.iter().zip(programs).for_each(|(site, program)| site.start(program));
+        self
+    }
+
+    /// Founds a cluster of these programs, and waits until it has the version of this release.
+    #[track_caller]
+    pub(crate) fn mixed(programs: &[Program], release: &str, flags: &[&str]) -> Self {
+        let cluster = Self::new(programs.len(), flags).run(programs.iter().copied());
+        cluster.wait_for_version(release);
+        cluster
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for_version(&self, release: &str) {
+        self.members.iter().for_each(|site| site.wait_for_version(release));
+    }
+
+    /// Starts or restarts raftwire, and waits until it accepts peers.
+    #[track_caller]
+    pub(crate) fn start_member(&self, number: u64) {
+        self[number].start(Program::Raftwire);
+        self[number].running().wait_for_log("accepting members");
+    }
+
+    #[track_caller]
+    pub(crate) fn kill(&self, number: u64) {
+        self[number].end(Signal::KILL);
+    }
+
+    /// Compares the keys and values of all running members. No client may write meanwhile.
+    #[track_caller]
+    pub(crate) fn assert_equal(&self) {
+        let numbers = self.running();
+        let pairs = self[numbers[0]].pairs();
+        let revision = pairs.values().map(|pair| pair.mod_revision).max().unwrap_or_default();
+        let hash = |&number: &u64| {
+            assert_eq!(self[number].pairs(), pairs, "members {} and {number}", numbers[0]);
+            let hash: HashKvResponse =
+                self[number].ask("Maintenance/HashKV", &HashKvRequest { revision });
+            (hash.hash, hash.compact_revision)
+        };
+        let hashes: Vec<_> = numbers.iter().map(hash).collect();
+        assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+    }
 }
 
 /// Returns the flag `--initial-cluster` with these members.
@@ -263,20 +443,12 @@ pub(crate) fn initial_cluster<'a>(sites: impl IntoIterator<Item = &'a Site>) -> 
     format!("--initial-cluster={}", members.join(","))
 }
 
-/// Makes `sites[at]` the leader, and waits until all running members know it. Returns its term.
-#[track_caller]
-pub(crate) fn lead(sites: &[impl Borrow<Site>], at: usize) -> u64 {
-    let sites: Vec<&Site> = sites.iter().map(Borrow::borrow).collect();
-    let target_id = sites[at].id();
-    let running: Vec<_> = sites.iter().filter(|site| site.program().is_some()).collect();
-    until("the leader moves", || {
-        let statuses: Vec<_> = running.iter().map(|site| site.status()).collect();
-        if statuses.iter().all(|status| status.leader == target_id) {
-            return statuses.iter().map(|status| status.raft_term).max();
-        }
-        let leader = running[statuses.iter().position(StatusResponse::is_leader)?];
-        // The next round sees whether that has worked.
-        let _ = leader.call::<()>("Maintenance/MoveLeader", MoveLeaderRequest { target_id });
-        None
-    })
+/// Returns the flags with the certificate `name`, its key and its CA. `side` is `peer-`, or empty for clients.
+pub(crate) fn tls_flags(authority: &Authority, side: &str, name: &str) -> [String; 3] {
+    [
+        ("cert", format!("{name}.crt")),
+        ("key", format!("{name}.key")),
+        ("trusted-ca", "ca.crt".into()),
+    ]
+    .map(|(flag, file)| format!("--{side}{flag}-file={}", authority.path(&file).display()))
 }

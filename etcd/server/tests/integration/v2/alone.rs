@@ -1,32 +1,24 @@
 //! The v2 API in a cluster that has only raftwire.
 
-use super::{FORM, JSON, Watcher, ask, basic, dump, index, insist, must, restart, start, web};
-use crate::gateway::web::{Web, soon};
-use crate::support::site::Program::Raftwire;
-use crate::support::site::{Site, lead};
-use crate::support::until;
+use super::{FORM, JSON, Watcher, ask, basic, dump, index, insist, must, restart};
+use crate::gateway::web::Web;
+use crate::support::Program::Raftwire;
+use crate::support::{Cluster, Site, check_dir, http_status, tls_flags, until};
 use raftwire::tls::Tls;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_testkit::authority::Authority;
-use raftwire_testkit::process;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const ALL: &str = "GET /v2/keys/?recursive=true&quorum=true";
 
 fn alone(flags: &[&str]) -> Site {
-    let [mut site] = Site::founders(["a"], &[&["--enable-v2", "--bcrypt-cost=4"], flags].concat());
-    start(&mut site, Raftwire);
+    let site = Site::alone(&[&["--enable-v2", "--bcrypt-cost=4"], flags].concat());
     site.wait_for_version("3.5");
     site
-}
-
-fn wait_for_log(site: &Site, text: &str) {
-    until(text, || site.log().contains(text).then_some(()));
 }
 
 fn remove_flag(site: &mut Site) {
@@ -36,13 +28,14 @@ fn remove_flag(site: &mut Site) {
 #[test]
 fn keys_history_and_ttls_survive_a_kill_with_and_without_a_snapshot() {
     for count in ["--snapshot-count=7", "--snapshot-count=10000"] {
-        let mut site = alone(&[count]);
+        let site = alone(&[count]);
         (0..20).for_each(|key| drop(must(&site, &format!("PUT /v2/keys/dir/{key}"), "value=%FF<")));
         must(&site, "DELETE /v2/keys/dir/3?prevValue=%FF%3C", "");
         let (keys, before) = (must(&site, ALL, ""), index(&site));
         must(&site, "PUT /v2/keys/short", "ttl=2");
-        restart(&mut site, Signal::KILL, Raftwire);
-        let mut history = Watcher::new(&web(&site), "/v2/keys/dir/3?wait=true&waitIndex=8", &[]);
+        restart(&site, Signal::KILL, Raftwire);
+        let mut history =
+            Watcher::new(&Web::of(&site), "/v2/keys/dir/3?wait=true&waitIndex=8", &[]);
         assert!(history.next().unwrap().contains("compareAndDelete"));
         until("the key expires", || (must(&site, ALL, "") == keys).then_some(()));
         // The put, the attributes of the member, and the expiry. The last two come in any order.
@@ -54,31 +47,31 @@ fn keys_history_and_ttls_survive_a_kill_with_and_without_a_snapshot() {
 #[test]
 fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
     let flags = ["--enable-v2", "--snapshot-count=5", "--snapshot-catchup-entries=1"];
-    let mut sites = Site::founders(["a", "b", "c"], &flags);
-    remove_flag(&mut sites[2]);
-    sites.iter_mut().for_each(|site| site.start(Raftwire));
-    sites.iter().for_each(|site| site.wait_for_version("3.5"));
-    lead(&sites, 0);
-    assert_eq!(ask(&sites[1], "GET /v2/stats/leader", "").status(), 403);
+    let mut cluster = Cluster::new(3, &flags);
+    remove_flag(&mut cluster[3]);
+    cluster = cluster.run([Raftwire; 3]);
+    cluster.wait_for_version("3.5");
+    cluster.lead(1);
+    assert_eq!(ask(&cluster[2], "GET /v2/stats/leader", "").status(), 403);
     assert_eq!(
-        must(&sites[0], "GET /v2/stats/leader", "")["followers"].as_object().unwrap().len(),
+        must(&cluster[1], "GET /v2/stats/leader", "")["followers"].as_object().unwrap().len(),
         2
     );
-    sites[2].end(Signal::TERM);
-    (0..30).for_each(|_| drop(insist(&sites[1], "POST /v2/keys/queue", "value=v")));
+    cluster[3].end(Signal::TERM);
+    (0..30).for_each(|_| drop(insist(&cluster[2], "POST /v2/keys/queue", "value=v")));
     // Change the leader. The old one still has the entries for the stopped follower, and would send no snapshot.
-    lead(&sites, 1);
-    start(&mut sites[2], Raftwire);
-    wait_for_log(&sites[2], "installed a snapshot");
-    (0..30).for_each(|_| drop(insist(&sites[1], "POST /v2/keys/queue", "value=v")));
+    cluster.lead(2);
+    cluster[3].serve(Raftwire);
+    cluster[3].wait_for_log("installed a snapshot");
+    (0..30).for_each(|_| drop(insist(&cluster[2], "POST /v2/keys/queue", "value=v")));
     for line in ["GET /v2/keys/queue", "PUT /v2/keys/a", "GET /v2/members"] {
-        let response = ask(&sites[2], line, "");
+        let response = ask(&cluster[3], line, "");
         assert_eq!((response.status().as_u16(), &**response.body()), (404, "404 page not found\n"));
     }
-    sites[2].flags.push("--enable-v2".to_owned());
-    restart(&mut sites[2], Signal::TERM, Raftwire);
-    assert_eq!(index(&sites[2]), index(&sites[0]));
-    assert_eq!(insist(&sites[2], ALL, ""), insist(&sites[0], ALL, ""));
+    cluster[3].flags.push("--enable-v2".to_owned());
+    restart(&cluster[3], Signal::TERM, Raftwire);
+    assert_eq!(index(&cluster[3]), index(&cluster[1]));
+    assert_eq!(insist(&cluster[3], ALL, ""), insist(&cluster[1], ALL, ""));
 }
 
 #[test]
@@ -87,31 +80,29 @@ fn the_version_rises_only_without_keys_and_without_the_flag() {
     must(&site, "PUT /v2/keys/_hidden", "value=v");
     remove_flag(&mut site);
     site.wrapper = vec!["env".into(), "RAFTWIRE_CLUSTER_VERSION=3.7".into()];
-    restart(&mut site, Signal::TERM, Raftwire);
-    wait_for_log(&site, "stays below the version 3.6, because it has keys or users of the v2 API");
-    let mut check = process::command(env!("CARGO_BIN_EXE_raftwire-etcd"));
-    let checked =
-        check.args(crate::support::CHECK).arg("--data-dir").arg(site.data_dir()).output().unwrap();
-    assert!(String::from_utf8_lossy(&checked.stdout).contains("etcd 3.5 can take"), "{checked:?}");
+    restart(&site, Signal::TERM, Raftwire);
+    site.wait_for_log("stays below the version 3.6, because it has keys or users of the v2 API");
+    let (_, report) = check_dir(&site.data_dir(), &[]);
+    assert!(report.contains("etcd 3.5 can take"), "{report}");
 
     site.flags.push("--enable-v2".to_owned());
-    restart(&mut site, Signal::TERM, Raftwire);
+    restart(&site, Signal::TERM, Raftwire);
     assert_eq!(must(&site, "DELETE /v2/keys/_hidden", "")["prevNode"]["value"], "v");
     site.wait_for_version("3.5");
     remove_flag(&mut site);
-    restart(&mut site, Signal::TERM, Raftwire);
+    restart(&site, Signal::TERM, Raftwire);
     site.wait_for_version("3.7");
 
     site.flags.push("--enable-v2".to_owned());
-    restart(&mut site, Signal::TERM, Raftwire);
-    wait_for_log(&site, "ignored --enable-v2");
+    restart(&site, Signal::TERM, Raftwire);
+    site.wait_for_log("ignored --enable-v2");
     let refused = ask(&site, "PUT /v2/keys/a", "");
     assert!(refused.status() == 404 && refused.body().contains("3.4 or 3.5"), "{refused:?}");
 }
 
 #[test]
 fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
-    let mut site = alone(&["--snapshot-count=1"]);
+    let site = alone(&["--snapshot-count=1"]);
     dump(&site);
     site.end(Signal::TERM);
     // Mark the snapshots as if the member had once started from a snapshot of raftwire 0.1.0.
@@ -121,11 +112,11 @@ fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
         snapshot.data = Some([br#"{"RaftwireMadeUpIndex":true,"#, &json[1..]].concat().into());
         snap::save(&OsDisk::new(), path.parent().unwrap(), &snapshot).unwrap();
     }
-    start(&mut site, Raftwire);
+    site.serve(Raftwire);
     must(&site, "POST /v2/keys/queue", "value=v");
 
     let learner = r#"{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}"#;
-    assert_eq!(web(&site).post("cluster/member/add", learner).0, 200);
+    assert_eq!(Web::of(&site).post("cluster/member/add", learner).0, 200);
     let before = index(&site);
     for line in
         ["POST /v2/keys/queue", "PUT /v2/keys/a?prevIndex=1", "DELETE /v2/keys/a?prevIndex=1"]
@@ -140,20 +131,20 @@ fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
 
 #[test]
 fn the_users_of_v3_protect_the_members_but_not_the_keys() {
-    let mut site = alone(&[]);
+    let site = alone(&[]);
     for (route, body) in [
         ("auth/user/add", r#"{"name":"root","password":"p"}"#),
         ("auth/user/grant", r#"{"user":"root","role":"root"}"#),
         ("auth/enable", "{}"),
     ] {
-        assert_eq!(web(&site).post(route, body).0, 200, "{route}");
+        assert_eq!(Web::of(&site).post(route, body).0, 200, "{route}");
     }
     assert!(!site.log().contains("the v2 API is open"));
-    restart(&mut site, Signal::TERM, Raftwire);
-    wait_for_log(&site, "the v2 API is open");
+    restart(&site, Signal::TERM, Raftwire);
+    site.wait_for_log("the v2 API is open");
     must(&site, "PUT /v2/keys/a", "value=v");
     let added =
-        web(&site).ask("POST /v2/members", &[JSON], r#"{"peerURLs":["http://127.0.0.1:1"]}"#);
+        Web::of(&site).ask("POST /v2/members", &[JSON], r#"{"peerURLs":["http://127.0.0.1:1"]}"#);
     assert_eq!(added.status(), 500);
     assert_eq!(must(&site, "GET /v2/members", "")["members"].as_array().unwrap().len(), 1);
 }
@@ -162,7 +153,8 @@ fn the_users_of_v3_protect_the_members_but_not_the_keys() {
 fn a_list_of_users_is_limited_although_it_repeats_their_roles() {
     let site = alone(&[]);
     let put = |path: &str, json: Value| {
-        let response = web(&site).ask(&format!("PUT /v2/auth/{path}"), &[JSON], &json.to_string());
+        let response =
+            Web::of(&site).ask(&format!("PUT /v2/auth/{path}"), &[JSON], &json.to_string());
         assert!(response.status().is_success(), "{response:?}");
     };
     let read = ["k".repeat(200_000)];
@@ -193,7 +185,8 @@ fn no_path_and_no_name_leaves_its_directory() {
     let hash = bcrypt::hash("q", 4).unwrap();
     must(&site, "PUT /v2/keys/fake", &format!(r#"value={{"user":"root","password":"{hash}"}}"#));
     for (user, status) in [("../../1/fake:q", 401), (":q", 401), ("root:q", 401), ("root:p", 200)] {
-        let response = web(&site).ask("GET /v2/auth/users", &[("authorization", &basic(user))], "");
+        let response =
+            Web::of(&site).ask("GET /v2/auth/users", &[("authorization", &basic(user))], "");
         assert_eq!(response.status(), status, "{user}");
     }
     assert_eq!(ask(&site, "PUT /v2/keys/0/members/1f/attributes", "value={}").status(), 400);
@@ -207,31 +200,19 @@ fn a_certificate_names_its_user_unless_the_request_has_a_password() {
     authority.member();
     let address = site.client_address.clone();
     site.flags.push(format!("--listen-client-urls=http://{address},https://{address}"));
-    for (flag, file) in [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")] {
-        site.flags.push(format!("--{flag}-file={}", authority.path(file).display()));
-    }
+    site.flags.extend(tls_flags(&authority, "", "member"));
     let status = |name: &str, field: &str| {
         let mut config = authority.issue(name, &["a"]);
         config.handshake_timeout *= 10;
-        let request = format!("GET /v2/auth/users HTTP/1.1\r\nHost: a\r\n{field}\r\n");
-        let (tls, mut line) = (Tls::new(config).unwrap(), [0; 12]);
-        soon(async {
-            let socket = tokio::net::TcpStream::connect(&address).await.unwrap();
-            let mut socket = tls.connect(socket, "127.0.0.1").await.unwrap();
-            socket.write_all(request.as_bytes()).await.unwrap();
-            socket.read_exact(&mut line).await.unwrap();
-        });
-        String::from_utf8_lossy(&line[9..]).into_owned()
+        let (url, tls) = (format!("https://{address}"), Tls::new(config).unwrap());
+        http_status(&url, Some(&tls), "/v2/auth/users", field).unwrap()
     };
-    restart(&mut site, Signal::TERM, Raftwire);
-    assert_eq!(status("root", ""), "401");
+    restart(&site, Signal::TERM, Raftwire);
+    assert_eq!(status("root", ""), 401);
     site.flags.push("--client-cert-auth".to_owned());
-    restart(&mut site, Signal::TERM, Raftwire);
+    restart(&site, Signal::TERM, Raftwire);
     let wrong = format!("Authorization: {}\r\n", basic("root:q"));
-    assert_eq!(
-        [status("root", ""), status("ann", ""), status("root", &wrong)],
-        ["200", "401", "401"]
-    );
+    assert_eq!([status("root", ""), status("ann", ""), status("root", &wrong)], [200, 401, 401]);
 }
 
 #[test]
@@ -246,7 +227,7 @@ fn limits_have_clear_errors_and_long_responses_arrive_whole() {
         let response = ask(&site, &format!("PUT /v2/keys{key}"), &form);
         assert!(response.status() == 400 && response.body().contains(cause), "{response:?}");
     }
-    for web in [web(&site), Web { is_http2: true, ..web(&site) }] {
+    for web in [Web::of(&site), Web { is_http2: true, ..Web::of(&site) }] {
         let mut watcher = Watcher::new(&web, "/v2/keys/long?wait=true&recursive=true", &[]);
         let put =
             web.ask("POST /v2/keys/long", &[FORM, ("origin", "http://page")], &value(1 << 20));
@@ -268,11 +249,7 @@ fn ten_thousand_watchers_take_bounded_memory_and_a_slow_one_delays_nobody() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let site = alone(&[]);
-    let kib = || {
-        let status = site.proc_file("status");
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap()
-    };
+    let kib = || site.anonymous_bytes() >> 10;
     let wait_for_watchers = |count: usize| {
         until("the watchers", || {
             (must(&site, "GET /v2/stats/store", "")["watchers"] == count).then_some(())
@@ -296,7 +273,7 @@ fn ten_thousand_watchers_take_bounded_memory_and_a_slow_one_delays_nobody() {
 
     // The first stream is never read. It ends when it has fallen behind.
     let _slow = watch("/busy?wait=true&stream=true");
-    let mut fast = Watcher::new(&web(&site), "/v2/keys/busy?wait=true&stream=true", &[]);
+    let mut fast = Watcher::new(&Web::of(&site), "/v2/keys/busy?wait=true&stream=true", &[]);
     for _ in 0..40 {
         let put = ask(&site, "PUT /v2/keys/busy", &format!("value={}", "v".repeat(1 << 20)));
         assert!(fast.next().as_ref() == Some(put.body()));

@@ -1,8 +1,8 @@
 //! etcd and raftwire get the same requests on copies of one directory. `RAFTWIRE_SEED` repeats a run.
 
-use super::{FORM, JSON, Watcher, basic, dump, index, restart, start, timeless, web};
+use super::{FORM, JSON, Watcher, basic, dump, index, restart, timeless};
 use crate::gateway::web::{Fields, Web};
-use crate::support::site::{Program, Site};
+use crate::support::{Program, Site};
 use fastrand::Rng;
 use hyper::Response;
 use rustix::process::Signal;
@@ -287,9 +287,9 @@ impl Run {
 
 /// Returns the notes of a run. The last one is the store in a snapshot.
 fn run(site: &mut Site, program: Program, release: &str, seed: u64) -> Vec<String> {
-    start(site, program);
+    site.serve(program);
     let mut run = Run {
-        web: web(site),
+        web: Web::of(site),
         random: Rng::with_seed(seed),
         notes: Vec::new(),
         index: index(site),
@@ -334,7 +334,7 @@ fn compare(release: &'static str) {
     let seed =
         env::var("RAFTWIRE_SEED").map_or_else(|_| fastrand::u64(..), |it| it.parse().unwrap());
     let [mut site] = Site::founders(["a"], &["--enable-v2"]);
-    start(&mut site, Program::Etcd(release));
+    site.serve(Program::Etcd(release));
     site.wait_for_version(release);
     site.end(Signal::TERM);
     let (dir, copy) = (site.data_dir(), site.data_dir().with_extension("copy"));

@@ -1,10 +1,9 @@
 //! Compares the CPU time of a put with that of etcd 3.5. docs/results.md has the command.
 
-use super::start;
-use crate::support::site::{Program, Site};
+use crate::support::{Cluster, ETCD_TIMING, Program, Site};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::thread;
+use std::{fs, thread};
 
 const CLIENTS: u32 = 64;
 const PUTS_PER_CLIENT: u32 = 1500;
@@ -32,21 +31,16 @@ fn client(address: &str, id: u32) {
 
 fn cpu_seconds(site: &Site) -> f64 {
     // The fields 14 and 15 have the times of the program and of the kernel.
-    let stat = site.proc_file("stat");
+    let stat = fs::read_to_string(format!("/proc/{}/stat", site.process().unwrap().id())).unwrap();
     let fields = stat.rsplit(") ").next().unwrap().split(' ').skip(11).take(2);
     fields.map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>()
         / rustix::param::clock_ticks_per_second() as f64
 }
 
 /// Returns the microseconds that all members together take for a put. The clients use all members.
-fn measure<const N: usize>(names: [&str; N], program: Program) -> f64 {
-    let mut sites = Site::founders(
-        names,
-        &["--enable-v2", "--heartbeat-interval=100", "--election-timeout=1000"],
-    );
-    sites[1..].iter_mut().for_each(|site| site.start(program));
-    start(&mut sites[0], program);
-    sites.iter().for_each(|site| site.wait_for_version("3.5"));
+fn measure(count: usize, program: Program) -> f64 {
+    let flags = [&ETCD_TIMING[..], &["--enable-v2"]].concat();
+    let sites = Cluster::mixed(&vec![program; count], "3.5", &flags).members;
     let before: f64 = sites.iter().map(cpu_seconds).sum();
     thread::scope(|scope| {
         for (id, site) in (0..CLIENTS).zip(sites.iter().cycle()) {
@@ -57,11 +51,11 @@ fn measure<const N: usize>(names: [&str; N], program: Program) -> f64 {
         / f64::from(CLIENTS * PUTS_PER_CLIENT)
 }
 
-fn compare<const N: usize>(names: [&str; N]) {
+fn compare(count: usize) {
     let round = |_| {
-        let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| measure(names, it));
+        let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| measure(count, it));
         println!(
-            "{N} members: etcd {theirs:.1} µs, raftwire {ours:.1} µs, ratio {:.2}",
+            "{count} members: etcd {theirs:.1} µs, raftwire {ours:.1} µs, ratio {:.2}",
             ours / theirs
         );
         ours / theirs
@@ -74,11 +68,11 @@ fn compare<const N: usize>(names: [&str; N]) {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, and --release"]
 fn one_member_takes_at_most_a_third_of_the_time_of_etcd() {
-    compare(["a"]);
+    compare(1);
 }
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, and --release"]
 fn three_members_take_at_most_a_third_of_the_time_of_etcd() {
-    compare(["a", "b", "c"]);
+    compare(3);
 }

@@ -1,8 +1,7 @@
 //! etcdctl 3.4 prints the same for etcd and for raftwire.
 
-use super::{index, must, start};
-use crate::support::site::{Program, Site};
-use crate::support::until;
+use super::{index, must};
+use crate::support::{Program, Site, until};
 use raftwire_testkit::process;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader};
@@ -87,8 +86,8 @@ fn watch(site: &Site, mut command: Command, count: usize) -> Vec<String> {
     all
 }
 
-fn run(site: &mut Site, program: Program) -> Vec<String> {
-    start(site, program);
+fn run(site: &Site, program: Program) -> Vec<String> {
+    site.serve(program);
     site.wait_for_version("3.5");
     assert_eq!(index(site), 3);
     let mut outputs = Vec::new();
@@ -117,8 +116,8 @@ fn run(site: &mut Site, program: Program) -> Vec<String> {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn prints_the_same_for_both_servers() {
-    let [mut site] = Site::founders(["a"], &["--enable-v2"]);
-    let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| run(&mut site, it));
+    let [site] = Site::founders(["a"], &["--enable-v2"]);
+    let [theirs, ours] = [Program::Etcd("3.5"), Program::Raftwire].map(|it| run(&site, it));
     theirs.iter().zip(&ours).for_each(|(theirs, ours)| assert_eq!(ours, theirs));
     assert_eq!(ours.len(), theirs.len());
     assert!(ours.iter().any(|output| output.contains("cluster is healthy")), "{ours:?}");

@@ -1,9 +1,9 @@
 //! A cluster with etcd serves the same v2 keys from each member, and both programs take turns on the directories.
 
-use super::{JSON, Watcher, dump, index, insist, restart, start, timeless, web};
-use crate::support::site::Program::{Etcd, Raftwire};
-use crate::support::site::{Site, lead};
-use crate::support::until;
+use super::{JSON, Watcher, dump, index, insist, restart, timeless};
+use crate::gateway::web::Web;
+use crate::support::Program::{Etcd, Raftwire};
+use crate::support::{Cluster, Site, until};
 use raftwire_etcd::messages::MemberAddRequest;
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
@@ -32,27 +32,24 @@ fn assert_equal(sites: &[Site]) {
 
 fn take_turns(release: &'static str) {
     let flags = ["--enable-v2", "--snapshot-count=5", "--strict-reconfig-check=false"];
-    let mut sites = Site::founders(["a", "b", "c"], &flags);
-    let programs = [Etcd(release), Raftwire, Raftwire];
-    sites.iter_mut().zip(programs).for_each(|(site, program)| site.start(program));
-    sites.iter().for_each(|site| site.wait_for_version(release));
+    let mut cluster = Cluster::mixed(&[Etcd(release), Raftwire, Raftwire], release, &flags);
 
     // Each program expires keys as the leader, and each serves the watchers.
-    for leader in [0, 1] {
-        lead(&sites, leader);
-        write(&sites, 6);
-        let since = insist(&sites[2], "PUT /v2/keys/short", "ttl=1")["node"]["modifiedIndex"]
+    for leader in [1, 2] {
+        cluster.lead(leader);
+        write(&cluster.members, 6);
+        let since = insist(&cluster[3], "PUT /v2/keys/short", "ttl=1")["node"]["modifiedIndex"]
             .as_u64()
             .unwrap();
-        for site in &sites {
+        for site in &cluster.members {
             let target = format!("/v2/keys/short?wait=true&waitIndex={}", since + 1);
-            assert!(Watcher::new(&web(site), &target, &[]).next().unwrap().contains("expire"));
+            assert!(Watcher::new(&Web::of(site), &target, &[]).next().unwrap().contains("expire"));
         }
     }
 
     // Each change of the members takes the same indexes, also one that changes nothing or is refused.
     let [port, other]: [ReservedPort; 2] = Default::default();
-    let (url, ours) = (format!("http://{}", port.address()), web(&sites[1]));
+    let (url, ours) = (format!("http://{}", port.address()), Web::of(&cluster[2]));
     let urls = format!(r#"{{"peerURLs":["{url}"]}}"#);
     let added: Value = ours.ask("POST /v2/members", &[JSON], &urls).body().parse().unwrap();
     let member = format!("/v2/members/{}", added["id"].as_str().unwrap());
@@ -68,42 +65,42 @@ fn take_turns(release: &'static str) {
         peer_urls: vec![format!("http://{}", other.address())],
         is_learner: true,
     };
-    sites[0].call::<()>("Cluster/MemberAdd", learner).unwrap();
-    assert_equal(&sites);
+    cluster[1].call::<()>("Cluster/MemberAdd", learner).unwrap();
+    assert_equal(&cluster.members);
 
     // etcd and raftwire change places.
-    restart(&mut sites[2], Signal::KILL, Etcd(release));
-    sites[0].flags.push("--snapshot-catchup-entries=1".to_owned());
-    restart(&mut sites[0], Signal::KILL, Raftwire);
-    write(&sites, 6);
-    assert_equal(&sites);
+    restart(&cluster[3], Signal::KILL, Etcd(release));
+    cluster[1].flags.push("--snapshot-catchup-entries=1".to_owned());
+    restart(&cluster[1], Signal::KILL, Raftwire);
+    write(&cluster.members, 6);
+    assert_equal(&cluster.members);
 
     // A raftwire leader sends etcd a snapshot. Restart the leader first: it keeps entries for a follower that was
     // recently active, and would send those instead.
-    sites[2].end(Signal::TERM);
-    sites[1].flags.push("--snapshot-catchup-entries=1".to_owned());
-    restart(&mut sites[1], Signal::TERM, Raftwire);
-    lead(&sites, 1);
-    write(&sites, 20);
+    cluster[3].end(Signal::TERM);
+    cluster[2].flags.push("--snapshot-catchup-entries=1".to_owned());
+    restart(&cluster[2], Signal::TERM, Raftwire);
+    cluster.lead(2);
+    write(&cluster.members, 20);
     // Count the snapshots of both raftwire members, because the leader may change.
     let sent = |sites: &[Site]| -> usize {
         sites[..2].iter().map(|site| site.log().matches("sent database snapshot").count()).sum()
     };
-    let before = sent(&sites);
-    start(&mut sites[2], Etcd(release));
-    assert_equal(&sites);
-    until("the snapshot is sent", || (sent(&sites) > before).then_some(()));
+    let before = sent(&cluster.members);
+    cluster[3].serve(Etcd(release));
+    assert_equal(&cluster.members);
+    until("the snapshot is sent", || (sent(&cluster.members) > before).then_some(()));
 
     // After a restart etcd has no entries before its snapshot. So it sends raftwire a snapshot.
-    sites[0].end(Signal::TERM);
-    write(&sites, 20);
-    lead(&sites, 2);
-    restart(&mut sites[2], Signal::TERM, Etcd(release));
-    index(&sites[2]);
-    lead(&sites, 2);
-    start(&mut sites[0], Raftwire);
-    assert_equal(&sites);
-    assert!(sites[0].log().contains("installed a snapshot"));
+    cluster[1].end(Signal::TERM);
+    write(&cluster.members, 20);
+    cluster.lead(3);
+    restart(&cluster[3], Signal::TERM, Etcd(release));
+    index(&cluster[3]);
+    cluster.lead(3);
+    cluster[1].serve(Raftwire);
+    assert_equal(&cluster.members);
+    assert!(cluster[1].log().contains("installed a snapshot"));
 }
 
 #[test]

@@ -16,9 +16,8 @@ mod cost;
 mod etcdctl;
 mod mixed;
 
-use crate::gateway::web::{Fields, Web, soon};
-use crate::support::site::{Program, Site};
-use crate::support::until;
+use crate::gateway::web::{Fields, Web};
+use crate::support::{Program, Site, soon, until};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http_body_util::BodyExt;
 use hyper::Response;
@@ -33,24 +32,14 @@ use tonic::body::Body;
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 const JSON: (&str, &str) = ("content-type", "application/json");
 
-fn web(site: &Site) -> Web {
-    Web { address: site.client_address.clone(), is_http2: false }
-}
-
-/// Starts a program, and waits until it serves clients.
-fn start(site: &mut Site, program: Program) {
-    site.start(program);
-    until("the member serves clients", || site.versions());
-}
-
-fn restart(site: &mut Site, signal: Signal, program: Program) {
+fn restart(site: &Site, signal: Signal, program: Program) {
     site.end(signal);
-    start(site, program);
+    site.serve(program);
 }
 
 /// Sends a request such as `PUT /v2/keys/a`, with a form.
 fn ask(site: &Site, line: &str, form: &str) -> Response<String> {
-    web(site).ask(line, &[FORM], form)
+    Web::of(site).ask(line, &[FORM], form)
 }
 
 /// Returns the JSON of a request that must succeed.
