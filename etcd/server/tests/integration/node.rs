@@ -1,6 +1,4 @@
 //! Tests of one or three members in one process, with real sockets and disks.
-//!
-//! The tests `cluster` and `kills` use a process for each member.
 
 use crate::support::{Cluster, Local, until, wait};
 use bytes::Bytes;
