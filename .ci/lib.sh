@@ -21,8 +21,7 @@ run() {
 }
 
 # Other packages select other features, and cargo then compiles the dependencies again. So all debug builds select the
-# workspace, like the README's test command. All release builds select `perf`, like its main command, and packages
-# that add no features to those of `perf`. The step `release` checks that.
+# workspace, like the README's test command. All release builds of tests select the two programs.
 debug=(--locked --workspace --all-features)
 release=(--locked --release -p raftwire-perf -p raftwire-etcd)
 
@@ -84,10 +83,11 @@ need_package() (
         missing "Debian's package $1"
 )
 
-# go_key PATH...: prints a hash of the files that git knows below these paths, and of the version of Go.
-go_key() {
-    { go version && git ls-files -z --cached --others --exclude-standard "$@" | xargs -0 sha256sum; } | sha256sum | cut -c -16
-}
+# files_key PATH...: prints the hash of each file that git knows below these paths.
+files_key() { git ls-files -z --cached --others --exclude-standard "$@" | xargs -0 sha256sum; }
+
+# go_key PATH...: prints one hash of those files, and of the version of Go.
+go_key() { { go version && files_key "$@"; } | sha256sum | cut -c -16; }
 
 # cached NAME COMMAND...: makes sure that the cache has the folder NAME. COMMAND gets an empty folder to fill.
 cached() {

@@ -28,15 +28,20 @@ check_inputs() {
     done
 }
 
-# inputs_hash STEP: changes if an input is edited, added or deleted, also before a commit.
+# inputs_hash STEP: changes if an input is edited, added, deleted or made executable, also before a commit.
 inputs_hash() {
-    local inputs
+    local inputs names
     read -r -a inputs <<<"$(header "$1" inputs)"
+    mapfile -d '' names < <(files "${inputs[@]}" ".ci/steps/$1" .ci/{lib,tools,tie}.sh | LC_ALL=C sort -z)
     {
         echo "$rust"
-        files "${inputs[@]}" ".ci/steps/$1" .ci/lib.sh .ci/tools.sh | LC_ALL=C sort -z | xargs -0 sha256sum 2>/dev/null
-    } | sha256sum | cut -c -32
+        sha256sum -- "${names[@]}"
+        find "${names[@]}" -maxdepth 0 -perm -u+x
+    } 2>/dev/null | sha256sum | cut -c -32
 }
+
+# Whether the step has failed with today's inputs, and has not passed since.
+is_failing() { [ "$(cat "$records/$1.inputs" 2>/dev/null)" = "failed $(inputs_hash "$1")" ]; }
 
 # A step without inputs is always owed.
 is_owed() {

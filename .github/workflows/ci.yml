@@ -33,7 +33,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - name: Prepare the machine
         run: |
-          rustup update stable --no-self-update
+          # benches/icount has the expected instruction counts for this release.
+          rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt --no-self-update
+          rustup default 1.95.0
           # The tests make network namespaces without root, which Ubuntu forbids by default.
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
           # The builds need the space.
