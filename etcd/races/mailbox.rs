@@ -121,3 +121,16 @@ fn streams_wait_while_the_mailbox_is_full_and_then_go_on() {
         });
     });
 }
+
+/// Proves that the scheduler switches threads inside the mailbox. Otherwise the other tests would pass blindly.
+#[test]
+#[should_panic(expected = "the planted race is found")]
+fn a_thread_between_a_check_and_its_request_is_found() {
+    explore(|mailbox| {
+        let stop_once = || mailbox.is_empty(ROOM).then(|| mailbox.request(ClientRequest::Stop));
+        let stops = thread::scope(|scope| {
+            [(); 2].map(|()| scope.spawn(stop_once)).map(|it| it.join().unwrap())
+        });
+        assert!(stops.contains(&None), "the planted race is found");
+    });
+}

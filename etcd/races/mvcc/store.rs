@@ -107,3 +107,16 @@ fn a_commit_of_the_old_database_does_not_change_the_one_from_a_leader() {
         assert_eq!((read_both(&store).unwrap(), store.saved_index().unwrap().0), (4, 4));
     });
 }
+
+/// Proves that the scheduler switches threads inside the store. Otherwise the other tests would pass blindly.
+#[test]
+#[should_panic(expected = "the planted race is found")]
+fn a_reader_between_two_transactions_is_found() {
+    explore(|| {
+        let store = store_at(2);
+        thread::scope(|scope| {
+            scope.spawn(|| (3..=4).for_each(|index| apply(&store, index)));
+            assert_ne!(read_both(&store).unwrap(), 3, "the planted race is found");
+        });
+    });
+}

@@ -4,9 +4,11 @@
 //!
 //! ```text
 //! machine    threads, clocks, disks and the network
-//! timeline   what has happened, and how a run fails
+//! timeline   what has happened
+//! promise    what must hold, and how a run fails
 //! runner     gives each run a process of its own
 //! plan       the settings and the faults of a seed
+//! reach      what a search must reach
 //! judge      what must hold for keys, leases and files
 //! cluster    hosts with their members, and calls to them
 //! clients    each part of the API, with the checks of its answers
@@ -28,6 +30,8 @@ mod cluster;
 mod judge;
 mod machine;
 mod plan;
+mod promise;
+mod reach;
 mod runner;
 mod scenario;
 mod scripts;

@@ -1,7 +1,9 @@
 //! Gives each run a process of its own. So no run inherits a static from another one, and none has to clean up.
 
+use crate::machine::counts::Counted;
 use crate::machine::{scheduler, system_calls};
-use crate::timeline::{self, Counts, FAILED, PASSED};
+use crate::promise::{self, FAILED, Promise};
+use crate::timeline::{self, Counts, PASSED};
 use std::process::Command;
 use std::{env, thread};
 
@@ -39,7 +41,7 @@ impl Runner {
         if let Ok(text) = env::var(CASE) {
             let (seed, skipped, worker) = serde_json::from_str(&text).unwrap();
             system_calls::confine(worker, SECONDS_MAX);
-            timeline::fail_at_any_panic();
+            promise::fail_at_any_panic();
             scheduler::simulate(seed, move || {
                 body(Case { seed, skipped });
                 timeline::pass();
@@ -68,17 +70,18 @@ impl Runner {
         command.env(CASE, format!("[{seed},{skipped},{worker}]"));
         command.env("RAFTWIRE_CLIENT_THREADS", if seed % 4 == 3 { "3" } else { "1" });
         let ended = command.output().unwrap();
-        let output = String::from_utf8_lossy(&ended.stdout).into_owned();
-        let after = |begin| output.lines().next_back()?.strip_prefix(begin);
-        let counts: Option<Counts> = after(PASSED).map(|json| serde_json::from_str(json).unwrap());
-        let failure = counts.is_none().then(|| match after(FAILED) {
-            Some(text) => text.to_owned(),
-            None => format!(
-                "the run has ended with {}. {}",
-                ended.status,
-                String::from_utf8_lossy(&ended.stderr)
-            ),
-        });
+        let mut output = String::from_utf8_lossy(&ended.stdout).into_owned();
+        let last = output.lines().next_back().and_then(|line| line.strip_prefix(PASSED));
+        let counts: Option<Counts> = last.map(|json| serde_json::from_str(json).unwrap());
+        let failure = match output.rfind(&format!("\n{FAILED}")) {
+            // The run may have gone on after this line.
+            Some(at) => output.split_off(at + 1)[FAILED.len()..].lines().next().map(str::to_owned),
+            None => counts.is_none().then(|| {
+                let (words, errors) =
+                    (Promise::NoPanic.name(), String::from_utf8_lossy(&ended.stderr));
+                format!("{words}: the run has ended with {}. {errors}", ended.status)
+            }),
+        };
         Outcome { failure, counts: counts.unwrap_or_default(), output }
     }
 }
@@ -86,7 +89,7 @@ impl Runner {
 pub(crate) struct Outcome {
     pub(crate) failure: Option<String>,
     pub(crate) counts: Counts,
-    /// The whole timeline.
+    /// The timeline, up to the failure.
     pub(crate) output: String,
 }
 
@@ -96,7 +99,7 @@ impl Outcome {
         lines(self).zip(lines(other)).find(|(one, two)| one != two)
     }
 
-    /// Returns the place of the check that has failed, and the start of its text without numbers.
+    /// Returns the broken promise, the place of its check, and the start of the details without numbers.
     pub(crate) fn failed_check(&self) -> Option<String> {
         let failure = self.failure.as_ref()?;
         let (place, text) = failure.split_once(": ").unwrap_or((failure, ""));

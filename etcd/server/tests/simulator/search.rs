@@ -1,17 +1,25 @@
-//! Runs seeds on all processors. Shrinks the first failure, and shows it.
+//! Runs seeds on all processors, until they have reached each goal. Shrinks the first failure, and shows it.
 
+use crate::machine::counts::Counted;
 use crate::plan::Plan;
+use crate::promise::{FAILED, Promise};
+use crate::reach::{Goal, goals};
 use crate::runner::{Case, Outcome, Runner};
 use crate::timeline::{Counts, PEAK};
+use std::collections::BTreeMap;
 use std::num::NonZero;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::channel;
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 /// Every n-th seed runs twice, to check that the simulator is deterministic.
 const REPEAT_PERIOD: u64 = 11;
+/// The search gives up on a goal after so many suitable runs. If each third one reaches it, they all miss it in one
+/// search of 10 million.
+const MISSES_MAX: u64 = 40;
+/// How many seeds the search looks at, to find a suitable one.
+const CANDIDATES_MAX: usize = 100_000;
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many warnings of the members a failure shows.
 const WARNINGS_MAX: usize = 12;
@@ -20,65 +28,111 @@ const WARNINGS_MAX: usize = 12;
 pub(crate) fn show(runner: &Runner, case: Case) -> bool {
     let outcome = run_and_compare(runner, case, 0, true);
     print!("{}", outcome.output);
-    outcome.failure.inspect(|failure| println!("seed {} fails: {failure}", case.seed)).is_none()
+    outcome.failure.inspect(|failure| println!("seed {}: {FAILED}{failure}", case.seed)).is_none()
 }
 
-/// Begins new runs for a `span` of real time, from the seed `first` on. Returns whether all have passed.
+/// What the workers of a search share.
+#[derive(Default)]
+struct Progress {
+    next_seed: u64,
+    totals: Counts,
+    /// For each goal, how many suitable runs have missed it, and how many have reached it.
+    chances: BTreeMap<&'static str, [u64; 2]>,
+    failed: Option<(Case, Outcome)>,
+}
+
+impl Progress {
+    /// Returns the first goal that no run has reached.
+    fn missing<'a>(&self, goals: &'a [Goal]) -> Option<&'a Goal> {
+        goals.iter().find(|goal| !self.totals.contains_key(goal.0))
+    }
+
+    /// Returns the next seed. After the time of the search, that is the next one that suits a missing goal.
+    fn take_seed(&mut self, goals: &[Goal], has_time: bool) -> Option<u64> {
+        let mut seeds = (self.next_seed..).take(CANDIDATES_MAX);
+        let seed = if has_time {
+            self.next_seed
+        } else {
+            let is_open =
+                |goal: &&Goal| self.chances.get(goal.0).is_none_or(|it| it[0] < MISSES_MAX);
+            let (_, suits) = self.missing(goals).filter(is_open)?;
+            seeds.find(|seed| suits(&Plan::of(*seed)))?
+        };
+        self.next_seed = seed + 1;
+        self.failed.is_none().then_some(seed)
+    }
+
+    fn add(&mut self, goals: &[Goal], case: Case, outcome: Outcome) {
+        if let Some(failure) = &outcome.failure {
+            println!("seed {}: {FAILED}{failure}", case.seed);
+            self.failed.get_or_insert((case, outcome));
+            return;
+        }
+        let plan = Plan::of(case.seed);
+        for (name, _) in goals.iter().filter(|(_, suits)| suits(&plan)) {
+            self.chances.entry(name).or_default()
+                [usize::from(outcome.counts.contains_key(*name))] += 1;
+        }
+        for (name, count) in outcome.counts.into_iter().chain([("seeds".into(), 1)]) {
+            let (is_peak, total) = (name.starts_with(PEAK), self.totals.entry(name).or_default());
+            *total = if is_peak { count.max(*total) } else { *total + count };
+        }
+    }
+
+    /// Prints the counts. Returns whether the runs have reached each goal.
+    fn report(&self, goals: &[Goal]) -> bool {
+        for (name, count) in &self.totals {
+            let share =
+                |[missed, hit]: &[u64; 2]| format!("{hit} of {} suitable runs", missed + hit);
+            println!(
+                "{count:10} {:25} {name}",
+                self.chances.get(&**name).map(share).unwrap_or_default()
+            );
+        }
+        let Some((name, _)) = self.missing(goals) else { return true };
+        let missed = self.chances.get(name).map_or(0, |it| it[0]);
+        println!("{FAILED}{}: {missed} suitable runs have missed {name:?}", Promise::Reach.name());
+        false
+    }
+}
+
+/// Begins new runs for a `span` of real time, from the seed `first` on, and then for the goals that are still missing.
+///
+/// Returns whether all have passed. Without any time, it runs only the first seed and has no goals.
 pub(crate) fn run(runner: &Runner, first: u64, span: Duration) -> bool {
     println!("running the seeds from {first} on, for {} s", span.as_secs());
-    let (begin, next, has_failed) =
-        (Instant::now(), &AtomicU64::new(first), &AtomicBool::new(false));
-    let (mut totals, mut failed, mut shown) = (Counts::new(), None, begin);
-    thread::scope(|scope| {
-        let (sender, outcomes) = channel();
-        for worker in 0..thread::available_parallelism().map_or(1, NonZero::get) {
-            let sender = sender.clone();
-            scope.spawn(move || {
-                loop {
-                    let case = Case::of(next.fetch_add(1, Relaxed));
-                    let outcome = run_and_compare(
-                        runner,
-                        case,
-                        worker,
-                        (case.seed - first).is_multiple_of(REPEAT_PERIOD),
-                    );
-                    has_failed.fetch_or(outcome.failure.is_some(), Relaxed);
-                    sender.send((case, outcome)).unwrap();
-                    if begin.elapsed() >= span || has_failed.load(Relaxed) {
-                        return;
-                    }
-                }
-            });
+    let (begin, goals) = (Instant::now(), &if span.is_zero() { Vec::new() } else { goals() });
+    let (progress, shown) =
+        (Mutex::new(Progress { next_seed: first, ..Progress::default() }), Mutex::new(begin));
+    let take_seed = || {
+        let mut progress = progress.lock().unwrap();
+        let has_time = begin.elapsed() < span || progress.next_seed == first;
+        progress.take_seed(goals, has_time)
+    };
+    let work = |worker| {
+        while let Some(case) = take_seed().map(Case::of) {
+            let repeats = (case.seed - first).is_multiple_of(REPEAT_PERIOD);
+            let outcome = run_and_compare(runner, case, worker, repeats);
+            let (mut progress, mut shown) = (progress.lock().unwrap(), shown.lock().unwrap());
+            progress.add(goals, case, outcome);
+            if shown.elapsed() >= PROGRESS_PERIOD && progress.failed.is_none() {
+                *shown = Instant::now();
+                println!(
+                    "{:5} s: {} seeds have passed, with {} simulated minutes",
+                    begin.elapsed().as_secs(),
+                    progress.totals["seeds"],
+                    progress.totals["seconds"] / 60
+                );
+            }
         }
-        drop(sender);
-        for (case, outcome) in outcomes {
-            if let Some(failure) = &outcome.failure {
-                println!(
-                    "seed {} fails after {} s: {failure}",
-                    case.seed,
-                    begin.elapsed().as_secs()
-                );
-                failed.get_or_insert((case, outcome));
-                continue;
-            }
-            for (name, count) in outcome.counts.into_iter().chain([("seeds".into(), 1)]) {
-                let (is_peak, total) = (name.starts_with(PEAK), totals.entry(name).or_default());
-                *total = if is_peak { count.max(*total) } else { *total + count };
-            }
-            if shown.elapsed() >= PROGRESS_PERIOD {
-                shown = Instant::now();
-                let (seconds, minutes) = (begin.elapsed().as_secs(), totals["seconds"] / 60);
-                println!(
-                    "{seconds:5} s: {} seeds have passed, with {minutes} simulated minutes",
-                    totals["seeds"]
-                );
-            }
+    };
+    thread::scope(|scope| {
+        for worker in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            scope.spawn(move || work(worker));
         }
     });
-    let Some((case, outcome)) = failed else {
-        totals.iter().for_each(|(name, count)| println!("{count:10} {name}"));
-        return true;
-    };
+    let mut progress = progress.into_inner().unwrap();
+    let Some((case, outcome)) = progress.failed.take() else { return progress.report(goals) };
     println!("looking for the fewest faults with which seed {} fails", case.seed);
     let faults = Plan::of(case.seed).faults.len();
     let (case, outcome) = shrink(runner, case, faults, outcome);
@@ -95,9 +149,11 @@ fn run_and_compare(runner: &Runner, case: Case, worker: usize, repeats: bool) ->
     let mut outcome = runner.run(case, worker);
     if repeats && outcome.failure.is_none() {
         let again = runner.run(case, worker);
-        outcome.failure =
-            outcome.first_difference(&again).map(|it| format!("two runs differ: {it:#?}"));
-        outcome.counts.insert("seeds that ran twice".into(), 1);
+        let words = Promise::SameRun.name();
+        outcome.failure = outcome
+            .first_difference(&again)
+            .map(|it| format!("{words}: two runs differ in {it:#?}"));
+        outcome.counts.insert(words.into(), 1);
     }
     outcome
 }
@@ -134,13 +190,12 @@ fn print_short_timeline(outcome: &Outcome) {
             .take(3)
             .find(|word| word.bytes().all(|it| it.is_ascii_uppercase()))
         {
-            Some("INFO") => line.contains("this member is the leader"),
             Some("WARN" | "ERROR") => warnings.next().is_some(),
-            Some("CALL") | None => false,
+            Some("INFO" | "CALL") | None => false,
             Some(_) => true,
         };
         lines.extend(is_shown.then_some(line));
     }
     lines.iter().rev().for_each(|line| println!("{line:.200}"));
-    println!("{}", outcome.failure.as_deref().unwrap_or_default());
+    println!("{FAILED}{}", outcome.failure.as_deref().unwrap_or_default());
 }

@@ -1,15 +1,13 @@
-//! Prints what happens, with the true time and the host. Any panic in any thread fails the run.
+//! Prints what happens, with the true time and the host.
 
-use crate::machine::Shared;
 use crate::machine::scheduler::{self, Process, now, undisturbed};
+use crate::machine::{Shared, counts};
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display, Write};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-/// The start of the line that says why a run has failed.
-pub(crate) const FAILED: &str = "failed: ";
 /// The start of the last line of a run that has passed. Its counts follow, in JSON.
 pub(crate) const PASSED: &str = "passed: ";
 
@@ -18,17 +16,8 @@ pub(crate) const PEAK: &str = "most ";
 
 pub(crate) type Counts = BTreeMap<String, u64>;
 
-static COUNTS: Shared<BTreeMap<&str, u64>> = Shared::new(BTreeMap::new());
-
-pub(crate) fn fail_at_any_panic() {
-    std::panic::set_hook(Box::new(|panic| {
-        let text = panic.payload().downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.payload().downcast_ref().copied()).unwrap_or_default();
-        scheduler::leave();
-        println!("{FAILED}{}: {:.3000}", panic.location().unwrap(), text.replace('\n', " "));
-        std::process::exit(1);
-    }));
-}
+/// All log lines and last words of the members, each with its host.
+static LINES: Shared<Vec<(u8, String)>> = Shared::new(Vec::new());
 
 /// Prints a line. `kind` is one word.
 pub(crate) fn note(host: u8, kind: &str, text: impl Display) {
@@ -36,28 +25,26 @@ pub(crate) fn note(host: u8, kind: &str, text: impl Display) {
     undisturbed(|| println!("{:10.6} {who:3} {kind:5} {text}", now().as_secs_f64()));
 }
 
-/// Increments a counter for the final report, which shows how often each case was tested.
-pub(crate) fn count(name: &'static str) {
-    COUNTS.with(|counts| *counts.entry(name).or_default() += 1);
+/// Prints what a member tells its operator.
+pub(crate) fn log(host: u8, kind: &str, text: String) {
+    note(host, kind, &text);
+    LINES.with(|lines| lines.push((host, text)));
 }
 
-/// Keeps the highest value for the final report. The name must begin with [`PEAK`].
-pub(crate) fn peak(name: &'static str, value: usize) {
-    COUNTS.with(|counts| {
-        let most = counts.entry(name).or_default();
-        *most = (value as u64).max(*most);
-    });
+/// Returns whether a member has logged a text, or has ended with it. Use it only to test the words of a message.
+pub(crate) fn has_told(host: u8, text: &str) -> bool {
+    LINES.with(|lines| lines.iter().any(|it| it.0 == host && it.1.contains(text)))
 }
 
 pub(crate) fn pass() {
     note(0, "END", format_args!("the fingerprint is {:016x}", scheduler::fingerprint(&[])));
-    let mut counts = COUNTS.with(std::mem::take);
+    let mut counts = counts::take();
     counts.insert("seconds", now().as_secs());
     println!("{PASSED}{}", serde_json::to_string(&counts).unwrap());
 }
 
-/// Prints the logs of all members, and passes each line to a check.
-pub(crate) struct Logs(pub(crate) fn(u8, &str));
+/// Prints the logs of all members.
+pub(crate) struct Logs;
 
 impl Subscriber for Logs {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -76,8 +63,7 @@ impl Subscriber for Logs {
                 "settings" => {}
                 name => write!(text, " {name}={value:?}").unwrap(),
             });
-            note(host, event.metadata().level().as_str(), &text);
-            self.0(host, &text);
+            log(host, event.metadata().level().as_str(), text);
         });
     }
 

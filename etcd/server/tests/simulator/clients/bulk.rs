@@ -4,7 +4,6 @@ use super::keys::{any_key, put};
 use super::leases::{grant, revoke};
 use crate::cluster::Client;
 use crate::machine::{ms, one_in, one_of};
-use crate::timeline::count;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
 use tonic::Status;
 
@@ -34,7 +33,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     }
     let mut reader = client.clone();
     let (revoked, listed) = tokio::join!(revoke(client, lease), list(&mut reader));
-    revoked.and(listed).inspect(|()| count("large leases"))
+    revoked.and(listed)
 }
 
 async fn list(client: &mut Client) -> Result<(), Status> {

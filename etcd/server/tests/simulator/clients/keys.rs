@@ -1,6 +1,7 @@
 //! Random ranges, puts, deletions and transactions.
 
 use crate::cluster::{Client, Cluster};
+use crate::judge::raft::DELETED_ONCE;
 use crate::machine::{ms, one_in, one_of, up_to};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -25,6 +26,26 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     }
 }
 
+/// Deletes a key that no other request deletes. So no other request can explain a second deletion of it.
+pub(super) async fn delete_once(client: &mut Client) -> Result<(), Status> {
+    let (cluster, key) =
+        (client.cluster, Bytes::from(format!("{DELETED_ONCE}{}", client.cluster.unique())));
+    let put = || {
+        Request::Put(PutRequest {
+            value: cluster.unique().to_string().into(),
+            ..put(cluster, key.clone())
+        })
+    };
+    client.send(put()).await?;
+    let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
+    let deleted = client.send(Request::DeleteRange(delete)).await;
+    if deleted.is_err() {
+        // A late copy of the deletion would find the key again.
+        client.send(put()).await?;
+    }
+    deleted.map(drop)
+}
+
 /// Sends many requests at once. A member applies large batches on another thread.
 pub(super) async fn burst(client: &mut Client) -> Result<(), Status> {
     put_many(client, one_of(&[10, 30, 30, 30, 30, 400])).await
@@ -39,8 +60,7 @@ pub(crate) async fn put_many(client: &mut Client, count: u32) -> Result<(), Stat
         };
         Client { host, ..client.clone() }.send(Request::Put(put)).await
     };
-    join_all((0..count).map(send)).await;
-    Ok(())
+    join_all((0..count).map(send)).await.into_iter().try_for_each(|it| it.map(drop))
 }
 
 pub(super) fn key(number: u32) -> Bytes {

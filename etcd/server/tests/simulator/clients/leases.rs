@@ -2,9 +2,12 @@
 
 use super::keys::{any_key, put};
 use crate::cluster::Client;
+use crate::judge::refusal::is_common;
+use crate::machine::counts::count;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, one_in, one_of, up_to};
-use crate::timeline::count;
+use crate::promise::ensure;
+use crate::reach::Seen;
 use raftwire_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -32,18 +35,20 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
             cluster.ledger().leases.saw_end(id, now());
             return check_keys_are_gone(client, id).await;
         }
-        assert_eq!(
-            promised.unsigned_abs(),
-            ttl.as_secs(),
-            "a renewal gives another time than the grant"
+        let is_whole = promised.unsigned_abs() == ttl.as_secs();
+        ensure!(
+            LeaseLives,
+            is_whole,
+            "lease {id} was granted for {ttl:?}, but is renewed for {promised} s"
         );
         cluster.ledger().leases.promise(id, asked, promised);
-        count("renewals");
+        count(Seen::Renewal);
         sleep(if is_careless { ttl - ms(100) + up_to(ms(200)) } else { up_to(ttl / 2) }).await;
     }
     let request = LeaseTimeToLiveRequest { id, keys: true };
     let state: LeaseTimeToLiveResponse = client.call("Lease/LeaseTimeToLive", &request).await?;
-    assert!(state.ttl == -1 || state.granted_ttl.unsigned_abs() == ttl.as_secs(), "{state:?}");
+    let is_same = state.ttl == -1 || state.granted_ttl.unsigned_abs() == ttl.as_secs();
+    ensure!(LeaseLives, is_same, "lease {id} was granted for {ttl:?}, but a member says {state:?}");
     if !state.keys.contains(&format!("lease/{id}").into()) {
         cluster.ledger().leases.saw_end(id, now());
     }
@@ -73,7 +78,7 @@ pub(crate) async fn renew(client: &mut Client, id: i64, ttl: Duration) -> Result
         biased;
         renewed = renewed => renewed.map(|it| it.ttl),
         Some(ttl) = as_etcd, if cluster.plan.etcd_host == Some(host) => {
-            count("renewals without a quorum");
+            count(Seen::RenewalWithoutQuorum);
             Ok(ttl)
         }
     };
@@ -109,9 +114,13 @@ pub(super) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status
         ttl: one_of(&[1, 2, 3, 5]),
     };
     let (asked, granted) = (now(), client.call("Lease/LeaseGrant", &request).await);
-    let is_twice =
-        |it: &Status| it.code() == Code::FailedPrecondition && it.message().ends_with("exists");
-    assert!(!granted.as_ref().is_err_and(is_twice), "a grant ran twice");
+    // A new id can fail a precondition only if it exists already.
+    let is_twice = |it: &Status| it.code() == Code::FailedPrecondition && !is_common(it);
+    ensure!(
+        Once,
+        !granted.as_ref().is_err_and(is_twice),
+        "the grant of a new lease gets {granted:?}"
+    );
     let LeaseGrantResponse { id, ttl, .. } = granted?;
     client.cluster.ledger().leases.promise(id, asked, ttl);
     Ok((id, Duration::from_secs(ttl.unsigned_abs())))
@@ -121,7 +130,8 @@ async fn check_keys_are_gone(client: &mut Client, id: i64) -> Result<(), Status>
     let revision = client.read("none", "").await?.header.unwrap().revision;
     client.cluster.ledger().check_at(revision, move |history| {
         let pairs = history.pairs(revision, b"\0", b"\0");
-        assert!(
+        ensure!(
+            LeaseEnds,
             pairs.iter().all(|pair| pair.lease != id),
             "lease {id} has ended, and still has a key"
         );

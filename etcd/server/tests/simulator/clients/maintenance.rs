@@ -1,11 +1,15 @@
 //! Compactions, defragmentation, backups, hashes and alarms.
 
+use super::allow;
 use super::keys::{any_key, put};
 use crate::cluster::Client;
-use crate::cluster::grpc::unavailable;
+use crate::cluster::grpc::Connection;
 use crate::judge::files;
+use crate::judge::refusal::Refusal;
+use crate::machine::counts::count;
 use crate::machine::{ms, one_in, one_of, up_to};
-use crate::timeline::count;
+use crate::promise::{Promise, ensure};
+use crate::reach::Seen;
 use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest,
     HashKvResponse, SnapshotResponse, StatusResponse,
@@ -16,13 +20,15 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 pub(super) async fn compact(client: &mut Client) -> Result<(), Status> {
-    let _ = timeout(
-        ms(1000),
-        check_compacted(&mut Client::at(client.cluster, client.cluster.any_host().number)),
-    )
-    .await;
-    let revision = client.cluster.ledger().history.revision() - one_of(&[0, 3, 50]);
-    compact_at(client, revision.max(1), one_in(2)).await
+    let cluster = client.cluster;
+    let mut reader = Client::at(cluster, cluster.any_host().number);
+    let checked = timeout(ms(1000), check_compacted(&mut reader)).await;
+    let _ = allow(checked.unwrap_or(Ok(())), |_| false);
+    let revision = (cluster.ledger().history.revision() - one_of(&[0, 3, 50])).max(1);
+    let is_repeated = cluster.ledger().compacting >= revision;
+    allow(compact_at(client, revision, one_in(2)).await, |error| {
+        Refusal::Compacted.is(error) && (is_repeated || cluster.ledger().compacting > revision)
+    })
 }
 
 /// Checks that a member refuses to read and to watch the newest revision that is compacted.
@@ -31,7 +37,7 @@ async fn check_compacted(client: &mut Client) -> Result<(), Status> {
     let read =
         client.send(Request::Range(RangeRequest { key, revision, ..Default::default() })).await;
     // Check the watch only after a refused read, which proves that this member has applied the compaction.
-    if read.is_err_and(|it| it.code() == Code::OutOfRange) {
+    if allow(read, |it| Refusal::Compacted.is(it)).is_err_and(|it| Refusal::Compacted.is(&it)) {
         let all = WatchCreateRequest {
             key: "\0".into(),
             range_end: "\0".into(),
@@ -39,11 +45,12 @@ async fn check_compacted(client: &mut Client) -> Result<(), Status> {
             ..Default::default()
         };
         let first = client.connect().await?.watch(all).await?.next::<WatchResponse>().await?;
-        assert!(
+        ensure!(
+            Compaction,
             first.is_some_and(|it| it.compact_revision > revision),
             "a watch begins at the compacted revision {revision}"
         );
-        count("watches that began too early");
+        count(Seen::WatchBeforeCompaction);
     }
     Ok(())
 }
@@ -58,75 +65,91 @@ pub(crate) async fn compact_at(
     raise(&mut cluster.ledger().compacting);
     client.command("KV/Compact", &CompactionRequest { revision, physical }).await?;
     raise(&mut cluster.ledger().compacted);
-    count("compactions");
     Ok(())
 }
 
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     client.connection = None;
     match fastrand::u8(..8) {
-        0 | 1 => client
-            .command("Maintenance/Defragment", &())
-            .await
-            .inspect(|()| count("defragmentations")),
+        0 | 1 => defragment(client).await,
         2 | 3 => back_up(client).await,
         4 | 5 => compare_hashes(client).await,
-        6 => follow_status(client).await,
+        6 => allow(follow_status(client).await, |_| false),
         _ => raise_alarm(client).await,
     }
 }
 
-pub(super) async fn back_up(client: &mut Client) -> Result<(), Status> {
-    timeout(ms(15_000), check_backup(client)).await.map_err(unavailable)?
+async fn defragment(client: &mut Client) -> Result<(), Status> {
+    let done = client.command("Maintenance/Defragment", &()).await;
+    // A stalled backup or a long read may hold the pages.
+    allow(done, |error| error.code() == Code::FailedPrecondition)
+        .inspect(|()| count(Seen::Defragmentation))
+}
+
+pub(super) async fn back_up(client: &Client) -> Result<(), Status> {
+    // A member ends a slow backup that makes its file grow.
+    allow(check_backup(client).await, |error| error.code() == Code::ResourceExhausted)
 }
 
 async fn check_backup(client: &Client) -> Result<(), Status> {
+    const METHOD: &str = "Maintenance/Snapshot";
     let mut client = Client::at(client.cluster, client.cluster.any_host().number);
     let known = client.read("none", "").await?.header.unwrap().revision;
-    let (mut parts, mut bytes) =
-        (client.connect().await?.stream("Maintenance/Snapshot", &()).await?, Vec::new());
-    // The member commits while a slow client reads.
-    sleep(up_to(ms(one_of(&[0, 3000])))).await;
-    while let Some(SnapshotResponse { blob, .. }) = parts.next().await? {
-        bytes.extend_from_slice(&blob);
-    }
+    let download = async |connection: &Connection| {
+        let (mut parts, mut bytes) = (connection.stream(METHOD, &()).await?, Vec::new());
+        // The member commits while a slow client reads.
+        sleep(up_to(ms(one_of(&[0, 3000])))).await;
+        while let Some(SnapshotResponse { blob, .. }) = parts.next().await? {
+            bytes.extend_from_slice(&blob);
+        }
+        Ok(bytes)
+    };
+    client.patience = ms(15_000);
+    let bytes = client.attempt(METHOD, download).await?;
     let (file, digest) = bytes.split_last_chunk::<32>().unwrap();
-    assert_eq!(Sha256::digest(file)[..], digest[..], "a backup has a wrong digest");
+    ensure!(Database, Sha256::digest(file)[..] == digest[..], "a backup has a wrong digest");
     let last = files::compare(&files::read(file), &mut client.cluster.ledger());
-    assert!(last >= known, "a backup ends at revision {last}, but its member had {known}");
-    count("backups");
+    ensure!(Database, last >= known, "a backup ends at {last}, but its member had {known}");
     Ok(())
 }
 
 async fn compare_hashes(client: &mut Client) -> Result<(), Status> {
     let request = HashKvRequest { revision: client.cluster.ledger().history.revision() };
-    let one: HashKvResponse = client.call("Maintenance/HashKV", &request).await?;
-    let two: HashKvResponse =
-        Client::new(client.cluster).call("Maintenance/HashKV", &request).await?;
+    let cluster = client.cluster;
+    let hash = async |client: &mut Client| {
+        let hashed = client.call::<HashKvResponse>("Maintenance/HashKV", &request).await;
+        allow(hashed, |error| match Refusal::of(error) {
+            Some(Refusal::Compacted) => cluster.ledger().compacting >= request.revision,
+            // A member answers this call also while it is behind.
+            refusal => refusal == Some(Refusal::FutureRevision),
+        })
+    };
+    let (one, two) = (hash(client).await?, hash(&mut Client::new(cluster)).await?);
     // If the store is empty, etcd's hash includes old versions that a running compaction has not removed yet.
     let has_keys =
         !client.cluster.ledger().history.pairs(request.revision, b"\0", b"\0").is_empty();
     if has_keys && one.compact_revision == two.compact_revision {
-        assert!(one.hash == two.hash, "two hashes differ: {one:?} and {two:?}");
-        count("pairs of hashes");
+        ensure!(SameData, one.hash == two.hash, "two hashes differ: {one:?} and {two:?}");
+        count(Seen::PairOfHashes);
     }
     Ok(())
 }
 
 /// Checks that the term and the indexes of a running member never fall, and that it applies only committed entries.
 async fn follow_status(client: &mut Client) -> Result<(), Status> {
-    let (connection, mut old) = (client.connect().await?, [0; 3]);
+    // An error ends the round, so all calls use one connection.
+    let (host, mut old) = (Some(client.connect().await?.host), [0; 3]);
+    let mut client = Client { host, ..client.clone() };
     for _ in 0..10 {
-        let status: StatusResponse =
-            timeout(client.patience, connection.call("Maintenance/Status", &()))
-                .await
-                .map_err(unavailable)??;
+        let status: StatusResponse = client.call("Maintenance/Status", &()).await?;
         let new = [status.raft_term, status.raft_index, status.raft_applied_index];
-        assert!(
+        ensure!(
+            Status,
             old.iter().zip(new).all(|(old, new)| *old <= new),
-            "a status falls from {old:?} to {new:?}"
+            "the term, the index and the applied index fall from {old:?} to {new:?}"
         );
-        assert!(
+        ensure!(
+            Status,
             status.raft_applied_index <= status.raft_index,
             "a member has applied too much: {status:?}"
         );
@@ -144,16 +167,20 @@ async fn raise_alarm(client: &mut Client) -> Result<(), Status> {
         member_id,
         alarm: AlarmType::NoSpace.into(),
     };
-    if client.command("Maintenance/Alarm", &request(AlarmAction::Activate)).await.is_ok() {
+    let mut set = async |action| {
+        allow(client.command("Maintenance/Alarm", &request(action)).await, |_| false)
+    };
+    let raised = set(AlarmAction::Activate).await;
+    if raised.is_ok() {
         cluster.pause(3).await;
         let written = Client::new(cluster).send(Request::Put(put(cluster, any_key(cluster)))).await;
-        assert!(written.is_err(), "a put has succeeded during an alarm");
-        count("alarms");
+        match allow(written, |it| Refusal::NoSpace.is(it) || Refusal::TooLarge.is(it)) {
+            Err(error) if !Refusal::NoSpace.is(&error) => {}
+            answer => ensure!(Alarm, answer.is_err(), "a put gets {answer:?}"),
+        }
     }
-    while client.command("Maintenance/Alarm", &request(AlarmAction::Deactivate)).await.is_err()
-        && cluster.pause(1).await
-    {}
-    Ok(())
+    while set(AlarmAction::Deactivate).await.is_err() && cluster.pause(1).await {}
+    raised
 }
 
 /// Clears all alarms. A delayed request may have raised one after its client had stopped.
@@ -161,7 +188,9 @@ pub(crate) async fn disarm(client: &mut Client) -> Result<(), Status> {
     let AlarmResponse { alarms, .. } =
         client.call("Maintenance/Alarm", &AlarmRequest::default()).await?;
     for raised in alarms {
-        assert_eq!(raised.alarm(), AlarmType::NoSpace, "a member has raised an alarm");
+        if raised.alarm() != AlarmType::NoSpace {
+            Promise::Healthy.fail(&format!("a member has raised {raised:?}"));
+        }
         let request = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
             member_id: raised.member_id,

@@ -3,6 +3,7 @@
 use crate::cluster::grpc::unavailable;
 use crate::cluster::{Client, Cluster};
 use crate::machine::ms;
+use crate::promise::ensure;
 use prost::Message;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_mvcc::KeyValue;
@@ -43,10 +44,8 @@ async fn follow(cluster: &'static Cluster, silence_max: Duration) -> Result<(), 
     while let Some(response) =
         timeout(silence_max, responses.next::<WatchResponse>()).await.map_err(unavailable)??
     {
-        assert_eq!(
-            response.compact_revision, 0,
-            "a member has compacted more than it was asked to"
-        );
+        let compacted = response.compact_revision;
+        ensure!(Compaction, compacted == 0, "a member has compacted revision {compacted} unasked");
         let changes: Vec<_> = response.events.iter().map(change).collect();
         for revision in changes.chunk_by(|one, two| one.mod_revision == two.mod_revision) {
             cluster.ledger().record(revision);
@@ -57,10 +56,7 @@ async fn follow(cluster: &'static Cluster, silence_max: Duration) -> Result<(), 
 
 pub(super) fn change(event: &Event) -> KeyValue {
     let change = KeyValue::decode(event.kv.clone()).unwrap();
-    assert_eq!(
-        event.r#type() == EventType::Delete,
-        change.version == 0,
-        "an event has the wrong type"
-    );
+    let is_right = (event.r#type() == EventType::Delete) == (change.version == 0);
+    ensure!(WatchOrder, is_right, "the event for {change:?} has the wrong type");
     change
 }

@@ -5,8 +5,11 @@ use super::users::add_user;
 use crate::cluster::Client;
 use crate::cluster::grpc::unavailable;
 use crate::judge::history::is_within;
+use crate::judge::refusal::Refusal;
+use crate::machine::counts::count;
 use crate::machine::{one_in, one_of};
-use crate::timeline::count;
+use crate::promise::ensure;
+use crate::reach::Seen;
 use raftwire_etcd::messages::PermissionType::{Read, ReadWrite, Write};
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::{RangeRequest, Request, WatchCreateRequest};
@@ -25,22 +28,51 @@ struct Role {
 
 struct User([Role; 2]);
 
+/// A user whose roles change, with a model of them.
+pub(crate) struct Subject {
+    model: User,
+    user: Client,
+}
+
 pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
-    let (cluster, name) = (root.cluster, format!("user{}", root.cluster.unique()));
-    let role = |name, is_granted| Role { name, is_granted, permissions: Vec::new() };
-    let mut model = User([role(name.clone(), true), role(format!("{name}b"), false)]);
-    add_user(root, &name).await?;
-    root.command("Auth/RoleAdd", &AuthRoleAddRequest { name: model.0[1].name.clone() }).await?;
-    let login = AuthenticateRequest { name: name.clone(), password: name.clone() };
-    let mut user = Client { login, ..Client::new(cluster) };
-    while cluster.pause(3).await {
-        model.0[fastrand::usize(..2)].change(root, &name).await?;
-        for _ in 0..4 {
-            // A wrong answer panics. Errors such as timeouts are ignored, because these requests change no role.
-            let _ = model.check(&mut user).await;
-        }
+    let mut subject = Subject::add(root, None).await?;
+    while root.cluster.pause(3).await {
+        subject.change(root).await?;
+        subject.check(4).await;
     }
     Ok(())
+}
+
+impl Subject {
+    /// Adds a user who calls only `host`, or any member.
+    pub(crate) async fn add(root: &mut Client, host: Option<u8>) -> Result<Self, Status> {
+        let name = format!("user{}", root.cluster.unique());
+        let role = |name, is_granted| Role { name, is_granted, permissions: Vec::new() };
+        let model = User([role(name.clone(), true), role(format!("{name}b"), false)]);
+        add_user(root, &name).await?;
+        root.command("Auth/RoleAdd", &AuthRoleAddRequest { name: model.0[1].name.clone() }).await?;
+        let login = AuthenticateRequest { name: name.clone(), password: name };
+        Ok(Self { model, user: Client { login, host, ..Client::new(root.cluster) } })
+    }
+
+    /// Changes a role at random. After an error, the model is of no more use.
+    pub(crate) async fn change(&mut self, root: &mut Client) -> Result<(), Status> {
+        self.model.0[fastrand::usize(..2)].change(root, &self.user.login.name).await
+    }
+
+    /// Sends up to `count` random requests as the user. Returns how many answers it has compared with the model.
+    pub(crate) async fn check(&mut self, count: u32) -> u32 {
+        let mut compared = 0;
+        for _ in 0..count {
+            match self.model.check(&mut self.user).await {
+                Ok(()) => compared += 1,
+                Err(error) if error.code() == Code::Unavailable => break,
+                // These requests change no role, so the model stays right.
+                Err(_) => {}
+            }
+        }
+        compared
+    }
 }
 
 impl Role {
@@ -97,17 +129,14 @@ impl User {
                     Err(error) if error.code() != Code::PermissionDenied => return Err(error),
                     _ => answer.is_ok(),
                 };
-                assert_eq!(
-                    is_allowed,
-                    self.allows(&request),
-                    "{request:?} with {:?}",
+                let is_right = is_allowed == self.allows(&request);
+                ensure!(
+                    Rights,
+                    is_right,
+                    "{request:?} gets {answer:?} with {:?}",
                     self.permissions()
                 );
-                count(if is_allowed {
-                    "requests with the right"
-                } else {
-                    "requests without the right"
-                });
+                count(if is_allowed { Seen::AllowedRequest } else { Seen::RefusedRequest });
                 Ok(())
             }
         }
@@ -120,9 +149,15 @@ impl User {
         let is_allowed = self.has(Read, &key, &range_end);
         let watch = connection.watch(WatchCreateRequest { key, range_end, ..Default::default() });
         match timeout(user.patience, watch).await.map_err(unavailable)? {
-            Err(error) if !error.message().ends_with("permission denied") => return Err(error),
+            Err(error) if !Refusal::PermissionDenied.is(&error) => return Err(error),
             created => {
-                assert_eq!(created.is_ok(), is_allowed, "a watch with {:?}", self.permissions())
+                let created = created.map(drop);
+                ensure!(
+                    Rights,
+                    created.is_ok() == is_allowed,
+                    "a watch gets {created:?} with {:?}",
+                    self.permissions()
+                );
             }
         }
         Ok(())
@@ -137,7 +172,12 @@ impl User {
             ..Default::default()
         };
         user.send(Request::Range(range)).await?;
-        assert!(self.has(Read, &key(first), b""), "a backward range with {:?}", self.permissions());
+        ensure!(
+            Rights,
+            self.has(Read, &key(first), b""),
+            "a backward range succeeds with {:?}",
+            self.permissions()
+        );
         Ok(())
     }
 

@@ -3,8 +3,9 @@
 use super::keys::put;
 use crate::cluster::grpc::{Connection, unavailable};
 use crate::cluster::{Client, Cluster, ROOT, retry};
+use crate::judge::refusal::Refusal;
 use crate::machine::{one_in, one_of};
-use crate::timeline::count;
+use crate::promise::ensure;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use raftwire_etcd::messages::{
@@ -61,13 +62,13 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     let login = AuthenticateRequest { name: name.clone(), password: name.clone() };
     let mut user = Client { login, ..Client::at(cluster, cluster.any_host().number) };
     let read = user.read("k001", "k003").await;
-    let is_refusal = |it: &Status| {
-        it.code() == Code::PermissionDenied || it.message().contains("authentication failed")
-    };
-    assert!(!read.as_ref().is_err_and(is_refusal), "{name} lacks a right: {read:?}");
+    let is_refusal =
+        |it: &Status| it.code() == Code::PermissionDenied || Refusal::WrongPassword.is(it);
+    ensure!(Rights, !read.as_ref().is_err_and(is_refusal), "{name} lacks a right: {read:?}");
     let token = read.and(user.connect().await)?.token;
     let written = user.send(Request::Put(put(cluster, "k002".into()))).await;
-    assert!(
+    ensure!(
+        Rights,
         written.is_err() || right == PermissionType::ReadWrite,
         "{name} has written with the right to read"
     );
@@ -142,6 +143,5 @@ async fn check_refused(user: &mut Client, (begin, end): (&'static str, &'static 
         request = Request::Txn(TxnRequest { compare: Vec::new(), success, failure });
     }
     let answer = user.send(request.clone()).await;
-    assert!(answer.is_err(), "m{:?} has let {} do {request:?}", user.host, user.login.name);
-    count("requests without the right");
+    ensure!(Rights, answer.is_err(), "m{:?} has let {} do {request:?}", user.host, user.login.name);
 }

@@ -3,7 +3,7 @@
 use crate::cluster::grpc::unavailable;
 use crate::cluster::{Client, http};
 use crate::machine::one_in;
-use crate::timeline::count;
+use crate::promise::ensure;
 use serde_json::Value;
 use tokio::time::timeout;
 use tonic::Status;
@@ -12,15 +12,18 @@ use tonic::Status;
 const RAFT_ERROR: u64 = 300;
 const NOT_FOUND: u64 = 100;
 
-pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
+pub(super) async fn round(client: &Client) -> Result<(), Status> {
     let (key, mut condition) = (client.cluster.unique(), "prevExist=false".to_owned());
     for value in (0..20).map(|it| it.to_string()) {
         let written = ask(client, "PUT", format!("{key}?value={value}&{condition}")).await?;
-        assert_eq!(written["node"]["value"], value, "{written}");
-        count("writes of v2");
+        ensure!(
+            Answer,
+            written["node"]["value"] == value,
+            "a swap to {value} in v2 gets {written}"
+        );
         while client.cluster.pause(3).await && !one_in(3) {
             if let Ok(read) = ask(client, "GET", format!("{key}?quorum=true")).await {
-                assert_eq!(read["node"], written["node"], "{read}");
+                ensure!(Order, read["node"] == written["node"], "v2 reads {read} after {written}");
             }
         }
         condition = format!("prevIndex={}", written["node"]["modifiedIndex"]);
@@ -28,8 +31,10 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
             break;
         }
     }
-    assert_eq!(ask(client, "DELETE", key.to_string()).await?["action"], "delete");
-    assert_eq!(ask(client, "GET", format!("{key}?quorum=true")).await?["errorCode"], NOT_FOUND);
+    let deleted = ask(client, "DELETE", key.to_string()).await?;
+    ensure!(Answer, deleted["action"] == "delete", "a deletion in v2 gets {deleted}");
+    let read = ask(client, "GET", format!("{key}?quorum=true")).await?;
+    ensure!(Order, read["errorCode"] == NOT_FOUND, "v2 reads {read} after {deleted}");
     Ok(())
 }
 

@@ -5,8 +5,10 @@ use super::recorder::change;
 use crate::cluster::grpc::unavailable;
 use crate::cluster::{Client, Cluster};
 use crate::judge::history::{History, brief, is_within};
+use crate::machine::counts::count;
 use crate::machine::{ms, one_in, one_of, up_to};
-use crate::timeline::count;
+use crate::promise::ensure;
+use crate::reach::Seen;
 use prost::Message;
 use raftwire_etcd::messages::{
     WatchCancelRequest, WatchOperation, WatchProgressRequest, WatchRequest,
@@ -36,12 +38,13 @@ struct Watch {
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let mut watches: Vec<_> =
         (1..=one_of(&[1, 2, 5])).map(|id| Watch::new(client.cluster, id)).collect();
+    let mut last = Err(unavailable("the round has ended before its first watch"));
     while !watches.is_empty() && client.cluster.pause(3).await && !one_in(4) {
         client.connection = None;
-        let _ = follow(client, &mut watches, async {}).await;
+        last = follow(client, &mut watches, async {}).await;
         watches.retain(|watch| !watch.is_canceled);
     }
-    Ok(())
+    last
 }
 
 /// Overflows the member's event queue: writes large values while the client does not read its watch.
@@ -107,9 +110,10 @@ async fn follow(
                 Err(_) if is_loyal && !cluster.is_ending.get() => {}
                 Err(error) => return Err(error),
             }
-            assert!(
+            ensure!(
+                WatchInTime,
                 overdue < OVERDUE_MAX,
-                "a watch at m{} does not get its events",
+                "a watch at m{} has waited {OVERDUE_MAX} s",
                 connection.host
             );
             continue;
@@ -120,7 +124,11 @@ async fn follow(
         }
         let is_known = response.watch_id == ALL
             || watches.iter().any(|it| it.request.watch_id == response.watch_id);
-        assert!(is_known || response.canceled, "a watch goes on after its end: {response:?}");
+        ensure!(
+            WatchOrder,
+            is_known || response.canceled,
+            "a watch goes on after its end: {response:?}"
+        );
         watches.retain_mut(|it| {
             ![ALL, it.request.watch_id].contains(&response.watch_id) || it.take(cluster, &response)
         });
@@ -168,15 +176,16 @@ impl Watch {
         }
         if response.canceled {
             let compacted = response.compact_revision;
-            assert!(
+            ensure!(
+                Compaction,
                 (next + 1..=ledger.compacting).contains(&compacted),
                 "revision {next} was not compacted: {response:?}"
             );
-            count("watches that were compacted");
+            count(Seen::CompactedWatch);
             return false;
         }
         let Some(reported) = self.reported else {
-            assert!(response.created, "a watch has a response before it exists");
+            ensure!(WatchOrder, response.created, "a watch has a response before it exists");
             // The revision must exist.
             ledger.check_at(revision, |_| {});
             self.reported = Some(0);
@@ -185,13 +194,14 @@ impl Watch {
         };
         self.fragments.extend_from_slice(&response.events);
         if response.fragment {
-            count("fragments");
+            count(Seen::WatchFragment);
             return true;
         }
         let events = std::mem::take(&mut self.fragments);
-        count(if events.is_empty() { "reports of progress" } else { "responses with events" });
+        count(if events.is_empty() { Seen::WatchProgress } else { Seen::WatchEvent });
         let last = events.last().map_or(revision, |event| change(event).mod_revision);
-        assert!(
+        ensure!(
+            WatchOrder,
             reported <= last && last <= revision,
             "a watch reports {last} after {reported}, with the header {revision}"
         );
@@ -201,7 +211,8 @@ impl Watch {
                 events.iter().map(change).collect(),
                 expected(&request, history, last).cloned().collect(),
             );
-            assert!(
+            ensure!(
+                WatchOrder,
                 changes == expected,
                 "up to revision {last}, {request:?} got {:?}, not {:?}",
                 brief(&changes),
@@ -211,9 +222,10 @@ impl Watch {
                 let old =
                     history.pairs(mod_revision - 1, &key, b"").pop().filter(|_| request.prev_kv);
                 let told = event.prev_kv.map(|it| KeyValue::decode(it).unwrap());
-                assert!(
+                ensure!(
+                    WatchOrder,
                     told == old || told.is_none() && mod_revision <= compacting,
-                    "a wrong previous pair at {mod_revision}"
+                    "the event for {key:?} at revision {mod_revision} has a wrong previous pair"
                 );
             }
         });

@@ -1,10 +1,11 @@
 //! A client that knows all members. It never repeats a request by itself.
 
 use super::Cluster;
+use super::events::is_harmed;
 use super::grpc::{Connection, unavailable};
-use super::logs::is_harmed;
 use crate::machine::{ms, one_in, one_of};
-use crate::timeline::{count, note};
+use crate::promise::ensure;
+use crate::timeline::note;
 use prost::Message;
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse, RangeStreamResponse};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, Response};
@@ -87,7 +88,7 @@ impl Client {
     }
 
     /// Makes a call with the client's timeout, and checks its error.
-    async fn attempt<A>(
+    pub(crate) async fn attempt<A>(
         &mut self,
         method: &str,
         call: impl AsyncFnOnce(&Connection) -> Result<A, Status>,
@@ -109,10 +110,10 @@ impl Client {
 
     fn judge_error(&mut self, host: u8, method: &str, status: &Status) {
         note(host, "CALL", format_args!("{method} has failed: {}", status.message()));
-        count("failed calls");
         if matches!(status.code(), Code::Internal | Code::DataLoss | Code::Unimplemented) {
             let drive = &self.cluster.hosts.borrow()[usize::from(host) - 1].drive;
-            assert!(
+            ensure!(
+                RightError,
                 is_harmed(host) || drive.0.with(|it| it.has_failed),
                 "{method} at m{host}: {status}"
             );
@@ -144,7 +145,7 @@ impl Client {
         };
         match &answer {
             Ok(response) => self.cluster.ledger().answered(begun, response.clone()),
-            Err(status) => self.cluster.ledger().failed(begun, status.message()),
+            Err(status) => self.cluster.ledger().failed(begun, status),
         }
         answer
     }

@@ -1,20 +1,21 @@
 //! A machine that runs one member, and restarts it after each exit, like systemd.
 
-use super::logs::{LINES, is_harmed};
+use super::events::{PURGED, is_harmed, observe_incident, observe_milestone};
 use crate::judge::raft::{Log, check_leader};
 use crate::machine::drive::Drive;
 use crate::machine::scheduler::{Process, undisturbed};
 use crate::machine::socket::{Dialer, Port, address};
 use crate::machine::tap::Observer;
-use crate::machine::{ms, network, one_in, up_to};
+use crate::machine::{Shared, ms, network, one_in, up_to};
 use crate::plan::{DRIFT_MAX, Plan};
-use crate::timeline::{count, note};
+use crate::promise::ensure;
+use crate::timeline::{log, note};
 use futures_util::future::BoxFuture;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Dial, SocketOptions};
 use raftwire_consensus::{NodeConfig, StartOptions};
 use raftwire_etcd::program::Settings;
-use raftwire_etcd::world::{Accept, World};
+use raftwire_etcd::world::{Accept, Incident, World};
 use raftwire_storage::disk::Disk;
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -58,6 +59,8 @@ struct Life {
     process: Process,
     stop: CancellationToken,
     ended: CancellationToken,
+    /// The last incident of the process. It may say why the member has ended.
+    incident: Arc<Shared<Option<Incident>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -65,6 +68,7 @@ struct Surroundings {
     plan: &'static Plan,
     drive: Drive,
     stop: CancellationToken,
+    incident: Arc<Shared<Option<Incident>>>,
 }
 
 impl World for Surroundings {
@@ -91,6 +95,12 @@ impl World for Surroundings {
         node.check_quorum = self.plan.checks_quorum;
         node.wal.segment_bytes = self.plan.segment_bytes;
         node.catch_up_bytes = self.plan.catch_up_bytes;
+        options.observe = observe_milestone;
+    }
+
+    fn observe(&self, incident: Incident) {
+        self.incident.with(|last| *last = Some(incident));
+        observe_incident(incident);
     }
 }
 
@@ -147,7 +157,7 @@ impl Host {
             let (life, result) = self.start();
             if let Some(result) = life.ended.run_until_cancelled(result).await {
                 self.kill();
-                self.judge_end(result.unwrap(), life.stop.is_cancelled());
+                self.judge_end(result.unwrap(), &life);
                 sleep(ms(100) + up_to(ms(1500))).await;
             }
         }
@@ -155,39 +165,42 @@ impl Host {
 
     fn start(&self) -> (Life, oneshot::Receiver<Result<(), String>>) {
         note(self.number, "HOST", "starts the member");
-        count("starts");
+        PURGED.with(|hosts| hosts.remove(&self.number));
         self.check_log();
         network::with(|it| it.power_on(self.number));
         self.drive.0.with(|it| it.has_failed = false);
         let (stop, (sender, result)) = (CancellationToken::new(), oneshot::channel());
         let settings =
             Settings::parse(self.command_line.borrow().split_whitespace().map(Into::into)).unwrap();
-        let world = Surroundings { plan: self.plan, drive: self.drive.clone(), stop: stop.clone() };
+        let incident = Arc::<Shared<_>>::default();
+        let world = Surroundings {
+            plan: self.plan,
+            drive: self.drive.clone(),
+            stop: stop.clone(),
+            incident: incident.clone(),
+        };
         let process = Process::start(self.number, self.clock_rate, move || {
             let result = settings.run_in(Arc::new(world));
             undisturbed(|| drop(sender.send(result)));
         });
         process.set_interruptions(self.plan.interruptions);
         process.set_clock_error(self.clock_error.get());
-        let life = Life { process, stop, ended: CancellationToken::new() };
+        let life = Life { process, stop, ended: CancellationToken::new(), incident };
         self.life.replace(Some(life.clone()));
         (life, result)
     }
 
-    fn judge_end(&self, result: Result<(), String>, was_stopped: bool) {
+    fn judge_end(&self, result: Result<(), String>, life: &Life) {
         let text = result.as_ref().err().map_or("no error", String::as_str);
-        note(self.number, "HOST", format_args!("the member has ended: {text}"));
-        LINES.with(|lines| lines.push((self.number, text.into())));
-        let has_reason = match &result {
-            Ok(()) => was_stopped || self.is_leaving.get(),
-            Err(_) if is_harmed(self.number) || self.drive.0.with(|it| it.has_failed) => true,
-            Err(_) if text.starts_with("it has not stopped in time") => !self.must_end_well.get(),
+        log(self.number, "HOST", format!("the member has ended: {text}"));
+        let has_reason = match (&result, life.incident.with(|it| *it)) {
+            (Ok(()), _) => life.stop.is_cancelled() || self.is_leaving.get(),
+            _ if is_harmed(self.number) || self.drive.0.with(|it| it.has_failed) => true,
+            (_, Some(Incident::FailedToStop)) => !self.must_end_well.get(),
             // A new member may reach nobody, or only one that is behind.
-            Err(_) => ["no member of --initial-cluster answers", "the cluster has no member with"]
-                .iter()
-                .any(|begin| text.starts_with(begin)),
+            (_, incident) => incident == Some(Incident::FailedToJoin),
         };
-        assert!(has_reason, "m{} has ended unexpectedly: {text}", self.number);
+        ensure!(Exit, has_reason, "m{} has ended: {text}", self.number);
     }
 
     /// Compares the committed entries in this host's log with those of all other logs.

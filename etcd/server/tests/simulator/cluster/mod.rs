@@ -1,7 +1,7 @@
 //! The hosts with their members, and what all tasks of a run share. These tasks run on one thread of host 0.
 //!
 //! ```text
-//! logs     checks the log lines of the members
+//! events   checks the typed events of the members
 //! host     starts, kills and restarts one member, and judges why it ends
 //! grpc     a connection to a member
 //! http     single requests of HTTP/1.0
@@ -9,10 +9,10 @@
 //! ```
 
 mod client;
+pub(crate) mod events;
 pub(crate) mod grpc;
 mod host;
 pub(crate) mod http;
-pub(crate) mod logs;
 
 pub(crate) use client::{Client, ROOT};
 pub(crate) use host::{DATABASE, Host, peer_url};
@@ -21,10 +21,11 @@ use crate::judge::ledger::Ledger;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, one_of, up_to};
 use crate::plan::Plan;
+use crate::promise::Promise;
 use std::cell::{Cell, RefCell, RefMut};
 use std::time::Duration;
 use tokio::task::spawn_local;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 pub(crate) struct Cluster {
     pub(crate) plan: Plan,
@@ -117,6 +118,11 @@ pub(crate) async fn until(limit: Duration, what: &str, mut holds: impl AsyncFnMu
 }
 
 /// Fails the run unless `work` ends in time.
-pub(crate) async fn within<T>(limit: Duration, what: &str, work: impl Future<Output = T>) -> T {
-    timeout(limit, work).await.unwrap_or_else(|_| panic!("{limit:?} were not enough {what}"))
+#[track_caller]
+pub(crate) fn within<T>(
+    limit: Duration,
+    what: &str,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    Promise::Recovery.within(limit, what, work)
 }

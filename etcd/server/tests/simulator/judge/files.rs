@@ -2,6 +2,7 @@
 
 use super::history::{brief, deletion};
 use super::ledger::Ledger;
+use crate::promise::{Promise, ensure};
 use bytes::Bytes;
 use prost::Message;
 use raftwire_bolt::{Database, Options};
@@ -15,18 +16,23 @@ pub(crate) type Records = BTreeMap<(Bytes, Bytes), Bytes>;
 
 /// Checks the structure and the checksums of a database, and returns its records.
 pub(crate) fn read(file: &[u8]) -> Records {
+    try_read(file).unwrap_or_else(|error| Promise::Database.fail(&error.to_string()))
+}
+
+fn try_read(file: &[u8]) -> Result<Records, raftwire_bolt::Error> {
     let (disk, path) = (FaultDisk::new(0), Path::new("/db"));
     disk.put(path, file);
-    let database =
-        Database::with_file(disk.open_database(path).unwrap(), &Options::default()).unwrap();
-    database.verify().expect("the checksums of a database are wrong");
+    let database = Database::with_file(disk.open_database(path).unwrap(), &Options::default())?;
+    database.verify()?;
     let (snapshot, mut records) = (database.snapshot(), Records::new());
-    snapshot.check().expect("the pages of a database do not fit together");
-    for name in snapshot.buckets().unwrap() {
-        let pairs = snapshot.bucket(&name).unwrap().unwrap().range(..).map(Result::unwrap);
-        records.extend(pairs.map(|(key, value)| ((name.clone(), key), value)));
+    snapshot.check()?;
+    for name in snapshot.buckets()? {
+        for pair in snapshot.bucket(&name)?.unwrap().range(..) {
+            let (key, value) = pair?;
+            records.insert((name.clone(), key), value);
+        }
     }
-    records
+    Ok(records)
 }
 
 /// Returns the changes of keys that a database has, oldest first.
@@ -47,17 +53,23 @@ pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
     let (changes, compacting) = (changes(records), ledger.compacting);
     let last = changes.last().map_or(1, |it| it.mod_revision);
     ledger.check_at(last, move |history| {
+        for revision in changes.chunk_by(|one, two| one.mod_revision == two.mod_revision) {
+            history.check_is_whole(revision, "a database");
+        }
         let kept = (compacting..=last).flat_map(|revision| history.changes(revision));
-        assert!(
-            changes.iter().filter(|it| it.mod_revision >= compacting).eq(kept),
-            "a database has a wrong history"
+        let is_true = changes.iter().filter(|it| it.mod_revision >= compacting).eq(kept);
+        ensure!(
+            Database,
+            is_true,
+            "a database has other changes between the revisions {compacting} and {last}"
         );
         let newest: BTreeMap<_, _> = changes.iter().map(|it| (&it.key, it)).collect();
         let (pairs, expected) = (
             newest.values().copied().filter(|it| it.version > 0),
             history.pairs(last, b"\0", b"\0"),
         );
-        assert!(
+        ensure!(
+            Database,
             pairs.clone().eq(&expected),
             "a database has {:?}, not {:?}",
             brief(pairs),

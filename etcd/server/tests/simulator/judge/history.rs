@@ -1,5 +1,6 @@
 //! All changes of keys, by revision. Nothing is ever compacted.
 
+use crate::promise::ensure;
 use bytes::Bytes;
 use raftwire_mvcc::KeyValue;
 use std::collections::BTreeMap;
@@ -38,12 +39,13 @@ impl History {
     }
 
     pub(super) fn push(&mut self, changes: &[KeyValue]) {
+        let (revision, last) = (changes[0].mod_revision, self.revision());
+        ensure!(
+            WatchOrder,
+            revision == last + 1,
+            "a watch of all keys gets revision {revision} after {last}"
+        );
         for change in changes {
-            assert_eq!(
-                change.mod_revision,
-                self.revision() + 1,
-                "a watch of all keys has a gap or a duplicate"
-            );
             self.by_key.entry(change.key.clone()).or_default().push(change.clone());
         }
         self.revisions.push(changes.to_vec());
@@ -51,6 +53,20 @@ impl History {
 
     pub(crate) fn changes(&self, revision: i64) -> &[KeyValue] {
         usize::try_from(revision - 2).map_or(&[], |position| &self.revisions[position])
+    }
+
+    /// Fails if a `witness` has all recorded changes of a revision, and more.
+    pub(super) fn check_is_whole(&self, truth: &[KeyValue], witness: &str) {
+        let Some(revision) = truth.first().map(|it| it.mod_revision) else { return };
+        let recorded = self.changes(revision);
+        let has_lost = recorded.len() < truth.len() && recorded.iter().all(|it| truth.contains(it));
+        ensure!(
+            WholeRevision,
+            !has_lost,
+            "the watch of all keys got {:?}, but {witness} has {:?}",
+            brief(recorded),
+            brief(truth)
+        );
     }
 
     /// Returns the pairs of a range at a revision, ordered by key.

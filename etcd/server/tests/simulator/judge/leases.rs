@@ -2,6 +2,7 @@
 
 use crate::machine::scheduler::now;
 use crate::plan::DRIFT_MAX;
+use crate::promise::ensure;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -29,9 +30,11 @@ impl Leases {
     /// Checks that a lease that a request has found had not ended before. `asked` is the start time of the request.
     pub(crate) fn saw_alive(&self, id: i64, asked: Duration) {
         let end = self.0.get(&id).and_then(|lease| lease.seen_end);
-        assert!(
-            end.is_none_or(|end| end >= asked),
-            "lease {id} had ended at {end:?}, and lives again"
+        let end = end.unwrap_or(Duration::MAX);
+        ensure!(
+            LeaseEnds,
+            end >= asked,
+            "lease {id} was gone at {end:?}, but a put at {asked:?} has found it"
         );
     }
 
@@ -55,9 +58,12 @@ impl Leases {
 impl Lease {
     fn check(&self, id: i64) {
         let earliest = self.promised_end.min(self.revoked.unwrap_or(Duration::MAX));
-        assert!(
-            self.seen_end.is_none_or(|end| end >= earliest),
-            "lease {id} has ended too early: {self:?}"
-        );
+        if let Some(end) = self.seen_end {
+            ensure!(
+                LeaseLives,
+                end >= earliest,
+                "lease {id} was gone at {end:?}, but had to live until {earliest:?}"
+            );
+        }
     }
 }

@@ -5,24 +5,25 @@
 //!
 //! 1. The model gives the same response and the same changes at that revision.
 //! 2. A request comes after each revision that any client had seen when it began.
-//! 3. Each other revision comes from a request without an answer, from the end of a lease, or from a lock.
+//! 3. Each other revision comes from a request without an answer, from the end of a lease, or from a lock. No
+//!    request explains two revisions.
 
 use super::history::{History, brief, deletion};
 use super::leases::Leases;
 use super::model::execute;
+use super::refusal::Refusal;
+use crate::machine::counts::{count, count_if};
 use crate::machine::scheduler::now;
-use crate::timeline::count;
+use crate::promise::ensure;
+use crate::reach::Seen;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{PutRequest, Request, RequestOp, Response};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tonic::{Code, Status};
 
 /// The prefix of the keys that members write for locks and elections.
 pub(crate) const QUEUES: &str = "queue";
-
-/// A request that fails with such an error has no effect.
-const REFUSALS: [&str; 4] =
-    ["not found", "permission denied", "invalid auth token", "space exceeded"];
 
 type Check = Box<dyn FnOnce(&History)>;
 
@@ -85,92 +86,152 @@ impl Ledger {
     ) {
         let (revision, has_written) = (take_headers(&mut response), has_written(&response));
         let before = revision - i64::from(has_written);
-        assert!(
+        ensure!(
+            Order,
             before >= seen,
             "a request ran after revision {before}, but {seen} was known before it began: {request:?}"
         );
-        assert!(
+        ensure!(
+            Order,
             !has_written || self.acknowledged.insert(revision),
             "two writes have the revision {revision}"
         );
         for old in revisions_read(&request, Some(&response)) {
-            assert!(!(1..compacted).contains(&old), "the compaction at {compacted} is forgotten");
+            ensure!(
+                Compaction,
+                !(1..compacted).contains(&old),
+                "revision {old} is read after a compaction at {compacted}"
+            );
         }
         if let Request::Put(put) = &request {
             self.leases.saw_alive(put.lease, time);
         }
-        count(if has_written { "writes" } else { "reads" });
+        count(if has_written { Seen::Write } else { Seen::Read });
         self.check_at(revision, move |history| {
-            let (expected, changes) = execute(history, before, &request).expect("a request has used a missing key or a future revision");
+            let Some((expected, changes)) = execute(history, before, &request) else {
+                return ensure!(
+                    Answer,
+                    false,
+                    "{request:?} needs a missing key or revision, but has succeeded"
+                );
+            };
+            if has_written && response == expected {
+                history.check_is_whole(&changes, "the acknowledged request");
+            }
             let recorded = if has_written { history.changes(revision) } else { &[] };
-            assert!(changes == recorded, "revision {revision} has {:?}, but its request makes {:?}", brief(recorded), brief(&changes));
-            assert!(response == expected, "a wrong answer at revision {revision}: {request:?} got {response:?}, not {expected:?}");
+            ensure!(
+                Answer,
+                changes == recorded,
+                "revision {revision} has {:?}, but its request makes {:?}",
+                brief(recorded),
+                brief(&changes)
+            );
+            ensure!(
+                Answer,
+                response == expected,
+                "at revision {revision}, {request:?} got {response:?}, not {expected:?}"
+            );
         });
     }
 
     /// Notes a request that ended with this error.
-    pub(crate) fn failed(&mut self, begun: Begun, error: &str) {
-        assert!(!error.contains("duplicate key"), "a valid request is refused: {begun:?}");
+    pub(crate) fn failed(&mut self, begun: Begun, error: &Status) {
+        use Refusal::*;
         let mut revisions = revisions_read(&begun.request, None).into_iter();
-        match &begun.request {
-            _ if error.ends_with("has been compacted") => assert!(
-                revisions.any(|it| (1..self.compacting).contains(&it)),
-                "nobody has compacted {begun:?}"
-            ),
-            _ if error.ends_with("future revision") => {
-                assert!(revisions.any(|it| it > begun.seen), "the revision was known: {begun:?}")
+        let is_final =
+            matches!(error.code(), Code::InvalidArgument | Code::OutOfRange | Code::NotFound);
+        ensure!(RightError, !is_final || Refusal::of(error).is_some(), "{begun:?} gets {error}");
+        match (Refusal::of(error), &begun.request) {
+            (Some(Compacted), _) => {
+                let is_right = revisions.any(|it| (1..self.compacting).contains(&it));
+                ensure!(Compaction, is_right, "nobody has compacted what {begun:?} reads");
+                count(Seen::CompactedRead);
             }
-            Request::Range(_) => {}
-            Request::Put(put) if error.ends_with("lease not found") => {
-                self.leases.saw_end(put.lease, now())
+            (Some(FutureRevision), _) => {
+                let is_right = revisions.any(|it| it > begun.seen);
+                ensure!(Order, is_right, "{begun:?} reads a known revision, but gets {error}");
+                count(Seen::FutureRead);
             }
-            _ if REFUSALS.iter().any(|end| error.ends_with(end)) => {}
+            (Some(LeaseNotFound), Request::Put(put)) => self.leases.saw_end(put.lease, now()),
+            // These requests have no effect.
+            (_, Request::Range(_))
+            | (Some(KeyNotFound | LeaseNotFound | PermissionDenied | InvalidToken | NoSpace), _) => {
+            }
             _ => self.unanswered.push(begun),
         }
     }
 
     /// Checks the third rule, after all requests have ended.
     pub(crate) fn close(&mut self) {
-        assert_eq!(self.history.revision(), self.seen, "a revision that a client has seen is lost");
+        let (last, seen) = (self.history.revision(), self.seen);
+        ensure!(
+            Durable,
+            last == seen,
+            "the history ends at revision {last}, but a client has seen {seen}"
+        );
+        let mut explained = vec![None; self.unanswered.len()];
         for (revision, arrival) in std::mem::take(&mut self.arrivals) {
-            if self.acknowledged.contains(&revision)
-                || self.take_unanswered(revision)
-                || self.is_of_queue(revision)
-            {
+            if self.acknowledged.contains(&revision) || self.is_of_queue(revision) {
                 continue;
             }
             let changes = self.history.changes(revision);
-            let before = self.history.pairs(revision - 1, b"\0", b"\0");
-            let lease = before.iter().find(|it| it.key == changes[0].key).map_or(0, |it| it.lease);
-            let keys = before.into_iter().filter(|it| lease != 0 && it.lease == lease);
-            let ends_lease = keys.map(|it| deletion(it.key, revision)).eq(changes.iter().cloned());
-            assert!(
-                ends_lease,
-                "no request explains revision {revision}, or one ran twice: {:?}",
-                brief(changes)
-            );
-            self.leases.saw_end(lease, arrival);
-            count("leases that ended with keys");
+            match self.ended_lease(revision) {
+                // A deletion may have removed the same keys while the lease lived.
+                Some(_) if self.unanswered.iter().any(|it| self.fits(it, revision)) => {}
+                Some(lease) => {
+                    self.leases.saw_end(lease, arrival);
+                    count(Seen::EndOfLeaseWithKeys);
+                }
+                None => {
+                    let has_request = self.assign(revision, &mut explained, &mut BTreeSet::new());
+                    ensure!(
+                        Once,
+                        has_request,
+                        "no request is left to explain {:?}",
+                        brief(changes)
+                    );
+                    count_if(changes.iter().any(|it| it.version > 0), Seen::UnansweredWrite);
+                    count_if(changes.iter().all(|it| it.version == 0), Seen::UnansweredDeletion);
+                }
+            }
         }
+    }
+
+    /// Returns the lease whose keys are exactly those that a revision deletes.
+    fn ended_lease(&self, revision: i64) -> Option<i64> {
+        let changes = self.history.changes(revision);
+        let lease = self.history.pairs(revision - 1, &changes[0].key, b"").pop()?.lease;
+        let before = (lease != 0).then(|| self.history.pairs(revision - 1, b"\0", b"\0"))?;
+        let keys = before.into_iter().filter(|it| it.lease == lease);
+        keys.map(|it| deletion(it.key, revision)).eq(changes.iter().cloned()).then_some(lease)
+    }
+
+    /// Gives a revision an unanswered request of its own. `explained` has the revision of each such request.
+    ///
+    /// Several deletions may fit a revision. So this takes the request of an earlier revision, if that finds another one.
+    fn assign(
+        &self,
+        revision: i64,
+        explained: &mut [Option<i64>],
+        tried: &mut BTreeSet<usize>,
+    ) -> bool {
+        let mut positions = Vec::from_iter(0..explained.len());
+        positions.sort_by_key(|it| explained[*it].is_some());
+        let found = positions.into_iter().find(|&position| {
+            self.fits(&self.unanswered[position], revision)
+                && tried.insert(position)
+                && explained[position].is_none_or(|other| self.assign(other, explained, tried))
+        });
+        found.inspect(|position| explained[*position] = Some(revision)).is_some()
+    }
+
+    fn fits(&self, begun: &Begun, revision: i64) -> bool {
+        begun.seen < revision && self.explains(&begun.request, revision)
     }
 
     fn explains(&self, request: &Request, revision: i64) -> bool {
         execute(&self.history, revision - 1, request)
             .is_some_and(|it| it.1 == self.history.changes(revision))
-    }
-
-    fn take_unanswered(&mut self, revision: i64) -> bool {
-        let fits = |it: &Begun| it.seen < revision && self.explains(&it.request, revision);
-        let Some(position) = self.unanswered.iter().position(fits) else { return false };
-        // Each put has a unique value, so it may explain only one revision. Deletions are not unique, so they stay in the list.
-        let is_new = |it: &KeyValue| {
-            self.history.pairs(revision - 1, &it.key, b"").iter().all(|old| old.value != it.value)
-        };
-        if self.history.changes(revision).iter().any(|it| it.version > 0 && is_new(it)) {
-            self.unanswered.remove(position);
-            count("writes without an answer");
-        }
-        true
     }
 
     fn is_of_queue(&self, revision: i64) -> bool {

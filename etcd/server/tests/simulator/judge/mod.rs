@@ -4,6 +4,7 @@
 //! history   all changes of keys, by revision
 //! model     what a request does to them
 //! leases    what the cluster has promised about each lease
+//! refusal   the errors that the checks tell apart
 //! ledger    checks that all requests are linearizable
 //! files     compares a database file with the recorded changes of keys
 //! raft      votes, leaders and committed entries
@@ -15,3 +16,4 @@ pub(crate) mod leases;
 pub(crate) mod ledger;
 mod model;
 pub(crate) mod raft;
+pub(crate) mod refusal;

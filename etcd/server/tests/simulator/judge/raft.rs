@@ -3,9 +3,13 @@
 //! Clients notice a violation of these rules only after rare combinations of faults. These checks detect it directly.
 
 use crate::machine::Shared;
-use crate::timeline::count;
+use crate::machine::counts::count;
+use crate::promise::ensure;
+use crate::reach::Seen;
+use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, HardState, Message, MessageType, Wire};
+use raftwire_mvcc::messages::DeleteRangeRequest;
 use raftwire_storage::wal::{RecordKind, SnapshotRecord, WalReader};
 use raftwire_testkit::FaultDisk;
 use std::collections::BTreeMap;
@@ -15,6 +19,18 @@ use std::path::Path;
 static LEADERS: Shared<BTreeMap<u64, MemberId>> = Shared::new(BTreeMap::new());
 /// The committed entries by index.
 static COMMITTED: Shared<BTreeMap<u64, Entry>> = Shared::new(BTreeMap::new());
+/// The keys with the prefix [`DELETED_ONCE`] that a committed entry deletes, each with the index of that entry.
+static DELETED: Shared<BTreeMap<Bytes, u64>> = Shared::new(BTreeMap::new());
+
+/// Clients send only one deletion for each key with this prefix.
+pub(crate) const DELETED_ONCE: &str = "once/";
+
+/// The field of an entry's data that has a deletion.
+#[derive(prost::Message)]
+struct EntryData {
+    #[prost(message, tag = "5")]
+    deletion: Option<DeleteRangeRequest>,
+}
 
 /// Checks that a term has one leader, and that only the leader gets the proposals of that term.
 pub(crate) fn check_leader(message: &Message) {
@@ -27,7 +43,23 @@ pub(crate) fn check_leader(message: &Message) {
         _ => return,
     };
     let known = LEADERS.with(|leaders| *leaders.entry(message.term).or_insert(leader));
-    assert_eq!(known, leader, "this term has another leader: {message:?}");
+    ensure!(OneLeader, known == leader, "{known} leads this term, but a member sends {message:?}");
+}
+
+/// Checks that no other committed entry has the same deletion. Clients rarely notice that, because the key is gone.
+fn check_deletion(entry: &Entry) {
+    let data = <EntryData as prost::Message>::decode(entry.data.clone().unwrap_or_default());
+    let Ok(EntryData { deletion: Some(DeleteRangeRequest { key, .. }) }) = data else { return };
+    if key.starts_with(DELETED_ONCE.as_bytes()) {
+        let first = DELETED.with(|all| *all.entry(key.clone()).or_insert(entry.index));
+        ensure!(
+            Once,
+            first == entry.index,
+            "the entries {first} and {} have the one deletion of {key:?}",
+            entry.index
+        );
+        count(Seen::DeletionInLog);
+    }
 }
 
 /// What a member would restore from its log. The replay shares no code with the member.
@@ -64,7 +96,7 @@ impl Log {
     fn set_state(&mut self, new: HardState) {
         let old = &self.state;
         let keeps_vote = new.term == old.term && [0, new.vote.0].contains(&old.vote.0);
-        assert!(new.term > old.term || keeps_vote, "a log has {new:?} after {old:?}");
+        ensure!(Committed, new.term > old.term || keeps_vote, "a log has {new:?} after {old:?}");
         self.state = new;
     }
 
@@ -89,8 +121,11 @@ impl Log {
     pub(crate) fn check_committed(&self) {
         COMMITTED.with(|committed| {
             for (index, entry) in self.entries.range(..=self.state.commit) {
-                let known = committed.entry(*index).or_insert_with(|| entry.clone());
-                assert_eq!(known, entry, "two committed entries differ");
+                let known = committed.entry(*index).or_insert_with(|| {
+                    check_deletion(entry);
+                    entry.clone()
+                });
+                ensure!(Committed, known == entry, "one log has {known:?}, and another {entry:?}");
             }
         });
     }
@@ -105,10 +140,10 @@ impl Log {
             MessageType::VOTE_RESP => state.vote == message.to,
             _ => last >= message.index,
         };
-        assert!(
+        ensure!(
+            OnDisk,
             is_kept,
             "a crash could leave {state:?} and entries up to {last}, after {message:?}"
         );
-        count("messages compared with the disk");
     }
 }

@@ -1,5 +1,6 @@
 //! A disk that takes time, hangs, fails and fills up. [`FaultDisk`] decides what a loss of power leaves of it.
 
+use super::counts::{Hit, count, count_if};
 use super::scheduler::{Process, now, sleep};
 use super::{Shared, ms, one_in, up_to};
 use raftwire_storage::disk::{Disk, DiskError, DiskOperation, File};
@@ -11,8 +12,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The group of disk operations that a fault affects. Without groups, nearly all faults would hit log appends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Area {
+    #[default]
     Log,
     /// The database and the snapshots.
     State,
@@ -73,13 +75,18 @@ impl Drive {
     fn change<T>(&self, area: Area, work: impl FnOnce(&FaultDisk) -> T) -> T {
         if let Some((_, end)) = self.0.with(|it| it.hang).filter(|it| it.0 == area && it.1 > now())
         {
+            count(Hit::HungDisk);
             sleep(end - now());
         }
         let is_due = |(aim, left, _): &mut (Area, u32, Trap)| {
             *aim == area && std::mem::replace(left, left.saturating_sub(1)) == 0
         };
         let trap = self.0.with(|it| it.trap.take_if(is_due)).map(|it| it.2);
-        let fails = matches!(trap, Some(Trap::Error)) || self.0.with(|it| it.broken) == Some(area);
+        let (is_trapped, is_broken) =
+            (matches!(trap, Some(Trap::Error)), self.0.with(|it| it.broken) == Some(area));
+        count_if(is_trapped, Hit::DiskError);
+        count_if(is_broken, Hit::BrokenDisk);
+        let fails = is_trapped || is_broken;
         if let Some(Trap::Halt(halted)) = trap {
             self.0.with(|_| halted.send(()).ok());
             Process::current().pause(ms(10));
@@ -169,6 +176,7 @@ impl DriveFile {
         if self.drive.0.with(|it| it.full).is_some_and(|it| it == self.area || it == Area::Names)
             && length > self.length()?
         {
+            count(Hit::FullDisk);
             self.drive.0.with(|it| it.has_failed = true);
             return Err(DiskError::new(
                 DiskOperation::Write,

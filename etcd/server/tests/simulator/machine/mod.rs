@@ -5,6 +5,7 @@
 //! scheduler      runs one thread at a time, and skips the time in which all of them wait
 //! heap           memory whose addresses follow from the seed
 //! system_calls   sends the C library's threads, waits, clocks and random numbers to the scheduler
+//! counts         what a run has reached
 //! drive          a disk that takes time, hangs, fails and fills up
 //! network        connections that are slow, cut and reset
 //! tap            decodes the raft messages on a connection
@@ -12,6 +13,7 @@
 //! ```
 
 mod clock;
+pub(crate) mod counts;
 pub(crate) mod drive;
 mod heap;
 pub(crate) mod network;

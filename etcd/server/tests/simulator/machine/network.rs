@@ -1,5 +1,6 @@
 //! Connections between hosts, with the guarantees of TCP. A thread of its own delivers the packets.
 
+use super::counts::{Hit, count, count_if};
 use super::scheduler::{self, Event, Process, now};
 use super::{Shared, ms, one_in, up_to};
 use raftwire::transport::SocketOptions;
@@ -125,6 +126,7 @@ impl Network {
 
     pub(super) fn send(&mut self, id: u64, packet: Packet) {
         let delay = self.delays.get(&self.ends[&id].host).copied().unwrap_or_default();
+        count_if(!delay.is_zero(), Hit::SlowLink);
         let due = now() + self.latency / 2 + up_to(self.latency + delay);
         self.end(id).outbox.push_back((due, packet));
         if self.end(id).outbox.len() == 1 {
@@ -202,6 +204,7 @@ impl Network {
         let mut ids = self.ends_of(host);
         ids.retain(|id| is_meant(&self.ends[id]));
         for id in ids {
+            count(Hit::Reset);
             self.fail(id, ErrorKind::ConnectionReset);
             self.fail(id ^ 1, ErrorKind::ConnectionReset);
         }
@@ -258,6 +261,7 @@ impl Network {
                 None => return,
                 Some((due, _)) if *due > now => return self.set_timer(*due, id),
                 Some(_) if self.is_cut(end.host, end.other_host) => {
+                    count_if(!self.powerless.contains(&end.other_host), Hit::CutLink);
                     return self.set_timer(
                         now + if end.is_connected { RESEND_PAUSE } else { SYN_PAUSE },
                         id,
@@ -287,9 +291,11 @@ impl Network {
 
     fn accept(&mut self, id: u64, (host, port): (u8, u16), other_host: u8) {
         if self.rejected.contains(&(other_host, host)) {
+            count(Hit::Firewall);
             return self.reset(id ^ 1, ErrorKind::ConnectionRefused);
         }
         let is_restarting = port == PEER_PORT && self.restarting_proxies.contains(&host);
+        count_if(is_restarting, Hit::RestartingProxy);
         // A proxy that restarts may keep its listener.
         let has_proxy =
             if is_restarting { one_in(2) } else { port == PEER_PORT && self.has_proxies };

@@ -25,7 +25,7 @@ thread_local! {
     /// After how many [steps](step) this thread is interrupted. 0 means never.
     static STEPS_LEFT: Cell<u32> = const { Cell::new(0) };
     /// Whether this thread applies a member's slow requests.
-    pub(super) static APPLIES: Cell<bool> = const { Cell::new(false) };
+    static APPLIES: Cell<bool> = const { Cell::new(false) };
     /// The process of the next thread that this one starts, if that is not its own.
     static NEXT_PROCESS: Cell<Option<Process>> = const { Cell::new(None) };
 }
@@ -356,6 +356,11 @@ pub(super) fn end_thread() {
     let next = with(|scheduler, _| scheduler.take_next());
     leave();
     next.resume();
+}
+
+/// Marks the current thread as one that [`Process::apply_slowly`] slows down.
+pub(crate) fn begin_job() {
+    APPLIES.set(true);
 }
 
 /// Marks a place where the thread may be interrupted: an allocation, or a reading of a clock.

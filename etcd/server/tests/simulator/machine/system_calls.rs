@@ -86,12 +86,6 @@ replace! {
         original(id, result)
     }
 
-    fn pthread_setname_np(id: pthread_t, name: *const libc::c_char) -> c_int = |original| {
-        // SAFETY: The name ends with a zero. In Rust, each thread names itself.
-        scheduler::APPLIES.set(unsafe { std::ffi::CStr::from_ptr(name) } == c"database");
-        original(id, name)
-    }
-
     fn clock_nanosleep(id: c_int, flags: c_int, time: *const timespec, left: *mut timespec) -> c_int = |original| {
         panic!("the simulator lacks thread::sleep")
     }

@@ -1,5 +1,6 @@
 //! The kinds of faults, and when they begin.
 
+use crate::machine::counts::{Counted, counted};
 use crate::machine::drive::Area;
 use crate::machine::{ms, one_in, one_of, up_to};
 use std::time::Duration;
@@ -23,81 +24,81 @@ pub(crate) enum Aim {
     All,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
-    Kill,
-    Stop,
-    PowerLoss,
-    /// A kill, and a loss of power soon after the next start.
-    KillThenPowerLoss,
-    /// A kill or a loss of power, after the given number of disk operations.
-    CrashAt(Area, u32),
-    Pause,
-    /// Single threads stand still, wherever they are.
-    Stalls,
-    ClockJump(i64),
-    Isolate,
-    /// What the member sends is lost.
-    Mute,
-    /// What the others send to it is lost.
-    Deafen,
-    /// Disconnects the member from the hosts in the bit mask. With `true`, all other hosts lose those links too.
-    Split(u8, bool),
-    Resets,
-    /// The proxy in front of the peer port resets all connections.
-    ProxyRestart,
-    /// A firewall resets and refuses all connections to and from the other members. Clients still reach the member.
-    Reject,
-    SlowLink,
-    SlowDisk,
-    HungDisk(Area),
-    DiskError(Area, u32),
-    FullDisk(Area),
-    BrokenDisk(Area),
-    /// A write that takes seconds, and holds the store meanwhile.
-    LongWrite,
-    /// Isolates a leader while it appends many entries. Reconnects it while the new leader's log is still shorter.
-    Depose,
-    /// A member falls behind, has trouble with its snapshot, and then leads.
-    Lag,
-    MoveLeader,
-    AddMember,
-    RemoveMember,
-    /// Damages or replaces files. With `true`, the other members that have the latest writes are down at first.
-    Lose(Loss, bool),
+counted! {
+    enum Kind {
+        Kill,
+        Stop,
+        PowerLoss,
+        /// A kill, and a loss of power soon after the next start.
+        KillThenPowerLoss,
+        /// A kill or a loss of power, after the given number of disk operations.
+        CrashAt(Area, u32),
+        Pause,
+        /// Single threads stand still, wherever they are.
+        Stalls,
+        ClockJump(i64),
+        Isolate,
+        /// What the member sends is lost.
+        Mute,
+        /// What the others send to it is lost.
+        Deafen,
+        /// Disconnects the member from the hosts in the bit mask. With `true`, all other hosts lose those links too.
+        Split(u8, bool),
+        Resets,
+        /// The proxy in front of the peer port resets all connections.
+        ProxyRestart,
+        /// A firewall resets and refuses all connections to and from the other members. Clients still reach the member.
+        Reject,
+        SlowLink,
+        SlowDisk,
+        HungDisk(Area),
+        DiskError(Area, u32),
+        FullDisk(Area),
+        BrokenDisk(Area),
+        /// A write that takes seconds, and holds the store meanwhile.
+        LongWrite,
+        /// Isolates a leader while it appends many entries. Reconnects it while the new leader's log is still shorter.
+        Depose,
+        /// A member falls behind, has trouble with its snapshot, and then leads.
+        Lag,
+        /// The answers to a member's read arrive late, after a second read whose messages are lost.
+        LateAnswers,
+        MoveLeader,
+        AddMember,
+        RemoveMember,
+        /// Damages or replaces files. With `true`, the other members that have the latest writes are down at first.
+        Lose(Loss, bool),
+    }
 }
 
-/// After each of these, the operator replaces the member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loss {
-    SectorOfLog,
-    SectorsOfDatabase,
-    /// If the member has no snapshot yet, a sector of its database is damaged.
-    SectorOfSnapshot,
-    /// The database, or one segment or snapshot, is removed or cut short.
-    File,
-    Directory,
-    /// The directory is put back from an older copy.
-    RecentWrites,
+counted! {
+    /// After each of these, the operator replaces the member.
+    #[derive(Default)]
+    enum Loss {
+        #[default]
+        SectorOfLog,
+        SectorsOfDatabase,
+        /// If the member has no snapshot yet, a sector of its database is damaged.
+        SectorOfSnapshot,
+        /// The database, or one segment or snapshot, is removed or cut short.
+        File,
+        Directory,
+        /// The directory is put back from an older copy.
+        RecentWrites,
+    }
 }
 
 /// Returns each kind of fault once or more.
 fn kinds() -> Vec<Kind> {
     use Kind::*;
     let area = one_of(&[Area::Log, Area::State, Area::Names]);
-    let loss = one_of(&[
-        Loss::SectorOfLog,
-        Loss::SectorsOfDatabase,
-        Loss::SectorOfSnapshot,
-        Loss::File,
-        Loss::Directory,
-        Loss::RecentWrites,
-    ]);
+    let loss = one_of(&Loss::all());
     let (crash, split) =
         (CrashAt(area, fastrand::u32(..12)), Split(fastrand::u8(..), fastrand::bool()));
     let processes =
         [Kill, Stop, PowerLoss, PowerLoss, KillThenPowerLoss, crash, crash, Pause, Stalls];
-    let network = [Isolate, Isolate, Mute, Deafen, split, split, SlowLink, Depose, Lag];
+    let network =
+        [Isolate, Isolate, Mute, Deafen, split, split, SlowLink, Depose, Lag, LateAnswers];
     let resets = [Resets, ProxyRestart, Reject];
     let disks = [
         SlowDisk,

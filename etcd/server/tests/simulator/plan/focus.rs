@@ -30,7 +30,8 @@ fn elections(plan: &mut Plan) {
     plan.clients = Mix { keys: 8, leases: 3, ..Mix::default() };
     plan.flags += " --snapshot-count=300 --snapshot-catchup-entries=500";
     plan.faults = spread(16, plan.span, || {
-        let kind = one_of(&[Depose, Depose, Depose, Mute, Kill, PowerLoss, MoveLeader]);
+        let kind =
+            one_of(&[Depose, Depose, Depose, LateAnswers, Mute, Kill, PowerLoss, MoveLeader]);
         (kind, one_of(&[Aim::Leader, Aim::Leader, Aim::Leader, Aim::Winner]), 1500)
     });
 }

@@ -7,6 +7,7 @@ mod focus;
 
 pub(crate) use faults::{Aim, Fault, Kind, Loss};
 
+use crate::machine::counts::counted;
 use crate::machine::scheduler::Interruptions;
 use crate::machine::{ms, one_in, one_of};
 use std::time::Duration;
@@ -52,6 +53,26 @@ pub(crate) struct Plan {
     /// The time in which the faults begin.
     pub(crate) span: Duration,
     pub(crate) faults: Vec<Fault>,
+}
+
+counted! {
+    /// The kinds of clients. Each counts the rounds that have succeeded.
+    enum Work {
+        Keys,
+        Bursts,
+        Deletions,
+        Floods,
+        Bulk,
+        Watches,
+        Leases,
+        Locks,
+        Compactions,
+        Backups,
+        Maintenance,
+        Users,
+        Rights,
+        V2,
+    }
 }
 
 /// How many clients of each kind run.
@@ -151,6 +172,30 @@ impl Plan {
             span: Duration::ZERO,
             faults: Vec::new(),
         }
+    }
+
+    pub(crate) fn clients_of(&self, work: Work) -> u8 {
+        match work {
+            Work::Keys => self.clients.keys,
+            Work::Bursts => self.clients.bursts,
+            Work::Deletions => self.clients.keys.min(2),
+            Work::Floods => self.clients.floods,
+            Work::Bulk => self.clients.bulk,
+            Work::Watches => self.clients.watches,
+            Work::Leases => self.clients.leases,
+            Work::Locks => self.clients.locks,
+            Work::Compactions => self.clients.compactions,
+            Work::Backups => self.clients.backups,
+            Work::Maintenance => self.clients.maintenance,
+            Work::Users => 4 * u8::from(self.has_users),
+            Work::Rights => self.has_users.into(),
+            Work::V2 => self.has_v2.into(),
+        }
+    }
+
+    pub(crate) fn saves_snapshots_often(&self) -> bool {
+        let last = self.flags.rsplit(' ').find_map(|it| it.strip_prefix("--snapshot-count="));
+        last == Some("10")
     }
 
     /// Sets the heartbeat interval and the election timeout, in milliseconds.

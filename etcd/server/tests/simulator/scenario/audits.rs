@@ -1,11 +1,13 @@
 //! Checks that run beside the faults.
 
-use crate::cluster::logs::{ELECTED, is_harmed};
+use crate::cluster::events::{ELECTED, LEADER, is_harmed};
 use crate::cluster::{Cluster, DATABASE};
 use crate::judge::files;
+use crate::machine::counts::count;
 use crate::machine::ms;
 use crate::plan::RETENTION;
-use crate::timeline::count;
+use crate::promise::ensure;
+use crate::reach::Seen;
 use std::collections::VecDeque;
 use std::path::Path;
 use tokio::time::sleep;
@@ -19,7 +21,7 @@ pub(super) async fn read_files(cluster: &Cluster) {
             host.check_log();
             let records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
             files::compare(&records, &mut cluster.ledger());
-            count("readings of files");
+            count(Seen::AuditOfFiles);
         }
     }
 }
@@ -37,5 +39,5 @@ pub(super) async fn allow_compactions(cluster: &Cluster) {
 
 pub(super) async fn forbid_elections(cluster: &Cluster) {
     ELECTED.notified().await;
-    assert!(cluster.is_ending.get(), "an election had no reason");
+    ensure!(Calm, cluster.is_ending.get(), "m{} has won one", LEADER.with(|it| *it));
 }

@@ -1,8 +1,9 @@
 //! Checks once a second that each member stays within limits for memory, threads, connections and connection attempts.
 
 use crate::cluster::Cluster;
+use crate::machine::counts::peak;
 use crate::machine::{ms, network};
-use crate::timeline::peak;
+use crate::promise::ensure;
 use tokio::time::sleep;
 
 // These limits are a few times what a healthy member needs in a run. They find leaks, and retries without a pause.
@@ -18,7 +19,8 @@ pub(super) async fn watch(cluster: &Cluster) {
             let Some(process) = host.process() else { continue };
             let check = |name, value: usize, limit: usize| {
                 peak(name, value);
-                assert!(
+                ensure!(
+                    Bounds,
                     value <= limit,
                     "{name}: {value} at m{}, but the limit is {limit}",
                     host.number

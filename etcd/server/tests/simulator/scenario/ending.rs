@@ -3,11 +3,13 @@
 use super::operator::{await_health, list, move_leader, stop_all};
 use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
-use crate::cluster::logs::PURGED;
+use crate::cluster::events::PURGED;
 use crate::cluster::{Client, Cluster, DATABASE, Host, peer_url, retry, within};
 use crate::judge::files::{self, Records};
+use crate::judge::history::brief;
 use crate::machine::ms;
-use crate::timeline::{count, note};
+use crate::promise::{Promise, ensure};
+use crate::timeline::note;
 use raftwire_etcd::messages::LeaseLeasesResponse;
 use raftwire_mvcc::messages::{PutRequest, Request};
 use raftwire_testkit::FaultDisk;
@@ -37,16 +39,17 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
         )
         .await;
     }
-    within(
-        ms(20_000),
-        "for all leases to expire",
-        retry(async || {
-            let listed: LeaseLeasesResponse =
-                Client::new(cluster).call("Lease/LeaseLeases", &()).await.ok()?;
-            listed.leases.is_empty().then_some(())
-        }),
-    )
-    .await;
+    Promise::LeaseEnds
+        .within(
+            ms(20_000),
+            "for all leases to expire",
+            retry(async || {
+                let listed: LeaseLeasesResponse =
+                    Client::new(cluster).call("Lease/LeaseLeases", &()).await.ok()?;
+                listed.leases.is_empty().then_some(())
+            }),
+        )
+        .await;
     for host in cluster.hosts() {
         within(ms(60_000), "to read all keys", retry(async || check_member(cluster, host).await))
             .await;
@@ -54,7 +57,8 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     }
     cluster.ledger().close();
     let pairs = cluster.ledger().history.pairs(i64::MAX, b"\0", b"\0");
-    assert_eq!(pairs.iter().find(|pair| pair.lease != 0), None, "a key has outlived its lease");
+    let left = brief(pairs.iter().filter(|pair| pair.lease != 0));
+    ensure!(LeaseEnds, left.is_empty(), "all leases have ended, but their keys {left:?} remain");
 
     await_health(cluster).await;
     // A forced start drops the entries after the saved commit index. An idle member saves it within this time.
@@ -63,8 +67,18 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     let crashed = survivor.drive.disk().crashed_copy();
     let (mut held, records) = stop_and_compare(cluster).await;
     let last = files::compare(&records, &mut cluster.ledger());
-    assert_eq!(last, cluster.ledger().seen, "the databases lack the last writes");
-    assert_eq!(files::changes(&records).len(), pairs.len(), "a compaction is not finished");
+    let (seen, versions, keys) =
+        (cluster.ledger().seen, files::changes(&records).len(), pairs.len());
+    ensure!(
+        Durable,
+        last == seen,
+        "the databases end at revision {last}, but a client has seen {seen}"
+    );
+    ensure!(
+        Database,
+        versions == keys,
+        "a full compaction leaves {versions} versions of {keys} keys"
+    );
     held.remove(&survivor.number);
     start_alone(cluster, survivor, crashed).await;
 }
@@ -83,10 +97,11 @@ pub(crate) async fn stop_and_compare(
     for host in &hosts[1..] {
         let records = check_files(cluster, host);
         for id in records.keys().chain(first.keys()) {
-            assert_eq!(
-                records.get(id),
-                first.get(id),
-                "m{} and m{} differ in {id:?}",
+            let (one, two) = (records.get(id), first.get(id));
+            ensure!(
+                SameData,
+                one == two,
+                "for {id:?}, m{} has {one:?} and m{} has {two:?}",
                 host.number,
                 hosts[0].number
             );
@@ -113,12 +128,8 @@ async fn check_member(cluster: &'static Cluster, host: &Host) -> Option<()> {
         .hosts()
         .into_iter()
         .map(|it| (format!("m{}", it.number), vec![peer_url(it.number)], false));
-    assert_eq!(
-        BTreeSet::from_iter(listed),
-        BTreeSet::from_iter(expected),
-        "m{} lists other members",
-        host.number
-    );
+    let (listed, expected) = (BTreeSet::from_iter(listed), BTreeSet::from_iter(expected));
+    ensure!(SameData, listed == expected, "m{} lists {listed:?}, not {expected:?}", host.number);
     Some(())
 }
 
@@ -133,7 +144,8 @@ async fn compact_all(cluster: &'static Cluster, host: &Host) -> Option<()> {
     };
     client.send(Request::Put(put)).await.ok()?;
     let last = cluster.ledger().seen;
-    retry(async || (cluster.ledger().history.revision() >= last).then_some(())).await;
+    let recorded = retry(async || (cluster.ledger().history.revision() >= last).then_some(()));
+    Promise::WatchInTime.within(ms(100_000), "for the watch of all keys", recorded).await;
     compact_at(&mut client, last, true).await.ok()
 }
 
@@ -156,8 +168,7 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
         && unneeded_segments <= kept + 1
         && names.len() - indexes(".snap").count() - indexes(".wal").count() <= 5;
     if PURGED.with(|hosts| hosts.contains(&host.number)) {
-        assert!(is_bounded, "m{} keeps too many files: {names:?}", host.number);
-        count("counts of files");
+        ensure!(FewFiles, is_bounded, "m{} keeps {names:?}", host.number);
     }
 
     // After a clean stop, all data must survive a loss of power.

@@ -4,13 +4,14 @@ use super::outages::{
     AMBUSH_TIME_MAX, crash_at, cut, keep_down, reject, restart_proxies, split, swap,
 };
 use super::{losses, operator, sequences};
-use crate::cluster::logs::{ELECTED, LEADER};
+use crate::cluster::events::{ELECTED, LEADER};
 use crate::cluster::{Cluster, Host, within};
+use crate::machine::counts::{count, count_if};
 use crate::machine::drive::Trap;
 use crate::machine::scheduler::{Interruptions, now};
 use crate::machine::{ms, network, one_in, one_of, up_to};
 use crate::plan::{Aim, Fault, Kind};
-use crate::timeline::{count, note};
+use crate::timeline::note;
 use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::sync::{Mutex, RwLock};
@@ -28,7 +29,6 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
         if skipped >> position & 1 == 1 {
             return;
         }
-        count("faults");
         match kind {
             Kind::Lose(loss, is_needed) => {
                 let _alone = alone.write().await;
@@ -38,13 +38,15 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
                     losses::run(cluster, targets(cluster, aim).await[0], loss, is_needed),
                 )
                 .await;
+                count(kind);
             }
             Kind::AddMember | Kind::RemoveMember => {
                 let _guards = (alone.read().await, changing.lock().await);
                 let host = targets(cluster, aim).await[0];
                 match (kind, cluster.hosts().len()) {
                     (Kind::AddMember, ..7) | (_, ..3) => {
-                        within(CHANGE_TIME_MAX, "to add a member", operator::add(cluster)).await
+                        within(CHANGE_TIME_MAX, "to add a member", operator::add(cluster)).await;
+                        count(Kind::AddMember);
                     }
                     _ => {
                         within(
@@ -52,12 +54,14 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
                             "to remove a member",
                             operator::remove(cluster, host),
                         )
-                        .await
+                        .await;
+                        count(Kind::RemoveMember);
                     }
                 }
             }
             _ => {
-                let is_sequence = matches!(kind, Kind::Depose | Kind::Lag | Kind::LongWrite);
+                let is_sequence =
+                    matches!(kind, Kind::Depose | Kind::Lag | Kind::LateAnswers | Kind::LongWrite);
                 let _turn = if is_sequence { Some(sequence.lock().await) } else { None };
                 let _together = alone.read().await;
                 join_all(
@@ -92,6 +96,8 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
     let (number, drive, plan) = (host.number, &host.drive.0, &cluster.plan);
     let others: Vec<_> =
         cluster.hosts().iter().map(|it| it.number).filter(|it| *it != number).collect();
+    // A fault counts if it has met a running member. One that waits for an event returns early, and counts itself.
+    let was_running = host.process().is_some();
     match kind {
         Kind::Kill => keep_down(host, Host::kill, span).await,
         Kind::PowerLoss => keep_down(host, Host::lose_power, span).await,
@@ -106,7 +112,7 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
             sleep(span).await;
         }
         Kind::CrashAt(area, operations) => {
-            crash_at(host, (area, operations), one_in(3), span).await
+            return crash_at(host, (area, operations), one_in(3), span).await;
         }
         Kind::Pause => {
             host.process().inspect(|it| it.pause(span));
@@ -185,12 +191,20 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
             // Restart the member. If it has ignored a write error, data is now missing.
             host.kill();
         }
-        Kind::LongWrite => sequences::write_for_long(cluster, host, span).await,
-        Kind::Depose => sequences::depose(cluster, host, &others, span).await,
-        Kind::Lag => sequences::lag(cluster, host, &others, span).await,
-        Kind::MoveLeader => drop(operator::move_leader(cluster, cluster.any_host().number).await),
+        Kind::LongWrite => return sequences::write_for_long(cluster, host, span).await,
+        Kind::Depose => return sequences::depose(cluster, host, &others, span).await,
+        Kind::Lag => return sequences::lag(cluster, host, &others, span).await,
+        Kind::LateAnswers => return sequences::answer_late(cluster, host, &others, span).await,
+        Kind::MoveLeader => {
+            let (from, to) = (LEADER.with(|it| *it), cluster.any_host().number);
+            return count_if(
+                operator::move_leader(cluster, to).await.is_some() && from != to,
+                kind,
+            );
+        }
         Kind::AddMember | Kind::RemoveMember | Kind::Lose(..) => {
             unreachable!("`run` handles these")
         }
     }
+    count_if(was_running, kind);
 }

@@ -4,11 +4,12 @@
 //! because `docs/damage.md` names combinations that lose writes.
 
 use super::operator;
-use crate::cluster::logs::HARMED;
+use crate::cluster::events::HARMED;
 use crate::cluster::{Cluster, DATABASE, Host};
+use crate::machine::counts::count_if;
 use crate::machine::{ms, one_in, one_of};
 use crate::plan::Loss;
-use crate::timeline::{count, note};
+use crate::timeline::note;
 use raftwire_testkit::{Disk, FaultDisk, SECTOR_BYTES};
 use std::path::Path;
 use tokio::time::sleep;
@@ -54,7 +55,6 @@ fn take_down(host: &Host) -> impl Sized {
 
 fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
     note(host.number, "FAULT", format_args!("loses {loss:?}"));
-    count("losses of files");
     HARMED.with(|hosts| hosts.insert(host.number));
     let disk = host.drive.disk();
     // Returns the newest file with the given suffix, or sometimes the second newest.
@@ -62,6 +62,7 @@ fn harm(host: &Host, loss: Loss, copy: FaultDisk) {
         let paths = disk.files().into_iter().filter(|path| path.to_string_lossy().ends_with(end));
         paths.rev().take(1 + usize::from(one_in(4))).last()
     };
+    count_if(loss != Loss::SectorOfSnapshot || recent(".snap").is_some(), loss);
     match loss {
         Loss::SectorOfLog => damage_sector(&disk, &recent(".wal").unwrap()),
         Loss::SectorOfSnapshot => {

@@ -21,7 +21,7 @@ pub(crate) mod outages;
 mod sequences;
 
 use crate::clients::{self, recorder, users};
-use crate::cluster::{Cluster, logs, within};
+use crate::cluster::{Cluster, within};
 use crate::machine::{ms, network, scheduler};
 use crate::plan::{Aim, Fault, Kind, Mix, Plan};
 use crate::runner::Case;
@@ -75,7 +75,7 @@ pub(crate) fn with_judges(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) 
 /// Starts a new cluster, and runs `work`. Does not record the writes, and so does not compare responses with the model.
 pub(crate) fn with_cluster(plan: Plan, work: impl AsyncFnOnce(&'static Cluster)) {
     note(0, "PLAN", format_args!("{plan:?}"));
-    tracing::subscriber::set_global_default(Logs(logs::read_line)).unwrap();
+    tracing::subscriber::set_global_default(Logs).unwrap();
     network::start(plan.latency, plan.window_bytes);
     network::with(|it| it.has_proxies = plan.has_proxies);
     let cluster = Cluster::new(plan);

@@ -1,9 +1,10 @@
 //! Waits for a healthy cluster, and changes its members. It tries each step until it has succeeded.
 
-use crate::cluster::logs::LEADER;
+use crate::cluster::events::LEADER;
 use crate::cluster::{Client, Cluster, Host, peer_url, retry, within};
 use crate::machine::{ms, one_in};
-use crate::timeline::{count, note};
+use crate::promise::{Promise, ensure};
+use crate::timeline::note;
 use futures_util::future::join_all;
 use raftwire_etcd::messages::{
     ClusterMember, MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest,
@@ -44,7 +45,7 @@ pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
 pub(crate) async fn stop_all(cluster: &Cluster) {
     note(0, "ADMIN", "stops all members");
     let stopped = join_all(cluster.hosts().iter().map(|host| host.stop(ms(6000)))).await;
-    assert!(stopped.iter().all(|it| *it), "a member does not stop");
+    ensure!(Exit, stopped.iter().all(|it| *it), "a member still runs after 6 s");
 }
 
 pub(crate) async fn list(client: &mut Client, linearizable: bool) -> Option<Vec<ClusterMember>> {
@@ -83,7 +84,7 @@ pub(super) async fn add(cluster: &'static Cluster) {
     retry(async || {
         let mut client = Client::new(cluster);
         match find(list(&mut client, true).await?, number)
-            .expect("an added member is not listed")
+            .unwrap_or_else(|| Promise::Durable.fail("an added member is not listed"))
             .is_learner
         {
             true => client.command("Cluster/MemberPromote", &MemberIdRequest { id }).await.ok(),
@@ -92,7 +93,6 @@ pub(super) async fn add(cluster: &'static Cluster) {
     })
     .await;
     await_service(cluster, host).await;
-    count("added members");
 }
 
 pub(super) async fn remove(cluster: &'static Cluster, host: &Host) {
@@ -111,13 +111,11 @@ pub(super) async fn remove(cluster: &'static Cluster, host: &Host) {
     tokio::time::sleep(ms(1500)).await;
     host.is_gone.set(true);
     host.kill();
-    count("removed members");
 }
 
 /// Asks the last leader to hand over to the member on a host.
 pub(crate) async fn move_leader(cluster: &'static Cluster, to: u8) -> Option<()> {
     let mut client = Client::at(cluster, LEADER.with(|it| *it));
     let target_id = find(list(&mut client, false).await?, to)?.id;
-    let moved = client.command("Maintenance/MoveLeader", &MoveLeaderRequest { target_id }).await;
-    moved.ok().inspect(|()| count("moved leaders"))
+    client.command("Maintenance/MoveLeader", &MoveLeaderRequest { target_id }).await.ok()
 }

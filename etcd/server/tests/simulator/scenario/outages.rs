@@ -1,10 +1,12 @@
 //! Takes a host, a link or a disk away for a while.
 
 use crate::cluster::Host;
+use crate::machine::counts::count;
 use crate::machine::drive::{Area, Trap};
 use crate::machine::ms;
 use crate::machine::network::{self, Network};
-use crate::timeline::{count, note};
+use crate::plan::Kind;
+use crate::timeline::note;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -28,7 +30,7 @@ pub(crate) async fn crash_at(
     let (halt, halted) = oneshot::channel();
     host.drive.0.with(|it| it.trap = Some((area, operations, Trap::Halt(halt))));
     if timeout(AMBUSH_TIME_MAX, halted).await == Ok(Ok(())) {
-        count("crashes at an operation of the disk");
+        count(Kind::CrashAt(area, operations));
         note(
             host.number,
             "FAULT",

@@ -3,12 +3,17 @@
 use super::operator::{await_service, move_leader};
 use super::outages::{crash_at, cut, keep_down, split, swap};
 use crate::clients::keys::put_many;
-use crate::cluster::logs::{ELECTED, LEADER, SENDING};
+use crate::clients::rights::Subject;
+use crate::cluster::events::{ELECTED, LEADER, SENDING, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host};
+use crate::machine::counts::{count, count_if};
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, network, one_in, up_to};
-use crate::timeline::{count, note};
+use crate::plan::Kind;
+use crate::promise::ensure;
+use crate::reach::Seen;
+use crate::timeline::note;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -32,7 +37,7 @@ pub(super) async fn write_for_long(cluster: &'static Cluster, host: &Host, span:
         let (begin, all) =
             (now(), DeleteRangeRequest { key: "b".into(), range_end: "c".into(), prev_kv: false });
         if client.send(Request::DeleteRange(all)).await.is_ok() && now() > begin + ms(1500) {
-            count("long writes");
+            count(Kind::LongWrite);
         }
     };
     let set = |is_slow| host.process().into_iter().for_each(|it| it.apply_slowly(is_slow));
@@ -50,7 +55,9 @@ pub(super) async fn depose(cluster: &'static Cluster, host: &Host, others: &[u8]
                 async move { Client::at(cluster, other).read("none", "").await },
             );
         }
-        let _ = tokio::join!(put_many(&mut client, 60), timeout(STEP_TIME_MAX, ELECTED.notified()));
+        let (_, elected) =
+            tokio::join!(put_many(&mut client, 60), timeout(STEP_TIME_MAX, ELECTED.notified()));
+        count_if(elected.is_ok(), Kind::Depose);
         sleep(up_to(ms(300))).await;
     })
     .await;
@@ -69,9 +76,20 @@ pub(super) async fn depose(cluster: &'static Cluster, host: &Host, others: &[u8]
 pub(super) async fn lag(cluster: &'static Cluster, host: &Host, others: &[u8], span: Duration) {
     let mut client = Client { patience: ms(8000), ..Client::at(cluster, host.number) };
     let _ = client.connect().await;
+    let mut root = Client::at(cluster, *others.first().unwrap_or(&host.number));
+    let mut subject = match cluster.plan.has_users {
+        true => Subject::add(&mut root, Some(host.number)).await.ok(),
+        false => None,
+    };
+    // The member learns the first rights from its log, and may keep them in a cache.
+    change_roles(&mut subject, &mut root).await;
+    if let Some(subject) = &mut subject {
+        subject.check(4).await;
+    }
+    let installed = installed_snapshots(host.number);
     let fall_behind = async {
         cut(others, &[host.number], async {
-            sleep(ms(2000) + span).await;
+            tokio::join!(sleep(ms(2000) + span), change_roles(&mut subject, &mut root));
             if let Some(other) = fastrand::choice(others).filter(|_| !one_in(3)) {
                 move_leader(cluster, *other).await;
             }
@@ -84,8 +102,27 @@ pub(super) async fn lag(cluster: &'static Cluster, host: &Host, others: &[u8], s
     };
     // The others commit these writes, and the member learns that only from the snapshot.
     let _ = tokio::join!(fall_behind, put_many(&mut client, 2));
-    if timeout(STEP_TIME_MAX, await_service(cluster, host)).await.is_ok() && one_in(2) {
+    if timeout(STEP_TIME_MAX, await_service(cluster, host)).await.is_err() {
+        return;
+    }
+    let has_installed = installed_snapshots(host.number) > installed;
+    count_if(has_installed, Kind::Lag);
+    if let Some(subject) = &mut subject {
+        count_if(subject.check(24).await >= 12 && has_installed, Seen::RightsAfterSnapshot);
+    }
+    if one_in(2) {
         move_leader(cluster, host.number).await;
+    }
+}
+
+/// Drops the subject if the outcome of a change is unknown.
+async fn change_roles(subject: &mut Option<Subject>, root: &mut Client) {
+    for _ in 0..5 {
+        if let Some(known) = subject
+            && known.change(root).await.is_err()
+        {
+            *subject = None;
+        }
     }
 }
 
@@ -107,4 +144,42 @@ async fn hinder_snapshot(cluster: &Cluster, host: &Host, span: Duration) {
         }
         _ => {}
     }
+}
+
+/// Holds back the answers to a first read until a second one has begun. Nothing leaves the member after that.
+///
+/// So no other member can know of the second read, and it must fail even if its result would be right.
+pub(super) async fn answer_late(
+    cluster: &'static Cluster,
+    host: &Host,
+    others: &[u8],
+    span: Duration,
+) {
+    // Members change one at a time, so at least two of three hosts have a vote.
+    if others.len() < 2 {
+        return;
+    }
+    // The longest delays outlast the 500 ms after which a member asks again.
+    let (gap, delay) = (ms(20) + 8 * cluster.plan.latency, ms(30) + span.min(ms(2400)) / 4);
+    let [mut first, mut second] =
+        [(); 2].map(|()| Client { patience: delay + ms(500), ..Client::at(cluster, host.number) });
+    if first.connect().await.and(second.connect().await).is_err() {
+        return;
+    }
+    // This includes the hosts of members that join meanwhile.
+    let (near, far) = ([host.number], Vec::from_iter(1..cluster.next_host() + 3));
+    let leads = LEADER.with(|it| *it) == host.number;
+    let case = if leads { Seen::LateAnswerToLeader } else { Seen::LateAnswerToFollower };
+    let read_alone = async {
+        sleep(gap).await;
+        cut(&near, &far, async {
+            let read = second.read("none", "").await;
+            ensure!(FreshRead, read.is_err(), "m{} has answered a read on its own", host.number);
+        })
+        .await;
+    };
+    let ((), read, ()) =
+        tokio::join!(cut(others, &near, sleep(gap + delay)), first.read("none", ""), read_alone);
+    count_if(read.is_ok(), Kind::LateAnswers);
+    count_if(read.is_ok(), case);
 }

@@ -1,8 +1,8 @@
 //! One member has a wrong value in its database, or a hole in its log. It must stop serving, while healthy members go on.
 
 use super::calls::{exists, put, status};
-use super::{roles, run_seeds};
-use crate::cluster::logs::{HARMED, await_line};
+use super::{await_words, roles, run_seeds};
+use crate::cluster::events::{HARMED, await_incident};
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
 use crate::machine::ms;
 use crate::plan::Plan;
@@ -11,6 +11,7 @@ use crate::scenario::outages::keep_down;
 use crate::scenario::with_cluster;
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::{AlarmRequest, AlarmResponse, CompactionRequest};
+use raftwire_etcd::world::Incident;
 use raftwire_mvcc::messages::{PutRequest, Request};
 use raftwire_testkit::{Disk, SECTOR_BYTES};
 use std::path::Path;
@@ -68,7 +69,7 @@ async fn alarmed(cluster: &'static Cluster) -> Vec<u64> {
 }
 
 async fn check_containment(cluster: &'static Cluster, damaged: &Host, healthy: &Host) {
-    await_line(damaged.number, "this member is damaged").await;
+    await_incident(damaged.number, Incident::Damaged).await;
     retry(async || (roles(cluster).0.number != damaged.number).then_some(())).await;
     await_service(cluster, healthy).await;
     let refusal = Client::at(cluster, damaged.number).read("b", "").await.unwrap_err();
@@ -103,7 +104,7 @@ fn a_member_that_differs_from_the_majority_never_serves_again() {
             check_containment(cluster, hosts[0], hosts[1]).await;
             sleep(ms(1000)).await;
             hosts[0].lose_power();
-            await_line(1, "remove this member from the cluster").await;
+            await_words(1, "remove this member from the cluster").await;
             Client::at(cluster, 1).read("account", "").await.unwrap_err();
         });
     });
@@ -116,7 +117,7 @@ fn two_members_convict_nobody() {
         run(2, "", async |cluster| {
             restart_with_wrong_value(cluster.any_host());
             for host in [1, 2] {
-                await_line(host, "No majority says which is right").await;
+                await_incident(host, Incident::Disputed).await;
             }
             sleep(ms(5000)).await;
             await_health(cluster).await;
@@ -133,7 +134,7 @@ fn the_initial_check_ends_only_the_member_that_differs() {
             await_health(cluster).await;
             restart_with_wrong_value(cluster.hosts()[0]);
             tokio::select! {
-                () = await_line(1, "found data inconsistency with peers") => {}
+                () = await_incident(1, Incident::FailedInitialCheck) => {}
                 () = await_service(cluster, cluster.hosts()[0]) => panic!("the damaged member serves"),
             }
         });
@@ -202,8 +203,7 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
                 .position(|it| it == [b'#'; SECTOR_BYTES]);
             let offset = (sector.unwrap() * SECTOR_BYTES) as u64;
             disk.open(&file(".wal")).unwrap().write_durably_at(&[0; SECTOR_BYTES], offset).unwrap();
-            within(ms(10_000), "to refuse the log", await_line(1, "The log has lost entries"))
-                .await;
+            await_words(1, "The log has lost entries").await;
 
             host.add_flag("--force-new-cluster");
             // A forced start drops the writes after the hole, so let the linearizability check accept lower revisions.

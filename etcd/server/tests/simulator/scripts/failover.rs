@@ -2,12 +2,15 @@
 
 use super::calls::{status, write};
 use super::{roles, run_seeds};
-use crate::cluster::logs::{ELECTED, await_line};
-use crate::cluster::{Client, Cluster, Host, within};
+use crate::cluster::events::{ELECTED, installed_snapshots};
+use crate::cluster::{Client, Cluster, Host, until, within};
+use crate::machine::counts::Counted;
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, network, one_in, one_of, up_to};
 use crate::plan::Plan;
+use crate::promise::Promise;
+use crate::reach::Seen;
 use crate::runner::variable;
 use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::{cut, keep_down, reject};
@@ -74,7 +77,7 @@ fn one_election_replaces_a_killed_leader_before_any_timeout() {
             },
         );
     });
-    assert!(runs.iter().all(|counts| counts.contains_key("messages compared with the disk")));
+    assert!(runs.iter().all(|counts| counts.contains_key(Promise::OnDisk.name())));
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn a_firewall_that_rejects_one_follower_causes_no_election() {
             }
         });
     });
-    assert!(runs.iter().any(|counts| counts.get("suspected leaders") >= Some(&2)));
+    assert!(runs.iter().any(|counts| counts.get(Seen::SuspectedLeader.name()) >= Some(&2)));
 }
 
 #[test]
@@ -224,7 +227,7 @@ fn a_write_that_returns_within_a_snapshot_does_not_run_twice() {
             let ((), written) = tokio::join!(fall_behind, write(&mut client));
             let error = written.expect_err("the member cannot know the outcome");
             assert!(error.message().contains("timed out"), "{error}");
-            within(ms(5000), "for a snapshot", await_line(deaf[0], "installed a snapshot")).await;
+            until(ms(5000), "for a snapshot", async || installed_snapshots(deaf[0]) > 0).await;
         });
     });
 }
@@ -262,8 +265,9 @@ fn jitter_and_stalls_cause_no_more_elections_than_random_timeouts_do() {
             stall_members(cluster, pair, pairs_and_minutes().1).await
         });
     });
-    let [fixed, random]: [u64; 2] =
-        [0, 1].map(|kind| runs.iter().skip(kind).step_by(2).map(|it| it["elections"] - 1).sum());
+    let [fixed, random]: [u64; 2] = [0, 1].map(|kind| {
+        runs.iter().skip(kind).step_by(2).map(|it| it[Seen::Election.name()] - 1).sum()
+    });
     println!("{fixed} elections with fixed timeouts, {random} with random ones");
     assert!(random > 0 && fixed <= random);
 }

@@ -27,26 +27,35 @@ mod tasks;
 mod upkeep;
 mod users;
 
-use crate::cluster::logs::LEADER;
-use crate::cluster::{Client, Cluster, Host};
+use crate::cluster::events::LEADER;
+use crate::cluster::{Client, Cluster, Host, retry};
+use crate::machine::ms;
+use crate::promise::{FAILED, Promise};
 use crate::runner::{Case, Runner, variable};
-use crate::timeline::Counts;
+use crate::timeline::{Counts, has_told};
 
 /// Runs `count` seeds, and returns the counters of each. `RAFTWIRE_TIMES` multiplies the count.
 fn run_seeds(count: u64, body: fn(Case)) -> Vec<Counts> {
     let runner = Runner::new(body);
     let run = |seed| {
         let outcome = runner.run(Case::of(seed), fastrand::usize(..1024));
-        assert_eq!(
-            outcome.failure, None,
-            "\n{}Run {seed} has failed. The same command repeats it",
-            outcome.output
-        );
+        if let Some(failure) = outcome.failure {
+            panic!(
+                "\n{}Run {seed} has failed, and the same command repeats it.\n{FAILED}{failure}",
+                outcome.output
+            );
+        }
         outcome.counts
     };
     let times = variable("RAFTWIRE_TIMES").unwrap_or(1);
     assert!(times > 0, "RAFTWIRE_TIMES must be at least 1");
     (0..count * times).map(run).collect()
+}
+
+/// Waits until a member has told its operator a text. It tests the words of a message, and fails if they change.
+async fn await_words(host: u8, text: &str) {
+    let told = retry(async || has_told(host, text).then_some(()));
+    Promise::Expected.within(ms(20_000), &format!("for m{host} to say {text:?}"), told).await;
 }
 
 /// Returns the host of the leader, and those of the followers in a random order.

@@ -1,10 +1,10 @@
 //! The quota of the database, its alarm, and backups that keep pages in use.
 
+use super::await_words;
 use super::calls::{alarms, assert_refused, must_succeed, status};
 use super::{clients, run_seeds};
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::grpc::Responses;
-use crate::cluster::logs::await_line;
 use crate::cluster::{Client, Cluster, http, retry, until, within};
 use crate::machine::ms;
 use crate::plan::Plan;
@@ -179,13 +179,13 @@ fn a_stalled_backup_of_a_nearly_full_database_raises_no_alarm() {
     run_seeds(1, |_| {
         run(1, 32, async |cluster, client| {
             fill(client, 0..58, MIB / 2).await;
-            let _backup = begin_backup(cluster).await;
+            let backup = begin_backup(cluster).await;
             for key in 0..12 {
                 // Compact after each put, so that the stored data stays below the quota.
                 fill(client, key..key + 1, MIB / 2).await;
             }
-            await_line(1, "ended a slow copy").await;
-            await_line(1, "reader=\"a backup for 127.0.1.0:").await;
+            assert_eq!(finish(backup).await.map_err(|it| it.code()), Err(Code::ResourceExhausted));
+            await_words(1, "reader=\"a backup for 127.0.1.0:").await;
             assert_eq!(alarms(client).await, []);
         });
     });

@@ -4,10 +4,12 @@ use super::calls::*;
 use super::{clients, roles, run_seeds};
 use crate::clients::maintenance::compact_at;
 use crate::clients::users::add_user;
-use crate::cluster::logs::SENDING;
+use crate::cluster::events::SENDING;
 use crate::cluster::{Client, Cluster, Host, ROOT, http, peer_url, retry, within};
+use crate::machine::counts::Counted;
 use crate::machine::drive::Area;
 use crate::machine::{ms, network};
+use crate::plan::Kind;
 use crate::plan::Plan;
 use crate::runner::Case;
 use crate::scenario::ending::stop_and_compare;
@@ -325,7 +327,7 @@ fn a_member_may_crash_at_each_step_of_installing_a_snapshot() {
             crash_at(behind, (Area::Names, step.try_into().unwrap()), keeps_power, ms(100)).await;
         });
     });
-    let has_crashed = |counts: &Counts| counts.contains_key("crashes at an operation of the disk");
+    let has_crashed = |counts: &Counts| counts.contains_key(Kind::CrashAt(Area::Names, 0).name());
     assert!(has_crashed(&runs[0]), "no crash has happened");
     assert!(!runs.iter().all(has_crashed), "raise STEPS");
 }

@@ -4,11 +4,13 @@ use super::calls::{exists, grant, put, status};
 use super::failover::{SEEDS, under_load};
 use super::{roles, run_seeds};
 use crate::clients::leases::renew;
-use crate::cluster::logs::ELECTED;
+use crate::cluster::events::ELECTED;
 use crate::cluster::{Client, Cluster, Host, until, within};
+use crate::machine::counts::Counted;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, one_of, up_to};
 use crate::plan::Plan;
+use crate::reach::Seen;
 use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::{keep_down, reject, restart_proxies, split};
 use crate::scenario::with_cluster;
@@ -80,7 +82,7 @@ fn a_lease_lives_as_long_as_a_leader_of_etcd_has_promised() {
             outlive_leader(cluster, ms(timeouts.1)).await;
         });
     });
-    assert!(runs.iter().all(|counts| counts.contains_key("renewals without a quorum")));
+    assert!(runs.iter().all(|counts| counts.contains_key(Seen::RenewalWithoutQuorum.name())));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Tasks of a member that take too long for a random run, or that need an operator.
 
+use super::await_words;
 use super::calls::*;
 use super::{clients, roles, run_seeds};
-use crate::cluster::logs::await_line;
 use crate::cluster::{Client, Host, retry, until, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
@@ -78,12 +78,7 @@ fn the_automatic_compaction_keeps_its_retention_across_a_change_of_the_leader() 
                 sleep(pause).await;
             }
             for host in [1, 2] {
-                within(
-                    ms(5000),
-                    "to end a compaction",
-                    await_line(host, "finished scheduled compaction"),
-                )
-                .await;
+                await_words(host, "finished scheduled compaction").await;
             }
         });
     });

@@ -3,7 +3,7 @@
 use super::calls::{alarms, must_succeed, put, status};
 use super::{clients, run_seeds};
 use crate::clients::maintenance::{compact_at, disarm};
-use crate::cluster::logs::await_line;
+use crate::cluster::events::await_incident;
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, until, within};
 use crate::judge::files;
 use crate::machine::drive::Area;
@@ -13,6 +13,7 @@ use crate::plan::Plan;
 use crate::runner::Case;
 use crate::scenario::operator::await_health;
 use crate::scenario::with_cluster;
+use raftwire_etcd::world::Incident;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse};
 use std::path::Path;
 use std::time::Duration;
@@ -258,7 +259,7 @@ fn a_defragmentation_outlasts_its_client_and_lets_puts_go_on() {
                 await_health(cluster).await;
                 must_succeed(&mut Client::at(cluster, 1), "Maintenance/Defragment", ()).await;
             }
-            within(ms(5000), "to defragment", await_line(1, "finished defragmenting")).await;
+            within(ms(5000), "to defragment", await_incident(1, Incident::Defragmented)).await;
             assert!(file_bytes(host) < 12 * 300_000 + MIB / 2);
             for client in &mut clients(cluster) {
                 assert_eq!(count_keys(client).await, Some(62));
