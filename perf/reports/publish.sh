@@ -1,8 +1,15 @@
 #!/usr/bin/env bash
 # Writes the figures of a report into README.md and docs/results.md: publish.sh perf/reports/NAME.json [MORE.json...]
+# Without arguments, it writes the tables again from the reports that docs/results.md names.
 # RAFTWIRE may name a built command `raftwire` of this checkout.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+if [ $# -eq 0 ]; then
+    named=$(sed -nE 's|^- \[[^]]*\]\(\.\./(perf/reports/[^)]*json)\):.*|\1|p' docs/results.md)
+    grep -ve -embed <<<"$named" | xargs -r perf/reports/publish.sh
+    grep -e -embed <<<"$named" | xargs -r perf/reports/publish.sh
+    exit
+fi
 figures=$(mktemp)
 trap 'rm "$figures"' EXIT
 read -r -a raftwire <<<"${RAFTWIRE:-cargo run --quiet -p raftwire-perf --bin raftwire --}"

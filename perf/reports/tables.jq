@@ -67,7 +67,7 @@ def etcd_is_better:
         (group_by(.operation)[] | [.[0].operation, (group_by(.metric) | map(max_by(.factor)) | sort_by(-.factor)
             | map("\(.metric | words) \(.factor | if isinfinite then "(etcd has none)" else figure(2) end)") | join(", "))] | line)
     end,
-    "", "The table leaves out \($unclear) more figures in which etcd leads by less than a factor of 1.25, or may lead by chance.",
+    "", "The table leaves out \($unclear) more figures in which etcd leads by less than a factor of 1.25, may lead by chance, or leads by a tiny amount.",
     "[The full list](docs/results.md#where-raftwire-loses) has them all, with their loads and with the other rivals.";
 
 # All losses of some reports, with a row for each load.
@@ -75,7 +75,7 @@ def losses($reports):
     def cell: group_by(.against) | map("**\(.[0].against):** " + (map("\(.metric | words) "
         + if .theirs > 0 and .ours > 0 then .ours / .theirs | figure(3) else "\(.ours | figure(3)) against \(.theirs | figure(3))" end) | join(", "))) | join(". ");
     "Each figure of raftwire is compared with the same figure of each rival, and this table has all that are worse.",
-    "A number is raftwire's figure divided by the rival's. Limits such as `bare socket` are no rivals, and raftwire counts only with its default settings.",
+    "A number is raftwire's figure divided by the rival's. Limits such as `bare socket` are no rivals.",
     .loss_rule, "", (["operation", "input", "clear losses", "small or uncertain losses"] | header),
     ([$reports[] | (.losses[] | .is_clear = true), .unclear_losses[]] | group_by([.part, .operation, .place])[]
         | [.[0].operation, .[0].place, (map(select(.is_clear)), map(select(.is_clear | not)) | cell)] | line);

@@ -139,14 +139,8 @@ pub(super) fn measure(
              or indexes, and has no limits.",
         ),
     ];
-    Ok(PartRun {
-        part: Part::Codec,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions: BTreeMap::new(),
-        contenders: rust.into_iter().chain(programs.into_iter().map(|it| it.about)).collect(),
-    })
+    let contenders = rust.into_iter().chain(programs.into_iter().map(|it| it.about));
+    Ok(plan.part_run(Part::Codec, BTreeMap::new(), contenders.collect()))
 }
 
 /// Measures one operation of all contenders.

@@ -84,14 +84,9 @@ pub(crate) fn measure(
         Some(About::new(NETWORKS.iter().find(|it| it.1 == *network)?.0, version, about))
     });
     let conditions = [("openraft, raft-rs", built.libraries), ("allocator", built.allocator)];
-    Ok(PartRun {
-        part: Part::Embed,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions: conditions.map(|(name, value)| (name.to_owned(), value)).into(),
-        contenders: [contender.about].into_iter().chain(others).collect(),
-    })
+    let conditions = conditions.map(|(name, value)| (name.to_owned(), value)).into();
+    let contenders = [contender.about].into_iter().chain(others).collect();
+    Ok(plan.part_run(Part::Embed, conditions, contenders))
 }
 
 /// Measures a load on each cluster, in turns.

@@ -25,7 +25,8 @@ pub(crate) struct Loss {
 pub(super) const RULE: &str = "A loss is clear from a factor of 1.25. If the repetitions of the two \
     contenders do not overlap, it is clear from 1.05, or from 1.1 for p99 and system calls. \
     Allocations count from 0.01 more for an operation. The slowest single pass of a codec, and less \
-    than 512 bytes written, are never a clear loss.";
+    than 512 bytes written against less than 256, are never a clear loss. Only the contender \
+    `raftwire` is judged. That leaves out its variants, such as snapshots in parts, and its pairs with etcd.";
 
 /// Returns the clear losses and all others. Of etcd, the better version counts.
 pub(super) fn losses(rows: &[Row]) -> (Vec<Loss>, Vec<Loss>) {
@@ -62,7 +63,7 @@ fn is_clear(metric: &str, high: &Metric, low: &Metric) -> bool {
         // One interruption by the scheduler sets this figure.
         "pass_max" => return false,
         // A load that only reads still writes what earlier puts have left.
-        "written" if high.value < 512.0 => return false,
+        "written" if high.value < 512.0 && low.value < 256.0 => return false,
         // A pool may grow once more.
         _ if metric.ends_with("allocations") => return high.value > low.value + 0.01,
         _ if high.min <= low.max => 1.25,

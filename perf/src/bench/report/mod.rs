@@ -116,7 +116,7 @@ impl Report {
         let count = self.unclear_losses.len();
         self.rows.iter().find_map(Row::rival).map(|_| {
             format!(
-                "Left out: {count} figures that are worse by less than 1.25, or may be by chance."
+                "Left out: {count} figures that are worse by less than 1.25, by chance, or by a tiny amount."
             )
         })
     }

@@ -22,8 +22,8 @@ use super::etcd::contenders;
 use super::process::Contender;
 use super::progress::Progress;
 use super::report::row::{
-    BARE_SOCKET, BY_REQUESTS, EVERY, FROM_ETCD, OURS, PLAIN, Part, RATE, ROUND_TRIP, Row, SPARSE,
-    SYSCALLS, THROUGHPUT, TLS, TO_ETCD, TONIC,
+    BARE_SOCKET, BY_REQUESTS, EVERY, FROM_ETCD, LAST_RELEASE, OURS, PLAIN, Part, RATE, ROUND_TRIP,
+    Row, SPARSE, SYSCALLS, THROUGHPUT, TLS, TO_ETCD, TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::scratch::{Scratch, remove_on_signals};
@@ -91,9 +91,10 @@ pub(super) fn measure(
         .chain(&etcds)
         .map(|contender| Ends { by_requests: true, ..ends(contender) })
         .collect();
+    let has_etcd = etcds.last().is_some_and(|last| last.about.contender != LAST_RELEASE);
     all.extend(etcds);
     let mut by_streams: Vec<_> = all.iter().map(ends).collect();
-    if settings.against_etcd() {
+    if has_etcd {
         by_streams.extend(mixed(&by_streams).into_iter().flatten());
     }
     let variants: Vec<_> = variants.iter().map(ends).collect();
@@ -134,14 +135,7 @@ pub(super) fn measure(
         conditions.insert("tls".to_owned(), Vec::from_iter(ciphers).join(", "));
     }
     let abouts = by_streams.into_iter().chain(variants).map(|ends| ends.about);
-    Ok(PartRun {
-        part: Part::Stream,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: plan.budget.as_secs_f64() * 1e3,
-        conditions,
-        contenders: abouts.collect(),
-    })
+    Ok(plan.part_run(Part::Stream, conditions, abouts.collect()))
 }
 
 /// Returns the transports written in Rust, raftwire first, and the variants of raftwire. Each end is

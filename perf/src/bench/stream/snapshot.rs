@@ -11,7 +11,7 @@ use super::rust;
 use crate::bench::error::BenchError;
 use crate::bench::etcd::contenders;
 use crate::bench::medium::{TMPFS, expect_medium};
-use crate::bench::report::row::{Part, RATE, Row, SNAPSHOT, THROUGHPUT};
+use crate::bench::report::row::{LAST_RELEASE, OURS, Part, RATE, Row, SNAPSHOT, THROUGHPUT};
 use crate::bench::report::{PartRun, Report};
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{Scratch, remove_on_signals};
@@ -45,13 +45,16 @@ pub(crate) fn measure(
     all.truncate(1);
     let mut in_parts = all[0].clone();
     in_parts.about.contender += ", in parts";
-    all[0].arguments = vec!["bench-end", "--transport", "raftwire-without-parts"];
     all[0].about.settings =
         "one request without a checksum, as raftwire sends it to etcd".to_owned();
     all.push(in_parts);
     let about = "its own rafthttp and Snapshotter in their default configuration; the database is \
                  an open file, without bbolt";
     all.extend(contenders(settings, "transport", &[], about, &mut report.notes));
+    // The last release must send as the row `raftwire` does.
+    for ours in all.iter_mut().filter(|it| [OURS, LAST_RELEASE].contains(&&*it.about.contender)) {
+        ours.arguments = vec!["bench-end", "--transport", "raftwire-without-parts"];
+    }
 
     let scratch = Scratch::inside(&options.tmpfs)?;
     let folder = scratch.path();
