@@ -1,4 +1,9 @@
 //! The encodings of the same message by different releases of etcd, and by raft-rs.
+//!
+//! This file only names the differences. `raftpb/encode.rs` writes them.
+//!
+//! Source: `Entry.MarshalToSizedBuffer` and `Message.MarshalToSizedBuffer` in `raftpb/raft.pb.go`, at lines 781 and 899 in
+//! etcd 3.5.36, and at 819 and 937 in raft 3.6.0. raft 3.7.0 uses Google's protobuf with its `raftpb/raft.proto`.
 
 /// The encoding that an encoder writes.
 ///
@@ -31,8 +36,8 @@
 ///
 /// *Rejected* means that the encoder returns
 /// [`EncodeErrorKind::NoField`](crate::error::EncodeErrorKind::NoField) with the name of the field.
-/// So a cluster of raft-rs nodes can use etcd's dialects if it proposes without a context, sets no
-/// priorities and requests no snapshots. Use `RaftRs` if all members are raft-rs nodes. Use one of
+/// So a cluster of raft-rs can use etcd's dialects if it proposes without a context, sets no
+/// priorities and requests no snapshots. Use `RaftRs` if all members run raft-rs. Use one of
 /// etcd's dialects if any member is an etcd.
 ///
 /// The data of an entry is never changed. raft-rs and etcd number the types of membership changes
@@ -47,7 +52,7 @@ pub enum Dialect {
     V3_6,
     /// etcd 3.7, written by Google's protobuf from raft 3.7.
     V3_7,
-    /// raft-rs 0.7, for clusters of raft-rs nodes only.
+    /// raft-rs 0.7, for clusters in which all members run it.
     ///
     /// The bytes are exactly those that rust-protobuf writes.
     RaftRs,

@@ -2,6 +2,10 @@
 //!
 //! They are structs, not Rust enums. A newer peer may send a number that is unknown here, and
 //! decoding and encoding must preserve it.
+//!
+//! The messages that contain them are in `raftpb/types.rs`.
+//!
+//! Source: raft 3.7.0, `raftpb/raft.proto:6`, `32`, `109` and `144`.
 
 use std::fmt;
 

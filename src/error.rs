@@ -9,6 +9,8 @@
 //! | [`DecodeError`] with [`Fault::Peer`] | Close the connection and connect again. The stream cannot be resumed. |
 //! | [`DecodeError`] with [`Fault::Local`] | The same. Then find out which consumer holds the blocks of the pool. |
 //! | [`EncodeError`] | Drop the message. Nothing of it was queued, and the stream continues. |
+//!
+//! The errors of HTTP are in `http`, and those of connections in `transport`. Each type there says what to do.
 
 use crate::dialect::Dialect;
 use crate::enums::{EntryType, MessageType};

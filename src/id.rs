@@ -1,6 +1,8 @@
 //! The ids of members, clusters and groups.
 //!
 //! They are displayed like in etcd: as lower-case hex without prefix or padding.
+//!
+//! The caller chooses the ids. This crate does not derive them from names or URLs, as etcd does.
 
 use std::fmt;
 use std::str::FromStr;

@@ -2,7 +2,7 @@
 //!
 //! ```toml
 //! [dependencies]
-//! # There is no release yet, so depend on a checkout.
+//! # No release is on crates.io, so depend on a checkout.
 //! raftwire = { path = "../raftwire", features = ["net", "raft-rs"] }
 //! ```
 //!
@@ -25,7 +25,7 @@
 //! channel, and no lock except in the pools of [`buf`].
 //!
 //! To connect a raft, start with `transport`. To send frames over sockets of your own, start with
-//! [`codec`].
+//! [`codec::msgappv2::Decoder`]. The crate has no raft and no log of its own.
 //!
 //! # Example
 //!
@@ -75,9 +75,11 @@
 #![warn(clippy::exhaustive_enums)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// Modules that read a peer's bytes may not index. They use `buf::Reader`.
 #[cfg(test)]
 mod boundary;
 pub mod buf;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub mod codec;
 mod dialect;
 mod enums;
@@ -86,8 +88,10 @@ pub mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(feature = "http")]
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub mod http;
 mod id;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub mod raftpb;
 #[cfg(feature = "tls-no-provider")]
 pub mod tls;

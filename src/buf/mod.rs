@@ -9,24 +9,42 @@
 //! messages ──encoder──▶ WriteQueue ──writev──▶ socket
 //! ```
 //!
-//! | path | what is copied |
-//! |---|---|
-//! | receive | The unparsed rest of a full block, once. A payload that is longer than a block, while it arrives. A small payload if it would keep a nearly unused block alive; see [`ReceiveBuffer`]. |
-//! | write | Message headers, and payloads below [`SHARE_BYTES_MIN`], once. |
+//! # Copies
+//!
+//! A received payload is a slice of its block, and a large payload is written by reference. These copies remain.
+//! [`ReceiveBuffer::stats`] and [`WriteQueue::copied_bytes`] count the first four.
+//!
+//! | what is copied | when | why, and what was measured |
+//! |---|---|---|
+//! | the unparsed rest of a full block | once for each block | A payload must be contiguous. Reads end with an item from 1/16 of a block on, so such an item is seldom moved. |
+//! | an item that is longer than a block | while it arrives | An announced length must not reserve memory. Its block doubles, so the copies add up to about its size. |
+//! | a received payload of up to 1 KiB | if less than 1/4 of its block is payload | It would pin the block. 16 MiB of heartbeats pin 2.6 MB instead of 16.8 MB; see [`COPY_OUT_FRACTION`]. |
+//! | a payload to write, and all prefixes | below 4 KiB, or below 1 KiB in a backlog | At 256 B a copy takes 61 ns and a reference 157 ns. Both are equal from 1 to 2 KiB; see [`SHARE_BYTES_MIN`]. |
+//! | payloads of 1 to 2 KiB, in `transport` | before a write of more than 32 slices | The kernel starts a copy for each slice. Joining them saves a tenth of the sender's CPU time. |
+//! | the start of a frame, in `transport` | if an HTTP chunk ends inside it, as etcd's do | The chunk's framing divides it. The shorter side moves, so at most one byte for each received one. |
+//! | a posted message, and the body of a call | once; twice in a chunked body | They arrive in the buffer of their connection. Appends take that way only without a stream. |
+//! | a message whose group is not ready | while it waits | A few small ones would pin the whole budget. |
+//! | everything that is written | with `codec::framed`, or a socket without vectored writes | These take one contiguous buffer. |
+//!
+//! The module does no I/O and knows no frame. `codec` fills and empties the buffers, and `transport` has the sockets.
 //!
 //! There is no `unsafe` here. A block is a `BytesMut`, and its reference count shows when the block
 //! is free.
 
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod payload_slicer;
 mod pool;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod reader;
 mod receive;
 mod vec_pool;
 mod write_queue;
 
+pub(crate) use payload_slicer::PayloadSlicer;
 pub use payload_slicer::{COPY_OUT_BYTES_MAX, COPY_OUT_FRACTION};
-pub(crate) use payload_slicer::{PayloadSlicer, Span};
 pub(crate) use pool::{Block, OVERSIZE};
 pub use pool::{Charge, Pool, PoolConfig, PoolStats};
+pub(crate) use reader::{MORE, Reader, Span};
 pub use receive::{Need, ReceiveBuffer, ReceiveStats, Space};
 pub use vec_pool::{POOLED_VEC_BYTES_MAX, POOLED_VECS_MAX, VecPool};
 #[cfg(feature = "net")]

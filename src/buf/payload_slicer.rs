@@ -11,8 +11,10 @@
 //!
 //! A consumer that keeps one message in a thousand still keeps the whole block of that message. It
 //! should copy the payloads that it keeps for long.
+//!
+//! The decoders find the payloads, and `pool.rs` owns the blocks.
 
-use super::{Block, Pool};
+use super::{Block, Pool, Reader, Span};
 use bytes::{Buf, Bytes, BytesMut};
 
 /// The size of the largest payload that is copied, in bytes.
@@ -35,19 +37,6 @@ pub const COPY_OUT_FRACTION: usize = 4;
 /// The end of a block may divide a smaller item. Moving the first part to the next block costs less
 /// than leaving the room unused.
 const LARGE_ITEMS_PER_BLOCK: usize = 16;
-
-/// The position of a payload in received bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) start: usize,
-    pub(crate) end: usize,
-}
-
-impl Span {
-    pub(crate) const fn len(self) -> usize {
-        self.end - self.start
-    }
-}
 
 /// Returns the payloads of one stream, and counts how much of the current block is payload.
 #[derive(Debug)]
@@ -127,7 +116,7 @@ impl PayloadSlicer {
     pub(crate) fn payload(&mut self, run: &Bytes, span: Span) -> Bytes {
         let shared_bytes = self.shared_bytes + span.len();
         if shared_bytes * COPY_OUT_FRACTION < self.parsed_bytes + span.end
-            && let Some(copy) = self.copy(&run[span.start..span.end])
+            && let Some(copy) = self.copy(Reader::over(run, span).rest())
         {
             return copy;
         }
@@ -147,7 +136,7 @@ impl PayloadSlicer {
             return Bytes::new();
         }
         if shared_bytes * COPY_OUT_FRACTION < self.parsed_bytes + span.end
-            && let Some(copy) = self.copy(&input[span.start..span.end])
+            && let Some(copy) = self.copy(Reader::over(input, span).rest())
         {
             input.advance(count);
             return copy;

@@ -35,14 +35,24 @@ pub struct PoolConfig {
     pub wait_max: Duration,
 }
 
+/// The default budget. All streams share it, so it has room for one of etcd's largest messages at a time.
+///
+/// That message is the worst case. With messages of usual sizes, each stream holds only 2 blocks: one to read into,
+/// and one for copies of small payloads. The rest is for the blocks and lists that consumers hold, and for free blocks.
+const BUDGET_BYTES: usize = {
+    // The block that holds the largest message (`Limits::ETCD_BYTES_MAX`).
+    let whole_message = 512 << 20;
+    // The previous block, until its bytes are copied. It may be nearly as large.
+    let previous_block = 512 << 20;
+    // Free blocks need no room, because the pool deallocates them when memory is short.
+    whole_message + previous_block
+};
+
 impl Default for PoolConfig {
     fn default() -> Self {
         Self {
             block_bytes: 256 << 10,
-            // etcd's largest message has 512 MiB. It needs a block of that size, and the previous,
-            // smaller block while its bytes are copied over: 512 + 512 MiB. All streams share the
-            // budget, so it has room for one such message at a time.
-            budget_bytes: 1 << 30,
+            budget_bytes: BUDGET_BYTES,
             free_bytes_max: 64 << 20,
             wait_max: Duration::from_secs(5),
         }

@@ -1,4 +1,6 @@
 //! The receive buffer of a stream: the current block, and its unparsed bytes.
+//!
+//! The caller reads the socket. `pool.rs` owns the blocks, and `payload_slicer.rs` cuts payloads out of them.
 
 use super::{Block, Charge, OVERSIZE, PayloadSlicer, Pool};
 use crate::error::{DecodeError, DecodeErrorKind};

@@ -3,6 +3,8 @@
 //! Each thread keeps some `Vec`s. It reuses the one that it dropped last, because this one is
 //! probably still in its cache. Threads exchange `Vec`s in batches of eight, with one atomic
 //! operation. Large `Vec`s are few, and all threads share them under a lock.
+//!
+//! The memory budget is not here: `pool.rs` counts large lists while they are in use.
 
 use crossbeam_queue::ArrayQueue;
 use std::any::Any;

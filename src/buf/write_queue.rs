@@ -49,7 +49,7 @@ enum Slice {
 /// with the number of bytes written. The queue reuses its memory once all or most of it is written,
 /// so it allocates nothing in steady state.
 ///
-/// Message headers and payloads below [`SHARE_BYTES_MIN`] are copied into the queue.
+/// Prefixes, heads and payloads below [`SHARE_BYTES_MIN`] are copied into the queue.
 #[derive(Debug)]
 pub struct WriteQueue {
     /// Initialised memory. Its first `used` bytes are queued or written.

@@ -1,7 +1,9 @@
 //! Settings of an encoder or decoder.
+//!
+//! The memory budget is in `buf::PoolConfig`, and timeouts are in `transport`.
 
 use crate::MemberId;
-use crate::raftpb::Dialect;
+use crate::raftpb::{Dialect, Head, MessageType};
 
 /// How to treat streams that etcd accepts but no correct member writes; see the [module](super).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -43,6 +45,8 @@ pub struct Limits {
 
 impl Limits {
     /// etcd's own limit for a message.
+    ///
+    /// Source: etcd 3.7.4, `rafthttp/msg_codec.go:48` (`readBytesLimit`).
     pub const ETCD_BYTES_MAX: u64 = 512 << 20;
 }
 
@@ -129,6 +133,13 @@ impl CodecConfig {
             *limit = (*limit).min(SANE);
         }
         self
+    }
+
+    /// Returns the head of a received `MsgApp` whose frame has only entries and a commit index.
+    #[inline]
+    pub(super) fn append_head(&self, term: u64, index: u64, commit: u64) -> Head {
+        let (message_type, to, from) = (MessageType::APP, self.local, self.remote);
+        Head { message_type, to, from, term, log_term: term, index, commit, ..Head::default() }
     }
 
     pub(crate) const fn is_strict(&self) -> bool {

@@ -30,18 +30,23 @@
 //! # Ok::<(), raftwire::error::EncodeError>(())
 //! ```
 //!
+//! The protobuf of a message is in [`raftpb`](crate::raftpb), and the HTTP around the stream in `http`.
+//!
 //! Source: etcd 3.7.4, `server/etcdserver/api/rafthttp/msg_codec.go:34-70`. The frame is the same since 3.4.
 
-use super::whole_message::{self, LENGTH_BYTES, check_length, peek_length};
+use super::progress::{Decoded, Progress, decoding_methods, ending_methods};
+use super::whole_message::{self, LENGTH_BYTES};
 use super::{CodecConfig, Deviations, Frame, FrameKind};
-use crate::buf::{Need, PayloadSlicer, ReceiveBuffer, WriteQueue};
-use crate::error::{DecodeError, DecodeErrorKind, EncodeError};
-use crate::raftpb::{DecodeFailure, EntrylessMessage, Parts, RaftMessage, read_entryless};
-use bytes::{Buf, Bytes, BytesMut};
-use std::fmt;
+use crate::buf::{Need, PayloadSlicer, Reader, ReceiveBuffer, WriteQueue};
+use crate::error::{DecodeError, EncodeError};
+use crate::raftpb::{EntrylessMessage, Parts, RaftMessage, read_entryless};
+use bytes::{Buf, BytesMut};
 use std::marker::PhantomData;
 
 /// Encodes the message stream of one connection.
+///
+/// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
+/// After an error, drop that message and go on.
 #[derive(Clone, Debug)]
 pub struct Encoder {
     config: CodecConfig,
@@ -75,16 +80,18 @@ impl Encoder {
 pub(crate) use super::whole_message::encode_bare;
 
 /// Decodes the message stream of one connection.
+///
+/// Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], read, and call [`decode`](Self::decode) until it returns `None`.
+/// Repeat that, and call [`finish`](Self::finish) at the end of the connection. After an error, close the connection.
+/// [`msgappv2::Decoder`](crate::codec::msgappv2::Decoder) has the whole contract, and an example.
 pub struct Decoder<M: RaftMessage> {
     config: CodecConfig,
     messages: PhantomData<fn() -> M>,
-    /// The stream offset of the first unparsed byte.
-    offset: u64,
-    /// A whole frame that waits for memory.
-    waiting_frame: Option<Bytes>,
-    needed: Need,
-    failed: Option<DecodeError>,
+    pub(super) progress: Progress,
 }
+
+decoding_methods!(decode_from, debug: config);
+ending_methods!();
 
 impl<M: RaftMessage> Decoder<M> {
     /// Creates the decoder of a new connection.
@@ -93,47 +100,8 @@ impl<M: RaftMessage> Decoder<M> {
         Self {
             config: config.with_sane_limits(),
             messages: PhantomData,
-            offset: 0,
-            waiting_frame: None,
-            needed: Need::Bytes(1),
-            failed: None,
+            progress: Progress::new(1),
         }
-    }
-
-    /// Returns what [`decode`](Self::decode) needs before it can continue.
-    ///
-    /// Pass it to [`ReceiveBuffer::space`].
-    #[must_use]
-    pub fn needed(&self) -> Need {
-        self.needed
-    }
-
-    /// Returns the offset of the next frame from the start of the stream.
-    #[must_use]
-    pub fn offset(&self) -> u64 {
-        self.offset - self.waiting_frame.as_ref().map_or(0, Bytes::len) as u64
-    }
-
-    /// Lets the next frame begin at `offset` of the stream.
-    pub(super) fn begin(&mut self, offset: u64) {
-        self.offset = offset;
-    }
-
-    /// Decodes the next frame.
-    ///
-    /// Returns `None` if it needs more bytes or more memory; see [`needed`](Self::needed).
-    ///
-    /// # Errors
-    ///
-    /// A length is above its limit, or the protobuf is malformed. The stream cannot be resumed, and
-    /// every further call returns the same error.
-    #[inline]
-    pub fn decode(
-        &mut self,
-        received: &mut ReceiveBuffer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        let (input, slicer) = received.parts();
-        self.decode_from(input, slicer)
     }
 
     #[inline]
@@ -141,7 +109,7 @@ impl<M: RaftMessage> Decoder<M> {
         &mut self,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
+    ) -> Decoded<Frame<M>> {
         let Some((count, entryless)) = self.read_entryless(input) else {
             return self.decode_any(input, slicer);
         };
@@ -152,10 +120,7 @@ impl<M: RaftMessage> Decoder<M> {
                 None
             }
         };
-        let (offset, len) = (self.offset, count as u64);
-        self.offset += len;
-        self.needed = Need::Bytes(LENGTH_BYTES);
-        slicer.record_parsed(count);
+        self.progress.parsed(count, slicer);
         slicer.record_item(count);
         let message = M::from_parts(Parts {
             head: entryless.head,
@@ -165,126 +130,43 @@ impl<M: RaftMessage> Decoder<M> {
             snapshot: None,
             responses: Vec::new(),
         });
-        let deviations = Deviations::default();
-        Ok(Some(Frame { kind: FrameKind::Message, offset, len, message, deviations }))
+        Ok(Some(self.frame(message)))
     }
 
     /// Reads the next frame if it has arrived and its message has no entries. Also returns the
     /// length of the frame.
     #[inline]
     fn read_entryless(&self, input: &[u8]) -> Option<(usize, EntrylessMessage)> {
-        if self.failed.is_some() || self.waiting_frame.is_some() {
+        if self.progress.failed.is_some() || self.progress.is_within_frame() {
             return None;
         }
-        let length = peek_length(input, 0)?;
-        if length > self.config.limits.message_bytes_max {
-            return None;
-        }
-        let frame = input.get(..LENGTH_BYTES + usize::try_from(length).ok()?)?;
-        let message = read_entryless(frame, LENGTH_BYTES, self.config.dialect)?;
+        let mut input = Reader::new(input);
+        let length =
+            input.u64().filter(|length| *length <= self.config.limits.message_bytes_max)?;
+        let body = input.take(usize::try_from(length).ok()?)?;
+        let message = read_entryless(body, self.config.dialect)?;
         // The general decoder returns the error for a type that `M` does not know.
-        M::knows_message_type(message.head.message_type).then_some((frame.len(), message))
-    }
-
-    #[inline(never)]
-    fn decode_any(
-        &mut self,
-        input: &mut BytesMut,
-        slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        if let Some(error) = self.failed {
-            return Err(error);
-        }
-        let decoded = self.decode_frame(input, slicer);
-        if let Err(error) = &decoded {
-            self.failed = Some(*error);
-        }
-        decoded
+        M::knows_message_type(message.head.message_type).then_some((body.span().end, message))
     }
 
     fn decode_frame(
         &mut self,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        let frame = match self.waiting_frame.take() {
-            Some(frame) => frame,
-            None => {
-                let Some(length) = peek_length(input, 0) else {
-                    self.needed = Need::Bytes(LENGTH_BYTES);
-                    return Ok(None);
-                };
-                let limit = self.config.limits.message_bytes_max;
-                let len =
-                    LENGTH_BYTES + check_length(length, limit, "message.length", self.offset)?;
-                if input.len() < len {
-                    self.needed = Need::Bytes(len);
-                    return Ok(None);
-                }
-                self.offset += len as u64;
-                input.split_to(len).freeze()
-            }
-        };
-        let len = frame.len() as u64;
-        let offset = self.offset - len;
-        let message =
-            match whole_message::decode(&frame, LENGTH_BYTES, offset, &self.config, slicer) {
-                Ok(message) => message,
-                Err(DecodeFailure::Invalid(error)) => return Err(error),
-                Err(DecodeFailure::NoMemory { list_bytes }) => {
-                    self.needed = Need::Memory(list_bytes);
-                    self.waiting_frame = Some(frame);
-                    return Ok(None);
-                }
-            };
-        slicer.record_parsed(frame.len());
-        slicer.record_item(frame.len());
-        self.needed = Need::Bytes(LENGTH_BYTES);
-        let deviations = Deviations::default();
-        Ok(Some(Frame { kind: FrameKind::Message, offset, len, message, deviations }))
+    ) -> Decoded<Frame<M>> {
+        let prefix = (LENGTH_BYTES, "message.length");
+        let message = self.progress.whole_message(prefix, &self.config, input, slicer)?;
+        Ok(message.map(|message| self.frame(message)))
     }
 
-    /// Checks how the stream ended.
-    ///
-    /// Call it after the peer closed the connection and [`decode`](Self::decode) returned `None`.
-    /// It returns deviations only in [`Mode::AsEtcd`](super::Mode::AsEtcd).
-    ///
-    /// # Errors
-    ///
-    /// [`DecodeErrorKind::Truncated`] if the stream ended inside a frame, or the error that
-    /// [`decode`](Self::decode) returned.
-    pub fn finish(&self, received: &ReceiveBuffer) -> Result<Deviations, DecodeError> {
-        self.finish_from(received.unparsed())
+    #[inline]
+    fn frame(&mut self, message: M) -> Frame<M> {
+        self.progress.frame(FrameKind::Message, message, Deviations::default(), LENGTH_BYTES)
     }
 
-    pub(crate) fn finish_from(&self, rest: &[u8]) -> Result<Deviations, DecodeError> {
-        if let Some(error) = self.failed {
-            return Err(error);
-        }
-        let mut deviations = Deviations::default();
-        match rest.len() {
-            0 if self.waiting_frame.is_none() => {}
-            // Go's reader treats an end between length and message as the end of the stream.
-            LENGTH_BYTES if !self.config.is_strict() => {
-                deviations.add(Deviations::END_INSIDE_FRAME);
-            }
-            read => {
-                let offset = self.offset + read as u64;
-                let field = if read < LENGTH_BYTES { "message.length" } else { "message" };
-                return Err(DecodeError::new(DecodeErrorKind::Truncated, field, offset));
-            }
-        }
-        Ok(deviations)
-    }
-}
-
-impl<M: RaftMessage> fmt::Debug for Decoder<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decoder")
-            .field("config", &self.config)
-            .field("offset", &self.offset)
-            .field("needed", &self.needed)
-            .field("failed", &self.failed)
-            .finish_non_exhaustive()
+    /// Returns the field in which the unparsed bytes end, and whether they end right before it.
+    fn field_at(&self, unparsed: usize) -> (&'static str, bool) {
+        let field = if unparsed < LENGTH_BYTES { "message.length" } else { "message" };
+        (field, unparsed == LENGTH_BYTES)
     }
 }

@@ -33,7 +33,7 @@
 //! without a place in the frame, and `vote` and `responses` in the dialect of 3.4.
 //!
 //! Both modes reject malformed protobuf, lengths above the [`Limits`], and the end of the stream
-//! inside a field. etcd panics, allocates the announced length, or gives up.
+//! inside a field. etcd panics, allocates the announced length, or gives up. `docs/wire.md` lists all differences.
 
 mod config;
 #[cfg(feature = "framed")]
@@ -43,6 +43,7 @@ pub mod message;
 #[cfg(feature = "etcd-2")]
 pub mod msgapp;
 pub mod msgappv2;
+mod progress;
 mod whole_message;
 
 pub use config::{CodecConfig, Limits, Mode};

@@ -35,17 +35,18 @@
 //! Source: etcd 2.2.5, `rafthttp/msgapp.go:37-98`.
 
 use super::msgappv2::{self, PartialFrame, State};
-use super::whole_message::{LENGTH_BYTES, check_entries, check_length, peek_length};
+use super::progress::{Decoded, Progress, decoding_methods, ending_methods};
+use super::whole_message::{LENGTH_BYTES, check_entries, check_length};
 use super::{CodecConfig, Deviations, Frame, FrameKind};
-use crate::buf::{Need, PayloadSlicer, ReceiveBuffer, Span, WriteQueue};
+use crate::buf::{Need, PayloadSlicer, Reader, ReceiveBuffer, Span, WriteQueue};
 use crate::error::{DecodeError, DecodeErrorKind, EncodeError, EncodeErrorKind};
-use crate::raftpb::{
-    EntryForm, Head, MessageType, Parts, ProtoReader, RaftMessage, RawEntry, read_entry,
-};
+use crate::raftpb::{EntryForm, Head, MessageType, Parts, ProtoReader, RaftMessage, RawEntry};
 use bytes::{Buf, BytesMut};
-use std::fmt;
 
 /// Encodes the `msgapp` stream of one connection.
+///
+/// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
+/// After an error, drop that message and go on.
 #[derive(Clone, Debug)]
 pub struct Encoder {
     config: CodecConfig,
@@ -131,18 +132,20 @@ impl Encoder {
 }
 
 /// Decodes the `msgapp` stream of one connection.
+///
+/// Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], read, and call [`decode`](Self::decode) until it returns `None`.
+/// Repeat that, and call [`finish`](Self::finish) at the end of the connection. After an error, close the connection.
+/// [`msgappv2::Decoder`] has the whole contract, and an example.
 pub struct Decoder<M: RaftMessage> {
     config: CodecConfig,
     term: u64,
-    /// The stream offset of the first unparsed byte.
-    position: u64,
-    /// The stream offset of the frame that contains the first unparsed byte.
-    offset: u64,
+    progress: Progress,
     /// The frame that has begun, and the index of its message.
     partial: Option<(PartialFrame<M::Entry>, u64)>,
-    needed: Need,
-    failed: Option<DecodeError>,
 }
+
+decoding_methods!(decode_any, debug: config, term);
+ending_methods!();
 
 impl<M: RaftMessage> Decoder<M> {
     /// Creates the decoder of a new connection, for the messages of `term`.
@@ -150,31 +153,8 @@ impl<M: RaftMessage> Decoder<M> {
     /// [`CodecConfig::local`] and [`CodecConfig::remote`] become `to` and `from` of the messages.
     #[must_use]
     pub fn new(config: CodecConfig, term: u64) -> Self {
-        Self {
-            config: config.with_sane_limits(),
-            term,
-            position: 0,
-            offset: 0,
-            partial: None,
-            needed: Need::Bytes(LENGTH_BYTES),
-            failed: None,
-        }
-    }
-
-    /// Returns what [`decode`](Self::decode) needs before it can continue.
-    ///
-    /// Pass it to [`ReceiveBuffer::space`].
-    #[must_use]
-    pub fn needed(&self) -> Need {
-        self.needed
-    }
-
-    /// Returns the offset of the current frame from the start of the stream.
-    ///
-    /// That is the frame that [`decode`](Self::decode) has begun, or else the next one.
-    #[must_use]
-    pub fn offset(&self) -> u64 {
-        self.offset
+        let progress = Progress::new(LENGTH_BYTES);
+        Self { config: config.with_sane_limits(), term, progress, partial: None }
     }
 
     /// Returns whether part of a frame was decoded.
@@ -183,51 +163,25 @@ impl<M: RaftMessage> Decoder<M> {
         self.partial.is_some()
     }
 
-    /// Decodes the next frame.
-    ///
-    /// Returns `None` if it needs more bytes or more memory; see [`needed`](Self::needed).
-    ///
-    /// # Errors
-    ///
-    /// A length or count is above its limit, the protobuf is malformed, or strict mode rejects the
-    /// frame; see the [module](crate::codec). The stream cannot be resumed, and every further call
-    /// returns the same error.
-    pub fn decode(
-        &mut self,
-        received: &mut ReceiveBuffer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        if let Some(error) = self.failed {
-            return Err(error);
-        }
-        let (input, slicer) = received.parts();
-        let decoded = self.decode_frame(input, slicer);
-        if let Err(error) = &decoded {
-            self.failed = Some(*error);
-        }
-        decoded
-    }
-
     fn decode_frame(
         &mut self,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
+    ) -> Decoded<Frame<M>> {
         let (mut partial, mut index) = match self.partial.take() {
             Some(partial) => partial,
             None => {
-                self.offset = self.position;
-                let Some(count) = peek_length(input, 0) else {
-                    self.needed = Need::Bytes(LENGTH_BYTES);
-                    return Ok(None);
+                let Some(count) = Reader::new(input).u64() else {
+                    return self.progress.wait_for(Need::Bytes(LENGTH_BYTES));
                 };
                 let left = self.check_count(count)?;
-                self.consume(LENGTH_BYTES, slicer);
+                self.progress.parsed(LENGTH_BYTES, slicer);
                 input.advance(LENGTH_BYTES);
                 (PartialFrame::new(left, 0, Deviations::default()), 0)
             }
         };
         while partial.left > 0 {
-            let needed = match peek_length(input, 0) {
+            let needed = match Reader::new(input).u64() {
                 Some(length) => self.entry_bytes(length, partial.left)?,
                 None => LENGTH_BYTES,
             };
@@ -236,49 +190,45 @@ impl<M: RaftMessage> Decoder<M> {
                 false => partial.make_room(1, slicer, M::vec_pool()).map_err(Need::Memory),
             };
             if let Err(needed) = room {
-                self.needed = needed;
                 self.partial = Some((partial, index));
-                return Ok(None);
+                return self.progress.wait_for(needed);
             }
             let run = input.split_to(needed).freeze();
             let span = Span { start: LENGTH_BYTES, end: needed };
-            let entry = read_entry(ProtoReader::over(&run, span), self.config.dialect)
-                .and_then(|entry| entry.check_type::<M>(span.start))
-                .map_err(|error| error.shifted(self.position))?;
+            let entry = RawEntry::read::<M>(
+                ProtoReader::new(Reader::over(&run, span)),
+                self.config.dialect,
+            )
+            .map_err(|error| error.shifted(self.progress.position))?;
             if partial.entries.is_empty() {
                 index = self.begin(&entry, &mut partial)?;
             }
-            let offset = self.position + LENGTH_BYTES as u64;
+            let offset = self.progress.position + LENGTH_BYTES as u64;
             partial.check_entry(&entry, self.term, &self.config, offset)?;
             partial.entries.push(entry.make::<M>(span, |span| slicer.last_payload(run, span)));
             partial.next_index = partial.next_index.wrapping_add(1);
             partial.left -= 1;
             slicer.record_item(needed);
-            self.consume(needed, slicer);
+            self.progress.parsed(needed, slicer);
         }
         Ok(Some(self.frame(partial, index)))
-    }
-
-    fn consume(&mut self, bytes: usize, slicer: &mut PayloadSlicer) {
-        self.position += bytes as u64;
-        slicer.record_parsed(bytes);
     }
 
     fn check_count(&self, count: u64) -> Result<usize, DecodeError> {
         let limits = &self.config.limits;
         // Each entry takes at least 8 bytes, so the limit of the frame also limits the count.
         let limit = limits.entries_max.min(limits.frame_bytes_max / LENGTH_BYTES as u64);
-        check_length(count, limit, "AppEntries.count", self.position)
+        check_length(count, limit, "AppEntries.count", self.progress.position)
     }
 
     /// Checks the length of the next entry, and returns how many bytes it takes with its length.
     fn entry_bytes(&self, length: u64, left: usize) -> Result<usize, DecodeError> {
         let limits = &self.config.limits;
-        let len = check_length(length, limits.entry_bytes_max, "Entry.length", self.position)?;
+        let Progress { offset, position, .. } = self.progress;
+        let len = check_length(length, limits.entry_bytes_max, "Entry.length", position)?;
         // At least a length for each further entry follows.
-        let frame_bytes = self.position - self.offset + (len + left * LENGTH_BYTES) as u64;
-        let limit = limits.frame_bytes_max;
-        check_length(frame_bytes, limit, "AppEntries.length", self.position)?;
+        let frame_bytes = position - offset + (len + left * LENGTH_BYTES) as u64;
+        check_length(frame_bytes, limits.frame_bytes_max, "AppEntries.length", position)?;
         Ok(LENGTH_BYTES + len)
     }
 
@@ -292,7 +242,7 @@ impl<M: RaftMessage> Decoder<M> {
         partial.next_index = first.index.max(1);
         if first.index.checked_add(partial.left as u64 - 1).is_none() {
             if self.config.is_strict() {
-                let offset = self.position + LENGTH_BYTES as u64;
+                let offset = self.progress.position + LENGTH_BYTES as u64;
                 return Err(DecodeError::new(DecodeErrorKind::IndexWrap, "Entry.Index", offset));
             }
             partial.deviations.add(Deviations::INDEX_WRAP);
@@ -302,73 +252,16 @@ impl<M: RaftMessage> Decoder<M> {
 
     fn frame(&mut self, partial: PartialFrame<M::Entry>, index: u64) -> Frame<M> {
         let PartialFrame { entries, charge, deviations, .. } = partial;
-        let (kind, head) = if entries.is_empty() {
-            let message_type = MessageType::HEARTBEAT;
-            (FrameKind::LinkHeartbeat, Head { message_type, ..Head::default() })
-        } else {
-            let head = Head {
-                message_type: MessageType::APP,
-                to: self.config.local,
-                from: self.config.remote,
-                term: self.term,
-                log_term: self.term,
-                index,
-                ..Head::default()
-            };
-            (FrameKind::AppEntries, head)
+        let (kind, head) = match entries.is_empty() {
+            true => (FrameKind::LinkHeartbeat, Head::link_heartbeat()),
+            false => (FrameKind::AppEntries, self.config.append_head(self.term, index, 0)),
         };
-        let (offset, len) = (self.offset, self.position - self.offset);
-        self.needed = Need::Bytes(LENGTH_BYTES);
-        self.offset = self.position;
-        let responses = Vec::new();
-        let message = M::from_parts(Parts {
-            head,
-            entries,
-            charge,
-            context: None,
-            snapshot: None,
-            responses,
-        });
-        Frame { kind, offset, len, message, deviations }
+        self.progress.frame(kind, Parts::plain(head, entries, charge), deviations, LENGTH_BYTES)
     }
 
-    /// Checks how the stream ended.
-    ///
-    /// Call it after the peer closed the connection and [`decode`](Self::decode) returned `None`.
-    /// It returns deviations only in [`Mode::AsEtcd`](super::Mode::AsEtcd).
-    ///
-    /// # Errors
-    ///
-    /// [`DecodeErrorKind::Truncated`] if the stream ended inside a frame, or the error that
-    /// [`decode`](Self::decode) returned.
-    pub fn finish(&self, received: &ReceiveBuffer) -> Result<Deviations, DecodeError> {
-        if let Some(error) = self.failed {
-            return Err(error);
-        }
-        let read = received.unparsed().len();
-        let mut deviations = Deviations::default();
-        if read == 0 && self.partial.is_none() {
-            return Ok(deviations);
-        }
-        // Go's reader treats an end between two fields as the end of the stream.
-        if self.config.is_strict() || read != 0 && read != LENGTH_BYTES {
-            let offset = self.position + read as u64;
-            return Err(DecodeError::new(DecodeErrorKind::Truncated, "AppEntries.entries", offset));
-        }
-        deviations.add(Deviations::END_INSIDE_FRAME);
-        Ok(deviations)
-    }
-}
-
-impl<M: RaftMessage> fmt::Debug for Decoder<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decoder")
-            .field("config", &self.config)
-            .field("term", &self.term)
-            .field("offset", &self.position)
-            .field("needed", &self.needed)
-            .field("failed", &self.failed)
-            .finish_non_exhaustive()
+    /// Returns the field in which the unparsed bytes end, and whether they end right before a field.
+    fn field_at(&self, unparsed: usize) -> (&'static str, bool) {
+        ("AppEntries.entries", matches!(unparsed, 0 | LENGTH_BYTES))
     }
 }
 

@@ -1,7 +1,11 @@
 //! Encodes and decodes a length followed by a whole message. Both streams use this form.
+//!
+//! `progress.rs` waits for the bytes of a frame, and `raftpb` reads and writes the protobuf.
 
 use super::CodecConfig;
-use crate::buf::{Charge, POOLED_VEC_BYTES_MAX, PayloadSlicer, SHARE_BYTES_MIN, Span, WriteQueue};
+use crate::buf::{
+    Charge, POOLED_VEC_BYTES_MAX, PayloadSlicer, Reader, SHARE_BYTES_MIN, Span, WriteQueue,
+};
 use crate::error::{DecodeError, DecodeErrorKind, EncodeError, EncodeErrorKind};
 use crate::raftpb::{
     CONF_STATE_IDS_MAX, DecodeFailure, ENTRYLESS_ROOM, MessageType, NewFields, PayloadSource,
@@ -11,13 +15,6 @@ use bytes::Bytes;
 
 /// The size of a length or count on the wire.
 pub(crate) const LENGTH_BYTES: usize = 8;
-
-/// Reads the length at `at`, or returns `None` if it has not arrived.
-#[inline]
-pub(crate) fn peek_length(bytes: &[u8], at: usize) -> Option<u64> {
-    let bytes = bytes.get(at..at + LENGTH_BYTES)?;
-    Some(u64::from_be_bytes(bytes.try_into().ok()?))
-}
 
 /// Compares a length with its limit before casting it.
 #[inline]
@@ -146,7 +143,7 @@ pub(crate) fn decode<M: RaftMessage>(
     config: &CodecConfig,
     slicer: &mut PayloadSlicer,
 ) -> Result<M, DecodeFailure> {
-    let reader = ProtoReader::over(frame, Span { start: prefix, end: frame.len() });
+    let reader = ProtoReader::new(Reader::over(frame, Span { start: prefix, end: frame.len() }));
     let before = (slicer.shared_bytes, slicer.copied_bytes);
     let mut payloads = FramePayloads {
         frame,

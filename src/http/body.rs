@@ -22,9 +22,12 @@
 //!
 //! Framing is consumed as it arrives, so a [`Body`] holds only a few numbers. Chunk extensions and
 //! trailers are validated, limited in size, and dropped.
+//!
+//! `head.rs` decides which framing a body has, and `chunk.rs` writes chunks.
 
 use super::headers::{is_text, is_token};
 use super::{BodyError, BodyErrorKind};
+use crate::buf::Reader;
 
 /// The longest size line, including extensions but not CRLF. Go has the same limit.
 ///
@@ -52,6 +55,10 @@ pub enum Step {
 }
 
 /// The position of a reader in a body.
+///
+/// Get one from [`RequestHead::body`](super::RequestHead::body) or [`ResponseHead::body`](super::ResponseHead::body). Call
+/// [`step`](Self::step) until it returns [`Step::End`], and read more bytes after each `None`. If the connection ends first,
+/// call [`finish`](Self::finish). After an error, close the connection.
 ///
 /// ```
 /// use raftwire::http::{Body, Step};
@@ -298,7 +305,7 @@ fn frame(state: State, raw: &[u8]) -> Result<(usize, State), (usize, BodyErrorKi
         _ => None,
     };
     if let Some(line) = line
-        && let Some((count, left)) = size_line(&raw[line..])
+        && let Some((count, left)) = raw.get(line..).and_then(size_line)
     {
         return Ok((line + count, State::Filling { left }));
     }
@@ -323,7 +330,9 @@ fn size_line(raw: &[u8]) -> Option<(usize, u64)> {
         match digit(byte) {
             Some(digit) if at < SIZE_DIGITS_MAX as usize => size = size << 4 | digit,
             Some(_) => return None,
-            None => return (size > 0 && raw[at..].starts_with(b"\r\n")).then_some((at + 2, size)),
+            None => {
+                return (size > 0 && Reader::at(raw, at)?.skip(b"\r\n")).then_some((at + 2, size));
+            }
         }
     }
     None

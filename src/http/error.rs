@@ -3,6 +3,8 @@
 //! They are `Copy` and contain no text from the peer. Match on their kind, not on their text. After
 //! an error, the start of the next message is unknown, so close the connection. A server may answer
 //! 400 first.
+//!
+//! The errors in the payload of a body are in [`crate::error`].
 
 use std::fmt;
 

@@ -57,7 +57,7 @@ impl RequestHead {
         if request.path.is_some() || request.method.is_some() && parsed == Err(Error::Token) {
             // httparse accepts UTF-8 in the target, and reports invalid UTF-8 only at its end.
             let start = method.len() + " ".len();
-            let len = visible_end(&input.visible[start..]);
+            let len = visible_end(input.visible.get(start..).unwrap_or_default());
             if len == 0 || len < target.len() || request.path.is_none() {
                 return Err(HeadError::new(HeadErrorKind::Target, start + len));
             }
@@ -242,16 +242,16 @@ impl<'a> Input<'a> {
     fn new(bytes: &'a [u8], limits: &HeadLimits) -> Self {
         let (mut visible, mut behind) = (bytes, None);
         // A head that is not complete at the limit is too long.
-        if bytes.len() >= limits.bytes_max {
-            (visible, behind) = (&bytes[..limits.bytes_max], Some(HeadErrorKind::TooLong));
+        if let Some(allowed) = bytes.get(..limits.bytes_max) {
+            (visible, behind) = (allowed, Some(HeadErrorKind::TooLong));
         }
         let mut last = None;
         let is_bare = |byte: &u8| {
             let before = last.replace(*byte);
             *byte == b'\n' && before != Some(b'\r') || *byte == b'\r' && before.is_none()
         };
-        if let Some(at) = visible.iter().position(is_bare) {
-            (visible, behind) = (&visible[..at], Some(HeadErrorKind::LineEnd));
+        if let Some(before) = visible.iter().position(is_bare).and_then(|at| visible.get(..at)) {
+            (visible, behind) = (before, Some(HeadErrorKind::LineEnd));
         }
         // The shortest header is `a:` and CRLF.
         let headers_max = limits.headers_max.min(visible.len() / 4);
@@ -285,9 +285,10 @@ impl<'a> Input<'a> {
         let (mut good, mut bad) = (0, self.visible.len());
         while bad - good > 1 {
             let middle = good + (bad - good) / 2;
-            if fails(&self.visible[..middle], &mut room) { bad = middle } else { good = middle }
+            let start = self.visible.get(..middle).unwrap_or_default();
+            if fails(start, &mut room) { bad = middle } else { good = middle }
         }
-        let after_cr = good.checked_sub(1).is_some_and(|before| self.visible[before] == b'\r');
+        let after_cr = self.visible.get(..good).is_some_and(|before| before.ends_with(b"\r"));
         let kind = match error {
             // httparse reports this at the end of the first header above the limit.
             Error::TooManyHeaders => HeadErrorKind::TooManyHeaders,

@@ -1,4 +1,6 @@
 //! The headers of a request or response.
+//!
+//! `head.rs` parses them, and knows those that decide the framing.
 
 use super::{HeadError, HeadErrorKind};
 
@@ -65,13 +67,9 @@ impl Headers {
     pub fn insert(&mut self, name: &str, value: impl AsRef<[u8]>) -> Result<(), HeadError> {
         let header = Header::new(name, value.as_ref())?;
         let is_same = |other: &Header| other.name.eq_ignore_ascii_case(name);
-        let Some(first) = self.headers.iter().position(is_same) else {
-            self.headers.push(header);
-            return Ok(());
-        };
-        let mut position = 0..;
-        self.headers.retain(|other| position.next() <= Some(first) || !is_same(other));
-        self.headers[first] = header;
+        let first = self.headers.iter().position(is_same).unwrap_or(self.headers.len());
+        self.headers.retain(|other| !is_same(other));
+        self.headers.insert(first, header);
         Ok(())
     }
 
@@ -115,10 +113,8 @@ impl Header {
         if end < value.len() {
             return Err(HeadError::new(HeadErrorKind::HeaderValue, end));
         }
-        let is_text = |byte: &u8| !matches!(byte, b' ' | b'\t');
-        let start = value.iter().position(is_text).unwrap_or(value.len());
-        let end = value.iter().rposition(is_text).map_or(start, |last| last + 1);
-        Ok(Self { name: name.into(), value: value[start..end].into() })
+        // Spaces and tabs are the only white space that a value can have here.
+        Ok(Self { name: name.into(), value: value.trim_ascii().into() })
     }
 }
 
@@ -132,25 +128,8 @@ pub(super) fn value_end(bytes: &[u8]) -> usize {
     bytes.iter().position(|byte| !is_text(*byte)).unwrap_or(bytes.len())
 }
 
-pub(super) const fn is_token(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric()
-        || matches!(
-            byte,
-            b'!' | b'#'
-                | b'$'
-                | b'%'
-                | b'&'
-                | b'\''
-                | b'*'
-                | b'+'
-                | b'-'
-                | b'.'
-                | b'^'
-                | b'_'
-                | b'`'
-                | b'|'
-                | b'~'
-        )
+pub(super) fn is_token(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
 /// Returns whether the byte is a tab or not a control byte.

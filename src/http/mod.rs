@@ -29,6 +29,7 @@
 //! that is not a plain number, and transfer codings other than `chunked`.
 
 mod body;
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod chunk;
 mod error;
 mod head;

@@ -6,16 +6,16 @@
 //! The decoders do not copy payloads. A [`PayloadSource`] returns each payload, and decides whether
 //! to share the input or to copy.
 //!
-//! `proto_reader.rs` reads the fields and checks their bounds. The frames around a message are in `codec`.
+//! `proto_reader.rs` reads the fields. The frames around a message are in `codec`.
 
-use super::proto_reader::ProtoReader;
+use super::proto_reader::{ProtoReader, error_at};
 use super::{
-    CONF_STATE_IDS_MAX, ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType,
-    ConfChangeV2, ConfState, Dialect, EntryType, Extras, HardState, Head, MessageType, Parts,
-    RESPONSES_MAX, RaftMessage, Snapshot, SnapshotMetadata,
+    CONF_STATE_IDS_MAX, ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Dialect, EntryType,
+    Extras, HardState, Head, MessageType, Parts, RESPONSES_MAX, RaftMessage, Snapshot,
+    SnapshotMetadata,
 };
 use crate::MemberId;
-use crate::buf::{Charge, Span};
+use crate::buf::{Charge, Reader, Span};
 use crate::error::{DecodeError, DecodeErrorKind};
 use bytes::Bytes;
 
@@ -100,14 +100,19 @@ pub(crate) struct RawEntry {
 }
 
 impl RawEntry {
-    /// Rejects an entry type that `M` does not know. The entry begins at `start`.
+    /// Reads an entry, and rejects a type that `M` does not know.
     #[inline(always)]
-    pub(crate) fn check_type<M: RaftMessage>(self, start: usize) -> Result<Self> {
-        if M::knows_entry_type(self.entry_type) {
-            return Ok(self);
+    pub(crate) fn read<M: RaftMessage>(reader: ProtoReader<'_>, dialect: Dialect) -> Result<Self> {
+        let start = reader.input;
+        let entry = read_entry(reader, dialect)?;
+        if !M::knows_entry_type(entry.entry_type) {
+            return Err(error_at(
+                start,
+                DecodeErrorKind::EntryType(entry.entry_type),
+                "Entry.Type",
+            ));
         }
-        let kind = DecodeErrorKind::EntryType(self.entry_type);
-        Err(DecodeError::new(kind, "Entry.Type", start as u64))
+        Ok(entry)
     }
 
     /// Creates the entry that lies in `span`.
@@ -133,49 +138,46 @@ impl RawEntry {
 
 /// Reads one entry.
 #[inline]
-pub(crate) fn read_entry(mut reader: ProtoReader<'_>, dialect: Dialect) -> Result<RawEntry> {
-    // Every encoder writes fields 1 to 4 in order, each at most once. The general decoder reads
-    // everything else from the start.
-    let general = reader.clone();
-    let mut entry = RawEntry::default();
-    if reader.take(0x08) {
-        match reader.small() {
-            Some(entry_type) => entry.entry_type = EntryType(i32::from(entry_type)),
-            None => return read_any_entry(general, dialect),
-        }
+pub(crate) fn read_entry(reader: ProtoReader<'_>, dialect: Dialect) -> Result<RawEntry> {
+    read_usual_entry(reader.input).map_or_else(|| read_any_entry(reader, dialect), Ok)
+}
+
+/// Reads fields 1 to 4 in order, each at most once, as every encoder writes them.
+#[inline]
+fn read_usual_entry(mut input: Reader<'_>) -> Option<RawEntry> {
+    let entry_type = EntryType(enum_number(input.varint_after(0x08)?));
+    let mut entry = RawEntry { entry_type, ..RawEntry::default() };
+    if input.skip(&[0x10]) {
+        entry.term = input.varint()?;
     }
-    if reader.take(0x10) {
-        entry.term = reader.varint("Entry.Term")?;
+    if input.skip(&[0x18]) {
+        entry.index = input.varint()?;
     }
-    if reader.take(0x18) {
-        entry.index = reader.varint("Entry.Index")?;
+    if input.skip(&[0x22]) {
+        let length = usize::try_from(input.varint()?).ok()?;
+        entry.data = Some(input.take(length)?.span());
     }
-    if reader.take(0x22) {
-        entry.data = Some(reader.expect_bytes(super::proto_reader::BYTES, "Entry.Data")?);
-    }
-    if reader.is_empty() { Ok(entry) } else { read_any_entry(general, dialect) }
+    input.finish(entry)
 }
 
 #[cold]
 fn read_any_entry(mut reader: ProtoReader<'_>, dialect: Dialect) -> Result<RawEntry> {
     let mut entry = RawEntry::default();
-    while !reader.is_empty() {
-        let (number, wire_type) = reader.key("Entry")?;
+    while let Some(number) = reader.next_field("Entry")? {
         match number {
             1 => {
-                entry.entry_type =
-                    EntryType(enum_number(reader.expect_varint(wire_type, "Entry.Type")?));
+                entry.entry_type = EntryType(enum_number(reader.number("Entry.Type")?));
             }
-            2 => entry.term = reader.expect_varint(wire_type, "Entry.Term")?,
-            3 => entry.index = reader.expect_varint(wire_type, "Entry.Index")?,
-            4 => entry.data = Some(reader.expect_bytes(wire_type, "Entry.Data")?),
+            2 => entry.term = reader.number("Entry.Term")?,
+            3 => entry.index = reader.number("Entry.Index")?,
+            4 => entry.data = Some(reader.bytes("Entry.Data")?.span()),
             5 if dialect.has_extras() => {
-                entry.sync_log = reader.expect_varint(wire_type, "Entry.sync_log")? != 0;
+                entry.sync_log = reader.number("Entry.sync_log")? != 0;
             }
             6 if dialect.has_extras() => {
-                entry.context = Some(reader.expect_bytes(wire_type, "Entry.context")?);
+                entry.context = Some(reader.bytes("Entry.context")?.span());
             }
-            _ => reader.skip(number, wire_type, "Entry")?,
+            _ => reader.skip("Entry")?,
         }
     }
     Ok(entry)
@@ -211,7 +213,7 @@ fn decode_nested<M: RaftMessage>(
     payloads: &mut impl PayloadSource,
     nested: &mut usize,
 ) -> std::result::Result<M, DecodeFailure> {
-    let start = reader.position();
+    let start = reader.input;
     let mut head = Head::default();
     let mut extras = Extras::default();
     let mut entries = Vec::new();
@@ -220,24 +222,21 @@ fn decode_nested<M: RaftMessage>(
     let mut snapshot: Option<Box<Snapshot>> = None;
     let mut no_snapshot = false;
     let mut responses = Vec::new();
-    while !reader.is_empty() {
-        let (number, wire) = reader.key("Message")?;
+    while let Some(number) = reader.next_field("Message")? {
         match number {
-            1 => {
-                let number = reader.expect_varint(wire, "Message.type")?;
-                head.message_type = MessageType(enum_number(number));
-            }
-            2 => head.to = MemberId(reader.expect_varint(wire, "Message.to")?),
-            3 => head.from = MemberId(reader.expect_varint(wire, "Message.from")?),
-            4 => head.term = reader.expect_varint(wire, "Message.term")?,
-            5 => head.log_term = reader.expect_varint(wire, "Message.logTerm")?,
-            6 => head.index = reader.expect_varint(wire, "Message.index")?,
+            1 => head.message_type = MessageType(enum_number(reader.number("Message.type")?)),
+            2 => head.to = MemberId(reader.number("Message.to")?),
+            3 => head.from = MemberId(reader.number("Message.from")?),
+            4 => head.term = reader.number("Message.term")?,
+            5 => head.log_term = reader.number("Message.logTerm")?,
+            6 => head.index = reader.number("Message.index")?,
             7 => {
-                let span = reader.expect_bytes(wire, "Message.entries")?;
+                let value = reader.bytes("Message.entries")?;
+                let span = value.span();
                 // Allocate the list once, for the entries that are there. Doubling would cost up to
                 // three times the memory.
                 if entries.capacity() == 0 {
-                    let count = 1 + reader.clone().count_of(7);
+                    let count = 1 + reader.count_repetitions();
                     let bytes = count.saturating_mul(size_of::<M::Entry>());
                     charge = payloads.charge_list(count, bytes, span.start)?;
                     entries = M::vec_pool().take(count);
@@ -245,61 +244,48 @@ fn decode_nested<M: RaftMessage>(
                         charge.cover(&mut entries, count);
                     }
                 }
-                let inner = reader.enter(span, "Message.entries")?;
-                let raw = read_entry(inner, dialect)?.check_type::<M>(span.start)?;
+                let raw = RawEntry::read::<M>(reader.enter(value, "Message.entries")?, dialect)?;
                 entries.push(raw.make::<M>(span, |span| payloads.payload(span)));
             }
-            8 => head.commit = reader.expect_varint(wire, "Message.commit")?,
+            8 => head.commit = reader.number("Message.commit")?,
             9 => {
-                let span = reader.expect_bytes(wire, "Message.snapshot")?;
-                let is_none = !dialect.has_extras() && reader.is_at(span, &NO_SNAPSHOT[2..]);
+                let value = reader.bytes("Message.snapshot")?;
+                let [_key, _length, empty @ ..] = NO_SNAPSHOT;
+                let is_none = !dialect.has_extras() && value.rest() == empty;
                 if snapshot.is_none() && is_none {
                     no_snapshot = true;
                 } else {
-                    let inner = reader.enter(span, "Message.snapshot")?;
-                    merge(&mut **snapshot.get_or_insert_default(), inner, payloads)?;
+                    let inner = reader.enter(value, "Message.snapshot")?;
+                    snapshot.get_or_insert_default().merge(inner, payloads)?;
                 }
             }
-            10 => head.reject = reader.expect_varint(wire, "Message.reject")? != 0,
-            11 => head.reject_hint = reader.expect_varint(wire, "Message.rejectHint")?,
-            12 => {
-                let span = reader.expect_bytes(wire, "Message.context")?;
-                context = Some(payloads.payload(span));
-            }
+            10 => head.reject = reader.number("Message.reject")? != 0,
+            11 => head.reject_hint = reader.number("Message.rejectHint")?,
+            12 => context = Some(payloads.payload(reader.bytes("Message.context")?.span())),
             13 if dialect.has_extras() => {
-                extras.request_snapshot = reader.expect_varint(wire, "Message.request_snapshot")?;
+                extras.request_snapshot = reader.number("Message.request_snapshot")?;
             }
             14 if dialect.has_extras() => {
-                extras.deprecated_priority =
-                    reader.expect_varint(wire, "Message.deprecated_priority")?;
+                extras.deprecated_priority = reader.number("Message.deprecated_priority")?;
             }
             15 if dialect.has_extras() => {
-                extras.commit_term = reader.expect_varint(wire, "Message.commit_term")?;
+                extras.commit_term = reader.number("Message.commit_term")?;
             }
             16 if dialect.has_extras() => {
-                let number = reader.expect_varint(wire, "Message.priority")?;
-                extras.priority = number.cast_signed();
+                extras.priority = reader.number("Message.priority")?.cast_signed();
             }
-            13 => head.vote = MemberId(reader.expect_varint(wire, "Message.vote")?),
+            13 => head.vote = MemberId(reader.number("Message.vote")?),
             14 => {
-                let span = reader.expect_bytes(wire, "Message.responses")?;
-                let inner = reader.enter(span, "Message.responses")?;
-                let Some(left) = nested.checked_sub(1) else {
-                    let limit = RESPONSES_MAX as u64;
-                    let kind = DecodeErrorKind::Limit { announced: limit + 1, limit };
-                    return Err(
-                        DecodeError::new(kind, "Message.responses", span.start as u64).into()
-                    );
-                };
-                *nested = left;
+                let inner = reader.message("Message.responses")?;
+                count_down(nested, RESPONSES_MAX, inner.input, "Message.responses")?;
                 responses.push(decode_nested(inner, dialect, payloads, nested)?);
             }
-            _ => reader.skip(number, wire, "Message")?,
+            _ => reader.skip("Message")?,
         }
     }
     if !M::knows_message_type(head.message_type) {
         let kind = DecodeErrorKind::MessageType(head.message_type);
-        return Err(DecodeError::new(kind, "Message.type", start as u64).into());
+        return Err(error_at(start, kind, "Message.type").into());
     }
     // In etcd's dialects an empty snapshot means no snapshot, except in a MsgSnap.
     if head.message_type == MessageType::SNAP {
@@ -316,251 +302,166 @@ fn decode_nested<M: RaftMessage>(
     Ok(message)
 }
 
-/// A message that is decoded field by field. If it occurs twice, the second one merges into the
-/// first.
-pub(crate) trait Merge: Default {
-    /// The name of the message in errors.
-    const NAME: &'static str;
-
-    /// Reads the value of field `number`. Returns `false` if the message has no such field.
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        payloads: &mut impl PayloadSource,
-    ) -> Result<bool>;
-}
-
-/// Decodes a message into `message`.
-pub(crate) fn merge<T: Merge>(
-    message: &mut T,
-    mut reader: ProtoReader<'_>,
-    payloads: &mut impl PayloadSource,
-) -> Result<()> {
-    while !reader.is_empty() {
-        let (number, wire) = reader.key(T::NAME)?;
-        if !message.merge_field(number, wire, &mut reader, payloads)? {
-            reader.skip(number, wire, T::NAME)?;
-        }
-    }
+/// Counts the item that begins at `input` against `limit`, of which `left` is left.
+fn count_down(left: &mut usize, limit: usize, input: Reader<'_>, name: &'static str) -> Result<()> {
+    let kind = DecodeErrorKind::Limit { announced: limit as u64 + 1, limit: limit as u64 };
+    *left = left.checked_sub(1).ok_or_else(|| error_at(input, kind, name))?;
     Ok(())
 }
 
-impl Merge for Snapshot {
-    const NAME: &'static str = "Snapshot";
+/// A message that is decoded field by field.
+pub(crate) trait Merge: Default {
+    /// Sets the fields that `reader` has. So a message that occurs twice merges into the first one.
+    fn merge(&mut self, reader: ProtoReader<'_>, source: &mut impl PayloadSource) -> Result<()>;
+}
 
-    fn merge_field(
+impl Merge for Snapshot {
+    fn merge(
         &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => self.data = Some(payloads.payload(reader.expect_bytes(wire, "Snapshot.data")?)),
-            2 => {
-                let span = reader.expect_bytes(wire, "Snapshot.metadata")?;
-                merge(&mut self.metadata, reader.enter(span, "Snapshot.metadata")?, payloads)?;
+        mut reader: ProtoReader<'_>,
+        source: &mut impl PayloadSource,
+    ) -> Result<()> {
+        while let Some(number) = reader.next_field("Snapshot")? {
+            match number {
+                1 => self.data = Some(source.payload(reader.bytes("Snapshot.data")?.span())),
+                2 => self.metadata.merge(reader.message("Snapshot.metadata")?, source)?,
+                _ => reader.skip("Snapshot")?,
             }
-            _ => return Ok(false),
         }
-        Ok(true)
+        Ok(())
     }
 }
 
 impl Merge for SnapshotMetadata {
-    const NAME: &'static str = "SnapshotMetadata";
-
-    fn merge_field(
+    fn merge(
         &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => {
-                let span = reader.expect_bytes(wire, "SnapshotMetadata.conf_state")?;
-                let inner = reader.enter(span, "SnapshotMetadata.conf_state")?;
-                merge(&mut self.conf_state, inner, payloads)?;
+        mut reader: ProtoReader<'_>,
+        source: &mut impl PayloadSource,
+    ) -> Result<()> {
+        while let Some(number) = reader.next_field("SnapshotMetadata")? {
+            match number {
+                1 => {
+                    self.conf_state.merge(reader.message("SnapshotMetadata.conf_state")?, source)?
+                }
+                2 => self.index = reader.number("SnapshotMetadata.index")?,
+                3 => self.term = reader.number("SnapshotMetadata.term")?,
+                _ => reader.skip("SnapshotMetadata")?,
             }
-            2 => self.index = reader.expect_varint(wire, "SnapshotMetadata.index")?,
-            3 => self.term = reader.expect_varint(wire, "SnapshotMetadata.term")?,
-            _ => return Ok(false),
         }
-        Ok(true)
+        Ok(())
     }
 }
 
 impl Merge for ConfState {
-    const NAME: &'static str = "ConfState";
-
-    fn merge_field(
+    fn merge(
         &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => read_ids(&mut self.voters, wire, reader, payloads.ids_left(), "ConfState.voters")?,
-            2 => read_ids(
-                &mut self.learners,
-                wire,
-                reader,
-                payloads.ids_left(),
-                "ConfState.learners",
-            )?,
-            3 => read_ids(
-                &mut self.voters_outgoing,
-                wire,
-                reader,
-                payloads.ids_left(),
-                "ConfState.voters_outgoing",
-            )?,
-            4 => read_ids(
-                &mut self.learners_next,
-                wire,
-                reader,
-                payloads.ids_left(),
-                "ConfState.learners_next",
-            )?,
-            5 => self.auto_leave = reader.expect_varint(wire, "ConfState.auto_leave")? != 0,
-            _ => return Ok(false),
+        mut reader: ProtoReader<'_>,
+        source: &mut impl PayloadSource,
+    ) -> Result<()> {
+        while let Some(number) = reader.next_field("ConfState")? {
+            let mut read = |ids, name| read_ids(ids, &mut reader, source.ids_left(), name);
+            match number {
+                1 => read(&mut self.voters, "ConfState.voters")?,
+                2 => read(&mut self.learners, "ConfState.learners")?,
+                3 => read(&mut self.voters_outgoing, "ConfState.voters_outgoing")?,
+                4 => read(&mut self.learners_next, "ConfState.learners_next")?,
+                5 => self.auto_leave = reader.number("ConfState.auto_leave")? != 0,
+                _ => reader.skip("ConfState")?,
+            }
         }
-        Ok(true)
+        Ok(())
+    }
+}
+
+impl Merge for HardState {
+    fn merge(&mut self, mut reader: ProtoReader<'_>, _: &mut impl PayloadSource) -> Result<()> {
+        while let Some(number) = reader.next_field("HardState")? {
+            match number {
+                1 => self.term = reader.number("HardState.term")?,
+                2 => self.vote = MemberId(reader.number("HardState.vote")?),
+                3 => self.commit = reader.number("HardState.commit")?,
+                _ => reader.skip("HardState")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Merge for ConfChange {
+    fn merge(
+        &mut self,
+        mut reader: ProtoReader<'_>,
+        source: &mut impl PayloadSource,
+    ) -> Result<()> {
+        while let Some(number) = reader.next_field("ConfChange")? {
+            match number {
+                1 => self.id = reader.number("ConfChange.id")?,
+                2 => self.change_type.0 = enum_number(reader.number("ConfChange.type")?),
+                3 => self.node_id = MemberId(reader.number("ConfChange.node_id")?),
+                4 => {
+                    self.context = Some(source.payload(reader.bytes("ConfChange.context")?.span()))
+                }
+                _ => reader.skip("ConfChange")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Merge for ConfChangeSingle {
+    fn merge(&mut self, mut reader: ProtoReader<'_>, _: &mut impl PayloadSource) -> Result<()> {
+        while let Some(number) = reader.next_field("ConfChangeSingle")? {
+            match number {
+                1 => self.change_type.0 = enum_number(reader.number("ConfChangeSingle.type")?),
+                2 => self.node_id = MemberId(reader.number("ConfChangeSingle.node_id")?),
+                _ => reader.skip("ConfChangeSingle")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Merge for ConfChangeV2 {
+    fn merge(
+        &mut self,
+        mut reader: ProtoReader<'_>,
+        source: &mut impl PayloadSource,
+    ) -> Result<()> {
+        while let Some(number) = reader.next_field("ConfChangeV2")? {
+            match number {
+                1 => self.transition.0 = enum_number(reader.number("ConfChangeV2.transition")?),
+                2 => {
+                    let mut change = ConfChangeSingle::default();
+                    change.merge(reader.message("ConfChangeV2.changes")?, source)?;
+                    self.changes.push(change);
+                }
+                3 => {
+                    self.context =
+                        Some(source.payload(reader.bytes("ConfChangeV2.context")?.span()))
+                }
+                _ => reader.skip("ConfChangeV2")?,
+            }
+        }
+        Ok(())
     }
 }
 
 /// Reads one id, or a packed list of ids.
 fn read_ids(
     ids: &mut Vec<MemberId>,
-    wire: u8,
     reader: &mut ProtoReader<'_>,
     left: &mut usize,
-    field: &'static str,
+    name: &'static str,
 ) -> Result<()> {
-    let mut push = |id, at: usize| {
-        let Some(fewer) = left.checked_sub(1) else {
-            let limit = CONF_STATE_IDS_MAX as u64;
-            let kind = DecodeErrorKind::Limit { announced: limit + 1, limit };
-            return Err(DecodeError::new(kind, field, at as u64));
-        };
-        *left = fewer;
-        ids.push(MemberId(id));
-        Ok(())
+    let mut push = |start, id| {
+        count_down(left, CONF_STATE_IDS_MAX, start, name).map(|()| ids.push(MemberId(id)))
     };
-    if wire == super::proto_reader::BYTES {
-        let span = reader.expect_bytes(wire, field)?;
-        let mut packed = reader.within(span);
-        while !packed.is_empty() {
-            let at = packed.position();
-            push(packed.varint(field)?, at)?;
-        }
-        Ok(())
-    } else {
-        let at = reader.position();
-        push(reader.expect_varint(wire, field)?, at)
+    if !reader.has_bytes() {
+        return push(reader.input, reader.number(name)?);
     }
-}
-
-impl Merge for HardState {
-    const NAME: &'static str = "HardState";
-
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        _payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => self.term = reader.expect_varint(wire, "HardState.term")?,
-            2 => self.vote = MemberId(reader.expect_varint(wire, "HardState.vote")?),
-            3 => self.commit = reader.expect_varint(wire, "HardState.commit")?,
-            _ => return Ok(false),
-        }
-        Ok(true)
+    let mut packed = ProtoReader::new(reader.bytes(name)?);
+    while !packed.input.rest().is_empty() {
+        push(packed.input, packed.varint(name)?)?;
     }
-}
-
-impl Merge for ConfChange {
-    const NAME: &'static str = "ConfChange";
-
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => self.id = reader.expect_varint(wire, "ConfChange.id")?,
-            2 => {
-                let number = reader.expect_varint(wire, "ConfChange.type")?;
-                self.change_type = ConfChangeType(enum_number(number));
-            }
-            3 => self.node_id = MemberId(reader.expect_varint(wire, "ConfChange.node_id")?),
-            4 => {
-                let span = reader.expect_bytes(wire, "ConfChange.context")?;
-                self.context = Some(payloads.payload(span));
-            }
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
-}
-
-impl Merge for ConfChangeSingle {
-    const NAME: &'static str = "ConfChangeSingle";
-
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        _payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => {
-                let number = reader.expect_varint(wire, "ConfChangeSingle.type")?;
-                self.change_type = ConfChangeType(enum_number(number));
-            }
-            2 => self.node_id = MemberId(reader.expect_varint(wire, "ConfChangeSingle.node_id")?),
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
-}
-
-impl Merge for ConfChangeV2 {
-    const NAME: &'static str = "ConfChangeV2";
-
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire: u8,
-        reader: &mut ProtoReader<'_>,
-        payloads: &mut impl PayloadSource,
-    ) -> Result<bool> {
-        match number {
-            1 => {
-                let number = reader.expect_varint(wire, "ConfChangeV2.transition")?;
-                self.transition = ConfChangeTransition(enum_number(number));
-            }
-            2 => {
-                let span = reader.expect_bytes(wire, "ConfChangeV2.changes")?;
-                let mut change = ConfChangeSingle::default();
-                merge(&mut change, reader.enter(span, "ConfChangeV2.changes")?, payloads)?;
-                self.changes.push(change);
-            }
-            3 => {
-                let span = reader.expect_bytes(wire, "ConfChangeV2.context")?;
-                self.context = Some(payloads.payload(span));
-            }
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
+    Ok(())
 }

@@ -1,5 +1,10 @@
 //! A byte template of the next entry in an AppEntries frame.
 //!
+//! ```text
+//! u64 length | [08 00] 10 term 18 index 22 | varint: length of the data | data
+//!              |------ the template -----|
+//! ```
+//!
 //! All entries of such a frame have the stream's term, their indexes count up, and nearly all have
 //! type normal. So the bytes in front of an entry's data are known, except for the length of the
 //! data. The decoder compares an entry with the template instead of parsing it. The encoder copies
@@ -10,7 +15,7 @@
 
 use super::varint::{VARINT_BYTES_MAX, put_varint, varint_len};
 use super::{EntryRef, EntryType};
-use crate::buf::Span;
+use crate::buf::{Reader, Span};
 
 /// How many bytes a template has at most.
 const WINDOW: usize = 16;
@@ -40,6 +45,7 @@ impl EntryTemplate {
     ///
     /// `first` is the first byte of the entry. It tells whether the sender writes the entry type,
     /// as gogo protobuf does. Returns `None` if the fields are longer than a template.
+    #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
     pub(crate) fn new(first: u8, term: u64, index: u64) -> Option<Self> {
         let with_type = first == 0x08;
         let type_len = if with_type { 2 } else { 0 };
@@ -89,21 +95,23 @@ impl EntryTemplate {
             && entry.data.is_some()
     }
 
-    /// Matches the entry whose length lies at `at` of `frame`, and returns the position of its
-    /// data.
+    /// Matches the entry whose length lies at `at` of `frame`, and returns the position of its data.
     ///
     /// Returns `None` if the entry does not match, has more fields, or is not complete.
     #[inline]
     pub(crate) fn match_entry(&self, frame: &[u8], at: usize) -> Option<Span> {
-        let look: &[u8; ROOM] = frame.get(at..)?.first_chunk()?;
-        let (length, look) = look.split_first_chunk::<8>()?;
-        let (low, high) = look.split_first_chunk::<8>()?;
-        let low = u64::from_le_bytes(*low) & self.mask[0];
-        let high = u64::from_le_bytes(*high.first_chunk()?) & self.mask[1];
+        // With a window of a fixed size, the compiler removes the checks of the next reads.
+        let mut window = Reader::at(frame, at)?.take(ROOM)?;
+        let length = window.u64()?;
+        let mut words = window;
+        let low = u64::from_le_bytes(words.array()?) & self.mask[0];
+        let high = u64::from_le_bytes(words.array()?) & self.mask[1];
         if low != self.bytes[0] || high != self.bytes[1] {
             return None;
         }
-        let (len_bytes, len) = match *look.get(self.len..)?.first_chunk::<DATA_LENGTH>()? {
+        window.take(self.len)?;
+        // The varint of the reader instead of this match costs 3.4 % more instructions for 64 entries (`icount`).
+        let (len_bytes, data_len) = match window.array::<DATA_LENGTH>()? {
             [a, ..] if a < 0x80 => (1, usize::from(a)),
             [a, b, _] if b < 0x80 => (2, usize::from(a & 0x7f) | usize::from(b) << 7),
             [a, b, c] if c < 0x80 => {
@@ -111,10 +119,11 @@ impl EntryTemplate {
             }
             _ => return None,
         };
-        let inner = self.len + len_bytes + len;
-        let end = at + 8 + inner;
-        let fits = u64::from_be_bytes(*length) == inner as u64 && end <= frame.len();
-        fits.then_some(Span { start: end - len, end })
+        let entry_len = self.len + len_bytes + data_len;
+        // With one reader for the whole entry, and its `take` instead of this check, the cost rises to 9 %.
+        let end = at + 8 + entry_len;
+        let fits = length == entry_len as u64 && end <= frame.len();
+        fits.then_some(Span { start: end - data_len, end })
     }
 
     /// The size of the buffer that [`put`](Self::put) writes to.
@@ -124,6 +133,7 @@ impl EntryTemplate {
     ///
     /// Returns the number of bytes written, or `None` if the data is too long.
     #[inline]
+    #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
     pub(crate) fn put(&self, out: &mut [u8; ROOM], data_len: usize) -> Option<usize> {
         if data_len >= 1 << (7 * DATA_LENGTH) {
             return None;
@@ -191,7 +201,7 @@ const fn words(window: u128) -> [u64; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raftpb::{Dialect, Entry, ProtoReader, Wire, read_entry};
+    use crate::raftpb::{Dialect, Entry, ProtoReader, Wire, decode::read_entry};
     use bytes::Bytes;
 
     /// Places an entry in a frame, after three other bytes and its length.
@@ -215,7 +225,8 @@ mod tests {
                         let entry = Entry { term, index, data, ..Entry::default() };
                         let (bytes, span) = placed(&entry.encode(dialect));
                         let data = template.match_entry(&bytes, 3);
-                        let raw = read_entry(ProtoReader::over(&bytes, span), dialect).unwrap();
+                        let fields = ProtoReader::new(Reader::over(&bytes, span));
+                        let raw = read_entry(fields, dialect).unwrap();
                         assert_eq!(data, raw.data, "{dialect:?} term {term} index {index}");
                         let mut written = [0; EntryTemplate::ROOM];
                         let len = template.put(&mut written, raw.data.unwrap().len()).unwrap();

@@ -9,11 +9,10 @@
 
 use super::decode::{NO_SNAPSHOT, enum_number};
 use super::encode::{SCALARS_ROOM, Scalars};
-use super::proto_reader::read_long_varint;
 use super::varint::{VARINT_BYTES_MAX, put_varint};
 use super::{Dialect, Head, MessageType};
 use crate::MemberId;
-use crate::buf::Span;
+use crate::buf::{Reader, Span};
 use bytes::Bytes;
 
 /// A message without entries, whose context is a position in the input.
@@ -23,70 +22,38 @@ pub(crate) struct EntrylessMessage {
     pub(crate) context: Option<Span>,
 }
 
-/// Reads the message after the first `prefix` bytes of `frame`.
+/// Reads the message that `input` holds.
 ///
 /// Returns `None` if the message needs the general decoder.
 #[inline]
-pub(crate) fn read_entryless(
-    frame: &[u8],
-    prefix: usize,
-    dialect: Dialect,
-) -> Option<EntrylessMessage> {
-    let mut rest = frame.get(prefix..)?;
+pub(crate) fn read_entryless(mut input: Reader<'_>, dialect: Dialect) -> Option<EntrylessMessage> {
     let mut head = Head {
-        message_type: MessageType(enum_number(number(&mut rest, 0x08)?)),
-        to: MemberId(number(&mut rest, 0x10)?),
-        from: MemberId(number(&mut rest, 0x18)?),
-        term: number(&mut rest, 0x20)?,
-        log_term: number(&mut rest, 0x28)?,
-        index: number(&mut rest, 0x30)?,
-        commit: number(&mut rest, 0x40)?,
+        message_type: MessageType(enum_number(input.varint_after(0x08)?)),
+        to: MemberId(input.varint_after(0x10)?),
+        from: MemberId(input.varint_after(0x18)?),
+        term: input.varint_after(0x20)?,
+        log_term: input.varint_after(0x28)?,
+        index: input.varint_after(0x30)?,
+        commit: input.varint_after(0x40)?,
         ..Head::default()
     };
-    if let Some((field, behind)) = rest.split_first_chunk()
-        && *field == NO_SNAPSHOT
-        && !dialect.has_extras()
+    // Only a MsgSnap can have an empty snapshot. In all other messages it means no snapshot.
+    if input.skip(&NO_SNAPSHOT) && (dialect.has_extras() || head.message_type == MessageType::SNAP)
     {
-        // Only a MsgSnap can have an empty snapshot. In all other messages it means no snapshot.
-        if head.message_type == MessageType::SNAP {
-            return None;
-        }
-        rest = behind;
+        return None;
     }
-    head.reject = number(&mut rest, 0x50)? != 0;
-    head.reject_hint = number(&mut rest, 0x58)?;
+    head.reject = input.varint_after(0x50)? != 0;
+    head.reject_hint = input.varint_after(0x58)?;
     let mut context = None;
-    if let [0x62, len, behind @ ..] = rest
-        && *len < 0x80
-    {
-        let start = frame.len() - behind.len();
-        rest = behind.get(usize::from(*len)..)?;
-        context = Some(Span { start, end: frame.len() - rest.len() });
+    if input.skip(&[0x62]) {
+        let length = input.u8().filter(|length| *length < 0x80)?;
+        context = Some(input.take(length.into())?.span());
     }
     // In raft-rs, field 13 is `request_snapshot`.
     if !dialect.has_extras() {
-        head.vote = MemberId(number(&mut rest, 0x68)?);
+        head.vote = MemberId(input.varint_after(0x68)?);
     }
-    rest.is_empty().then_some(EntrylessMessage { head, context })
-}
-
-/// Reads the number after `key` at the front of `rest`. Returns 0 if another key is there.
-///
-/// Returns `None` if the number is malformed.
-#[inline(always)]
-fn number(rest: &mut &[u8], key: u8) -> Option<u64> {
-    match **rest {
-        [first, value, ref behind @ ..] if first == key => {
-            if value < 0x80 {
-                *rest = behind;
-                return Some(u64::from(value));
-            }
-            let (value, len) = read_long_varint(&rest[1..]);
-            *rest = if len > 0 { rest.get(1 + len..)? } else { return None };
-            Some(value)
-        }
-        _ => Some(0),
-    }
+    input.finish(EntrylessMessage { head, context })
 }
 
 /// The room that [`put_entryless`] needs, without the length of the context.
@@ -97,6 +64,7 @@ pub(crate) const ENTRYLESS_ROOM: usize = 2 * SCALARS_ROOM + 1 + VARINT_BYTES_MAX
 /// `out` has room for [`ENTRYLESS_ROOM`] bytes and the context. Returns `None` if the message needs
 /// the general encoder.
 #[inline(always)]
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 pub(crate) fn put_entryless(
     head: &Head,
     context: Option<&Bytes>,
@@ -175,7 +143,7 @@ mod tests {
 
                 let frame = [&[0xee; 3], &expected[..]].concat();
                 let general = Message::decode(&expected.into()).unwrap();
-                match read_entryless(&frame, 3, dialect) {
+                match read_entryless(Reader::at(&frame, 3).unwrap(), dialect) {
                     Some(message) => {
                         let context = message.context.map(|span| &frame[span.start..span.end]);
                         assert_eq!(message.head, general.head());
@@ -194,10 +162,11 @@ mod tests {
 
     #[test]
     fn leaves_all_other_messages_to_the_general_decoder() {
+        let is_read = |bytes: &[u8], dialect| read_entryless(Reader::new(bytes), dialect).is_some();
         let right = [0x08, 4, 0x10, 1, 0x18, 2, 0x62, 1, 7];
-        assert!(read_entryless(&right, 0, Dialect::V3_7).is_some());
+        assert!(is_read(&right, Dialect::V3_7));
         for cut in [1, 3, 5, 7, 8] {
-            assert!(read_entryless(&right[..cut], 0, Dialect::V3_7).is_none(), "{cut}");
+            assert!(!is_read(&right[..cut], Dialect::V3_7), "{cut}");
         }
         for wrong in [
             &[0x10, 1, 0x08, 4][..],
@@ -211,17 +180,14 @@ mod tests {
             &[0x08, 4, 0x62, 2, 0],
             &[0x08, 4, 0x62, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
         ] {
-            assert!(read_entryless(wrong, 0, Dialect::V3_7).is_none(), "{wrong:x?}");
+            assert!(!is_read(wrong, Dialect::V3_7), "{wrong:x?}");
         }
         let vote = [0x08, 4, 0x68, 1];
-        assert!(read_entryless(&vote, 0, Dialect::V3_7).is_some());
-        assert!(
-            read_entryless(&vote, 0, Dialect::RaftRs).is_none(),
-            "field 13 means something else"
-        );
+        assert!(is_read(&vote, Dialect::V3_7));
+        assert!(!is_read(&vote, Dialect::RaftRs), "field 13 means something else");
         let message = Message { entries: vec![Entry::default()].into(), ..Message::default() };
         for dialect in Dialect::ETCD {
-            assert!(read_entryless(&message.encode(dialect), 0, dialect).is_none());
+            assert!(!is_read(&message.encode(dialect), dialect));
         }
     }
 }

@@ -12,6 +12,14 @@
 //! and repeated fields: the last scalar wins, messages merge, and lists are appended. They reject a
 //! known field with the wrong wire type, and drop unknown fields.
 //!
+//! A field is a key and a value. The key is the field's number times 8, plus 0 for a varint or 2 for a length and bytes:
+//!
+//! ```text
+//! Entry     08 type | 10 term | 18 index | 22 data
+//! Message   08 type | 10 to | 18 from | 20 term | 28 logTerm | 30 index | 3a entries... | 40 commit
+//!           | 4a snapshot | 50 reject | 58 rejectHint | 62 context | 68 vote | 72 responses...
+//! ```
+//!
 //! ```
 //! use bytes::Bytes;
 //! use raftwire::raftpb::{Dialect, Entry, Wire};
@@ -25,6 +33,7 @@
 //! ```
 
 mod decode;
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod encode;
 mod entry_template;
 mod entryless;
@@ -35,12 +44,13 @@ mod raft_message;
 #[cfg(feature = "raft-rs")]
 mod raft_rs;
 mod types;
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod varint;
 mod wire;
 
 pub use crate::dialect::Dialect;
 pub use crate::enums::{ConfChangeTransition, ConfChangeType, EntryType, MessageType};
-pub(crate) use decode::{DecodeFailure, PayloadSource, RawEntry, decode_message, read_entry};
+pub(crate) use decode::{DecodeFailure, PayloadSource, RawEntry, decode_message};
 pub(crate) use encode::{ENTRY_PREFIX_BYTES_MAX, EntryForm, NewFields, encode_message};
 pub(crate) use entry_template::EntryTemplate;
 pub(crate) use entryless::{ENTRYLESS_ROOM, EntrylessMessage, put_entryless, read_entryless};

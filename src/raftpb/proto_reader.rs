@@ -1,12 +1,14 @@
-//! Reads the fields of a protobuf message from untrusted bytes.
+//! Reads the fields of a protobuf message, and names the wrong byte in its errors.
 //!
-//! A [`ProtoReader`] walks one protobuf message inside a larger buffer. Its positions are offsets
-//! in that buffer, so errors name the wrong byte, and payloads can be sliced later. It never
-//! allocates and never panics, whatever the bytes are.
+//! ```text
+//! varint: number << 3 | wire type, then   0: varint   1: 8 bytes   2: varint length, bytes   5: 4 bytes
+//!                                         3: fields, up to a key with this number and wire type 4
+//! ```
+//!
+//! The bytes come from a [`Reader`], which checks all bounds. `decode.rs` knows the fields of each message.
 
-use super::NESTING_MAX;
-use super::varint::{MORE, gather};
-use crate::buf::Span;
+use super::{NESTING_MAX, VARINT_BYTES_MAX};
+use crate::buf::Reader;
 use crate::error::{DecodeError, DecodeErrorKind};
 
 /// The wire types of protobuf.
@@ -17,328 +19,216 @@ const GROUP: u8 = 3;
 const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
 
-/// Reads a varint at the front of `bytes`, and returns its value and its length.
+/// The fields of one message.
 ///
-/// The length is 0 if the varint does not end or has more than 64 bits. Eight bytes are read at
-/// once, because the ids of members take ten.
-#[inline(never)]
-pub(crate) fn read_long_varint(bytes: &[u8]) -> (u64, usize) {
-    let Some((word, behind)) = bytes.split_first_chunk() else {
-        return read_last_varint(bytes);
-    };
-    let word = u64::from_le_bytes(*word);
-    let ends = !word & MORE;
-    if ends != 0 {
-        let len = ends.trailing_zeros() as usize / 8 + 1;
-        return (gather(word & (ends ^ (ends - 1))), len);
-    }
-    match behind {
-        [a, ..] if *a < 0x80 => (gather(word) | u64::from(*a) << 56, 9),
-        // Only one bit of the tenth byte is left, the 64th.
-        [a, b, ..] if *b < 2 => {
-            (gather(word) | u64::from(*a & 0x7f) << 56 | u64::from(*b) << 63, 10)
-        }
-        _ => (0, 0),
-    }
-}
-
-/// Does what [`read_long_varint`] does, for fewer than eight bytes.
-fn read_last_varint(bytes: &[u8]) -> (u64, usize) {
-    let mut value = 0;
-    for (position, byte) in bytes.iter().enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * position);
-        if *byte < 0x80 {
-            return (value, position + 1);
-        }
-    }
-    (0, 0)
-}
-
-/// A cursor over `bytes[at..end]`.
-///
-/// INVARIANT: `at <= end <= bytes.len()`.
+/// Call [`next_field`](Self::next_field), and then one of the methods that read or skip its value.
+/// Each method takes the name that its errors report.
 #[derive(Clone, Debug)]
 pub(crate) struct ProtoReader<'a> {
-    bytes: &'a [u8],
-    at: usize,
-    end: usize,
+    pub(crate) input: Reader<'a>,
+    /// The key of the current field.
+    number: u32,
+    wire_type: u8,
     /// How many more levels of messages and groups may be nested.
-    pub(crate) levels: u32,
+    levels: u32,
 }
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
 impl<'a> ProtoReader<'a> {
-    /// Reads all of `bytes`.
-    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0, end: bytes.len(), levels: NESTING_MAX }
-    }
-
-    /// Creates a reader of `span` in `bytes`, at nesting level 0.
+    /// Reads a message at nesting level 0.
     #[inline]
-    pub(crate) fn over(bytes: &'a [u8], span: Span) -> Self {
-        let end = span.end.min(bytes.len());
-        Self { bytes, at: span.start.min(end), end, levels: NESTING_MAX }
+    pub(crate) const fn new(input: Reader<'a>) -> Self {
+        Self { input, number: 0, wire_type: VARINT, levels: NESTING_MAX }
     }
 
-    /// Creates a reader of the message in `span`, one nesting level deeper.
-    pub(crate) fn enter(&self, span: Span, field: &'static str) -> Result<Self> {
-        let Some(levels) = self.levels.checked_sub(1) else {
-            return Err(DecodeError::new(DecodeErrorKind::Nesting, field, span.start as u64));
-        };
-        Ok(Self { levels, ..Self::over(self.bytes, span) })
-    }
-
+    /// Reads the key of the next field, and returns its number. Returns `None` at the end of the message.
     #[inline]
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.at == self.end
-    }
-
-    #[inline]
-    pub(crate) const fn position(&self) -> usize {
-        self.at
-    }
-
-    #[inline]
-    fn rest(&self) -> &'a [u8] {
-        &self.bytes[self.at..self.end]
-    }
-
-    #[cold]
-    fn error<T>(&self, kind: DecodeErrorKind, field: &'static str) -> Result<T> {
-        Err(DecodeError::new(kind, field, self.at as u64))
-    }
-
-    /// Creates a reader of the packed list in `span`, at the same nesting level.
-    pub(crate) fn within(&self, span: Span) -> Self {
-        Self { levels: self.levels, ..Self::over(self.bytes, span) }
-    }
-
-    /// Returns whether `span` holds exactly these bytes.
-    pub(crate) fn is_at(&self, span: Span, bytes: &[u8]) -> bool {
-        self.bytes.get(span.start..span.end) == Some(bytes)
-    }
-
-    /// Skips `key` if it is the next byte, and returns whether it was.
-    #[inline]
-    pub(crate) fn take(&mut self, key: u8) -> bool {
-        let found = self.rest().first() == Some(&key);
-        self.at += usize::from(found);
-        found
-    }
-
-    /// Reads a varint if it takes one byte.
-    #[inline]
-    pub(crate) fn small(&mut self) -> Option<u8> {
-        let byte = *self.rest().first().filter(|byte| **byte < 0x80)?;
-        self.at += 1;
-        Some(byte)
-    }
-
-    /// Counts the length-delimited fields `number` that follow, up to the first malformed byte.
-    pub(crate) fn count_of(mut self, number: u32) -> usize {
-        let mut count = 0;
-        while !self.is_empty() {
-            match self.key("") {
-                Ok(key) if self.skip(key.0, key.1, "").is_ok() => {
-                    count += usize::from(key == (number, BYTES));
-                }
-                _ => break,
-            }
+    pub(crate) fn next_field(&mut self, name: &'static str) -> Result<Option<u32>> {
+        let start = self.input;
+        if start.rest().is_empty() {
+            return Ok(None);
         }
-        count
-    }
-
-    /// Reads a varint of at most 64 bits.
-    #[inline]
-    pub(crate) fn varint(&mut self, field: &'static str) -> Result<u64> {
-        match self.rest() {
-            [a, ..] if *a < 0x80 => {
-                self.at += 1;
-                Ok(u64::from(*a))
-            }
-            [a, b, ..] if *b < 0x80 => {
-                self.at += 2;
-                Ok(u64::from(*a & 0x7f) | u64::from(*b) << 7)
-            }
-            [a, b, c, ..] if *c < 0x80 => {
-                self.at += 3;
-                Ok(u64::from(*a & 0x7f) | u64::from(*b & 0x7f) << 7 | u64::from(*c) << 14)
-            }
-            _ => self.long_varint(field),
-        }
-    }
-
-    fn long_varint(&mut self, field: &'static str) -> Result<u64> {
-        match read_long_varint(self.rest()) {
-            (_, 0) if self.rest().len() < 10 => self.error(DecodeErrorKind::Overrun, field),
-            (_, 0) => self.error(DecodeErrorKind::Varint, field),
-            (value, len) => {
-                self.at += len;
-                Ok(value)
-            }
-        }
-    }
-
-    /// Reads the key of a field, and returns its number and wire type.
-    #[inline]
-    pub(crate) fn key(&mut self, field: &'static str) -> Result<(u32, u8)> {
-        let start = self.at;
-        let key = self.varint(field)?;
-        let wire_type = (key & 7) as u8;
+        let key = self.varint(name)?;
+        self.wire_type = (key & 7) as u8;
         match u32::try_from(key) {
-            Ok(key) if key >> 3 != 0 && wire_type <= FIXED32 => Ok((key >> 3, wire_type)),
-            _ => {
-                self.at = start;
-                self.error(DecodeErrorKind::Key, field)
-            }
+            Ok(key) if key >> 3 != 0 && self.wire_type <= FIXED32 => self.number = key >> 3,
+            _ => return Err(error_at(start, DecodeErrorKind::Key, name)),
         }
+        Ok(Some(self.number))
     }
 
-    /// Reads the value of a known varint field.
-    #[inline]
-    pub(crate) fn expect_varint(&mut self, wire_type: u8, field: &'static str) -> Result<u64> {
-        if wire_type != VARINT {
-            return self.error(DecodeErrorKind::WireType(wire_type), field);
-        }
-        self.varint(field)
+    /// Returns whether the current field is length-delimited.
+    pub(crate) const fn has_bytes(&self) -> bool {
+        self.wire_type == BYTES
     }
 
-    /// Skips the value of a known length-delimited field, and returns its position.
+    /// Reads the value of a varint field.
     #[inline]
-    pub(crate) fn expect_bytes(&mut self, wire_type: u8, field: &'static str) -> Result<Span> {
-        if wire_type != BYTES {
-            return self.error(DecodeErrorKind::WireType(wire_type), field);
-        }
-        let length_at = self.at;
-        let length = self.varint(field)?;
-        let start = self.at;
-        // Compare before adding: a length of 2^64-1 must not wrap.
-        match usize::try_from(length) {
-            Ok(len) if len <= self.end - start => {
-                self.at = start + len;
-                Ok(Span { start, end: self.at })
-            }
-            _ => {
-                self.at = length_at;
-                self.error(DecodeErrorKind::Overrun, field)
-            }
+    pub(crate) fn number(&mut self, name: &'static str) -> Result<u64> {
+        self.expect(VARINT, name)?;
+        self.varint(name)
+    }
+
+    /// Reads the value of a length-delimited field.
+    #[inline]
+    pub(crate) fn bytes(&mut self, name: &'static str) -> Result<Reader<'a>> {
+        self.expect(BYTES, name)?;
+        let start = self.input;
+        let length = usize::try_from(self.varint(name)?).ok();
+        let value = length.and_then(|length| self.input.take(length));
+        value.ok_or_else(|| error_at(start, DecodeErrorKind::Overrun, name))
+    }
+
+    /// Reads the value of a field that is a message.
+    pub(crate) fn message(&mut self, name: &'static str) -> Result<Self> {
+        let value = self.bytes(name)?;
+        self.enter(value, name)
+    }
+
+    /// Creates a reader of the message in `input`, one nesting level deeper.
+    #[inline]
+    pub(crate) fn enter(&self, input: Reader<'a>, name: &'static str) -> Result<Self> {
+        match self.levels.checked_sub(1) {
+            Some(levels) => Ok(Self { levels, ..Self::new(input) }),
+            None => Err(error_at(input, DecodeErrorKind::Nesting, name)),
         }
     }
 
     /// Skips the value of an unknown field, which may be a group.
-    pub(crate) fn skip(&mut self, number: u32, wire_type: u8, field: &'static str) -> Result<()> {
-        match wire_type {
-            VARINT => self.varint(field).map(|_| ()),
-            FIXED64 => self.pass(8, field),
-            BYTES => self.expect_bytes(BYTES, field).map(|_| ()),
-            FIXED32 => self.pass(4, field),
-            GROUP => self.skip_group(number, field),
-            _ => self.error(DecodeErrorKind::Group, field),
-        }
-    }
-
-    fn pass(&mut self, count: usize, field: &'static str) -> Result<()> {
-        if self.end - self.at < count {
-            return self.error(DecodeErrorKind::Overrun, field);
-        }
-        self.at += count;
-        Ok(())
-    }
-
-    fn skip_group(&mut self, number: u32, field: &'static str) -> Result<()> {
-        let Some(levels) = self.levels.checked_sub(1) else {
-            return self.error(DecodeErrorKind::Nesting, field);
+    pub(crate) fn skip(&mut self, name: &'static str) -> Result<()> {
+        let count = match self.wire_type {
+            VARINT => return self.varint(name).map(drop),
+            BYTES => return self.bytes(name).map(drop),
+            GROUP => return self.skip_group(name),
+            FIXED64 => 8,
+            FIXED32 => 4,
+            _ => return Err(error_at(self.input, DecodeErrorKind::Group, name)),
         };
-        self.levels = levels;
-        loop {
-            if self.is_empty() {
-                return self.error(DecodeErrorKind::Group, field);
+        let value = self.input.take(count).map(drop);
+        value.ok_or_else(|| error_at(self.input, DecodeErrorKind::Overrun, name))
+    }
+
+    fn skip_group(&mut self, name: &'static str) -> Result<()> {
+        let mut group = self.enter(self.input, name)?;
+        while let Some(number) = group.next_field(name)? {
+            if (number, group.wire_type) == (self.number, GROUP_END) {
+                self.input = group.input;
+                return Ok(());
             }
-            match self.key(field)? {
-                (end, GROUP_END) if end == number => break,
-                (inner, wire_type) => self.skip(inner, wire_type, field)?,
-            }
+            group.skip(name)?;
         }
-        self.levels += 1;
+        Err(error_at(group.input, DecodeErrorKind::Group, name))
+    }
+
+    /// Counts the later fields that have the key of the current one, up to the first malformed byte.
+    pub(crate) fn count_repetitions(&self) -> usize {
+        let (mut later, mut count) = (self.clone(), 0);
+        while let Ok(Some(number)) = later.next_field("")
+            && later.skip("").is_ok()
+        {
+            count += usize::from((number, later.wire_type) == (self.number, self.wire_type));
+        }
+        count
+    }
+
+    /// Reads a varint that has no key.
+    #[inline]
+    pub(crate) fn varint(&mut self, name: &'static str) -> Result<u64> {
+        self.input.varint().ok_or_else(|| match self.input.rest().len() {
+            ..VARINT_BYTES_MAX => error_at(self.input, DecodeErrorKind::Overrun, name),
+            _ => error_at(self.input, DecodeErrorKind::Varint, name),
+        })
+    }
+
+    #[inline]
+    fn expect(&self, wire_type: u8, name: &'static str) -> Result<()> {
+        if self.wire_type != wire_type {
+            return Err(error_at(self.input, DecodeErrorKind::WireType(self.wire_type), name));
+        }
         Ok(())
     }
+}
+
+/// Returns an error at the next byte of `input`.
+#[cold]
+pub(super) fn error_at(
+    input: Reader<'_>,
+    kind: DecodeErrorKind,
+    name: &'static str,
+) -> DecodeError {
+    DecodeError::new(kind, name, input.span().start as u64)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use DecodeErrorKind::{Group, Key, Nesting, Overrun, Varint};
 
-    fn kind<T: std::fmt::Debug>(result: Result<T>) -> DecodeErrorKind {
-        result.unwrap_err().kind
+    fn reader(bytes: &[u8]) -> ProtoReader<'_> {
+        ProtoReader::new(Reader::new(bytes))
+    }
+
+    /// Skips the first field, and returns its number and the number of bytes after it.
+    fn skip(bytes: &[u8]) -> std::result::Result<(u32, usize), (DecodeErrorKind, u64)> {
+        let mut reader = reader(bytes);
+        let skipped = reader.next_field("f").and_then(|_| reader.skip("f"));
+        skipped.map_err(|error| (error.kind, error.offset))?;
+        assert_eq!(reader.levels, NESTING_MAX);
+        Ok((reader.number, reader.input.rest().len()))
     }
 
     #[test]
     fn reads_varints_of_every_width() {
-        for bit in 0..64 {
-            let value = u64::MAX >> bit;
+        for value in (0..64).map(|bit| u64::MAX >> bit) {
             let mut bytes = [0; 10];
             let len = crate::raftpb::varint::put_varint(&mut bytes, value);
-            let mut reader = ProtoReader::new(&bytes[..len]);
-            assert_eq!(reader.varint("f").unwrap(), value);
-            assert!(reader.is_empty());
+            let mut reader = reader(&bytes[..len]);
+            assert_eq!(reader.varint("f"), Ok(value));
+            assert_eq!(reader.next_field("f"), Ok(None));
         }
     }
 
     #[test]
-    fn rejects_a_65th_bit_and_an_eleventh_byte() {
+    fn rejects_a_65th_bit_an_eleventh_byte_and_a_varint_cut_short() {
+        let varint = |bytes: &[u8]| reader(bytes).varint("f").map_err(|error| error.kind);
         let mut bytes = [0xff; 11];
-        assert_eq!(kind(ProtoReader::new(&bytes).varint("f")), DecodeErrorKind::Varint);
+        assert_eq!(varint(&bytes), Err(Varint));
         bytes[9] = 2;
-        assert_eq!(kind(ProtoReader::new(&bytes).varint("f")), DecodeErrorKind::Varint);
+        assert_eq!(varint(&bytes), Err(Varint));
         bytes[9] = 1;
-        assert_eq!(ProtoReader::new(&bytes).varint("f").unwrap(), u64::MAX);
-    }
-
-    #[test]
-    fn rejects_a_varint_cut_short() {
+        assert_eq!(varint(&bytes), Ok(u64::MAX));
         for len in 0..9 {
-            assert_eq!(
-                kind(ProtoReader::new(&[0x80; 9][..len]).varint("f")),
-                DecodeErrorKind::Overrun
-            );
+            assert_eq!(varint(&[0x80; 9][..len]), Err(Overrun));
         }
     }
 
     #[test]
     fn rejects_a_length_beyond_the_end_even_when_it_would_wrap() {
-        let bytes = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 0];
-        let error = ProtoReader::new(&bytes).expect_bytes(BYTES, "f").unwrap_err();
-        assert_eq!((error.kind, error.offset), (DecodeErrorKind::Overrun, 0));
+        let bytes = [0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 0];
+        assert_eq!(skip(&bytes), Err((Overrun, 1)));
     }
 
     #[test]
     fn rejects_keys_that_cannot_be() {
         for bytes in [&[0x00][..], &[0x0e], &[0x0f], &[0x80, 0x80, 0x80, 0x80, 0x10]] {
-            assert_eq!(kind(ProtoReader::new(bytes).key("f")), DecodeErrorKind::Key, "{bytes:x?}");
+            assert_eq!(skip(bytes), Err((Key, 0)), "{bytes:x?}");
         }
-        assert_eq!(
-            ProtoReader::new(&[0xf8, 0xff, 0xff, 0xff, 0x0f]).key("f").unwrap(),
-            (536_870_911, 0)
-        );
+        assert_eq!(skip(&[0xf8, 0xff, 0xff, 0xff, 0x0f, 0]), Ok((536_870_911, 0)));
     }
 
     #[test]
     fn skips_groups_within_groups() {
         // Group 1 { varint 2, group 3 { fixed32 1 }, bytes 4 } and nothing after it.
-        let bytes = [0x10, 0x05, 0x1b, 0x0d, 1, 2, 3, 4, 0x1c, 0x22, 0x01, 0xff, 0x0c];
-        let mut reader = ProtoReader::new(&bytes);
-        reader.skip(1, GROUP, "f").unwrap();
-        assert!(reader.is_empty());
-        assert_eq!(reader.levels, NESTING_MAX);
+        let bytes = [0x0b, 0x10, 0x05, 0x1b, 0x0d, 1, 2, 3, 4, 0x1c, 0x22, 0x01, 0xff, 0x0c];
+        assert_eq!(skip(&bytes), Ok((1, 0)));
     }
 
     #[test]
     fn rejects_groups_that_do_not_balance() {
-        assert_eq!(kind(ProtoReader::new(&[0x08, 1]).skip(1, GROUP, "f")), DecodeErrorKind::Group);
-        assert_eq!(kind(ProtoReader::new(&[0x14]).skip(1, GROUP, "f")), DecodeErrorKind::Group);
-        assert_eq!(kind(ProtoReader::new(&[]).skip(1, GROUP_END, "f")), DecodeErrorKind::Group);
-        let nested = [0x0b; 200];
-        assert_eq!(kind(ProtoReader::new(&nested).skip(1, GROUP, "f")), DecodeErrorKind::Nesting);
+        assert_eq!(skip(&[0x0b, 0x08, 1]), Err((Group, 3)));
+        assert_eq!(skip(&[0x0b, 0x14]), Err((Group, 2)));
+        assert_eq!(skip(&[0x0c]), Err((Group, 1)));
+        assert_eq!(skip(&[0x0b; 200]), Err((Nesting, 101)));
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! An embedder implements it for its own type. Then messages need no conversion, and payloads are
 //! shared.
+//!
+//! The encoding is not here, but in `encode.rs` and `decode.rs`. `raft_rs.rs` implements the trait for raft-rs.
 
 use super::types::VECS;
 use super::{Dialect, Entries, Entry, EntryType, Message, MessageType, Snapshot};
@@ -37,7 +39,13 @@ pub struct Head {
 }
 
 impl Head {
+    pub(crate) fn link_heartbeat() -> Self {
+        Self { message_type: MessageType::HEARTBEAT, ..Self::default() }
+    }
+
     /// Returns whether this is a link heartbeat: a `MsgHeartbeat` from member 0 to member 0.
+    ///
+    /// Source: etcd 3.7.4, `rafthttp/stream.go:103-105` (`isLinkHeartbeatMessage`).
     #[must_use]
     pub const fn is_link_heartbeat(&self) -> bool {
         self.message_type.0 == MessageType::HEARTBEAT.0 && self.from.0 == 0 && self.to.0 == 0
@@ -116,6 +124,15 @@ pub struct Parts<M: RaftMessage> {
     pub snapshot: Option<Box<Snapshot>>,
     /// Field 14.
     pub responses: Vec<M>,
+}
+
+impl<M: RaftMessage> Parts<M> {
+    /// Creates a message that has no context, snapshot or responses.
+    #[inline]
+    pub(crate) fn plain(head: Head, entries: Vec<M::Entry>, charge: Option<Charge>) -> M {
+        let responses = Vec::new();
+        M::from_parts(Self { head, entries, charge, context: None, snapshot: None, responses })
+    }
 }
 
 /// A message type that the codecs can encode and decode.

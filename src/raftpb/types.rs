@@ -4,6 +4,10 @@
 //! [`Bytes`], so a decoded message can share the block that it was received into. `None` means that
 //! the field is not on the wire, which is nil in Go. An empty payload is on the wire with length 0.
 //! raft treats both alike, but an encoder must distinguish them to write the same bytes.
+//!
+//! `wire.rs` encodes and decodes them.
+//!
+//! Source: raft 3.7.0, `raftpb/raft.proto`.
 
 use super::{ConfChangeTransition, ConfChangeType, EntryType, MessageType};
 use crate::MemberId;

@@ -1,4 +1,6 @@
-//! Encodes protobuf varints. [`ProtoReader`](super::proto_reader::ProtoReader) decodes them.
+//! Encodes protobuf varints. [`Reader`](crate::buf::Reader) decodes them.
+
+use crate::buf::MORE;
 
 /// The length of the longest varint.
 pub(crate) const VARINT_BYTES_MAX: usize = 10;
@@ -23,9 +25,6 @@ pub(crate) fn put_varint(out: &mut [u8], mut value: u64) -> usize {
     out[at] = value as u8;
     at + 1
 }
-
-/// The highest bit of each of eight bytes. It is set if another byte follows.
-pub(crate) const MORE: u64 = 0x8080_8080_8080_8080;
 
 /// Does what [`put_varint`] does, but faster for long varints.
 ///
@@ -52,14 +51,6 @@ pub(crate) const fn scatter(bits: u64) -> u64 {
     let bits = bits & 0x0fff_ffff | (bits & 0x00ff_ffff_f000_0000) << 4;
     let bits = bits & 0x0000_3fff_0000_3fff | (bits & 0x0fff_c000_0fff_c000) << 2;
     bits & 0x007f_007f_007f_007f | (bits & 0x3f80_3f80_3f80_3f80) << 1
-}
-
-/// Joins the lower seven bits of eight bytes.
-#[inline]
-pub(crate) const fn gather(bytes: u64) -> u64 {
-    let bits = bytes & 0x007f_007f_007f_007f | (bytes & 0x7f00_7f00_7f00_7f00) >> 1;
-    let bits = bits & 0x0000_3fff_0000_3fff | (bits & 0x3fff_0000_3fff_0000) >> 2;
-    bits & 0x0fff_ffff | (bits & 0x0fff_ffff_0000_0000) >> 4
 }
 
 #[cfg(test)]

@@ -1,12 +1,15 @@
 //! Encodes and decodes a single message outside the streams, such as a WAL record.
+//!
+//! There is no length in front, and no memory budget. `codec` adds both for the streams.
 
-use super::decode::{DecodeFailure, SharedPayloads, decode_message, merge, read_entry};
+use super::decode::{DecodeFailure, Merge, SharedPayloads, decode_message, read_entry};
 use super::encode::{Body, EntryForm, NewFields, encode_message};
 use super::proto_reader::ProtoReader;
 use super::{
     ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Dialect, Entry, HardState, Message,
     MessageType, RaftMessage, Snapshot, SnapshotMetadata,
 };
+use crate::buf::Reader;
 use crate::error::DecodeError;
 use bytes::Bytes;
 
@@ -31,6 +34,10 @@ pub trait Wire: Sized {
     fn decode(bytes: &Bytes) -> Result<Self, DecodeError>;
 }
 
+fn fields(bytes: &[u8]) -> ProtoReader<'_> {
+    ProtoReader::new(Reader::new(bytes))
+}
+
 impl Wire for Message {
     fn encode(&self, dialect: Dialect) -> Vec<u8> {
         let mut out = Vec::new();
@@ -41,7 +48,7 @@ impl Wire for Message {
 
     fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let dialect = Dialect::default();
-        match decode_message(ProtoReader::new(bytes), dialect, &mut SharedPayloads::new(bytes)) {
+        match decode_message(fields(bytes), dialect, &mut SharedPayloads::new(bytes)) {
             Ok(message) => Ok(message),
             Err(DecodeFailure::Invalid(error)) => Err(error),
             Err(DecodeFailure::NoMemory { .. }) => unreachable!("`SharedPayloads` has no budget"),
@@ -73,7 +80,7 @@ impl Packed {
 
     pub(crate) fn unpack<M: RaftMessage>(&self) -> Option<M> {
         let Self { bytes, dialect } = self;
-        decode_message(ProtoReader::new(bytes), *dialect, &mut SharedPayloads::new(bytes)).ok()
+        decode_message(fields(bytes), *dialect, &mut SharedPayloads::new(bytes)).ok()
     }
 }
 
@@ -96,7 +103,7 @@ impl Wire for Entry {
     }
 
     fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
-        let raw = read_entry(ProtoReader::new(bytes), Dialect::default())?;
+        let raw = read_entry(fields(bytes), Dialect::default())?;
         let data = raw.data.map(|span| bytes.slice(span.start..span.end));
         Ok(Self { entry_type: raw.entry_type, term: raw.term, index: raw.index, data })
     }
@@ -113,7 +120,7 @@ macro_rules! wire {
 
             fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
                 let mut message = <$type as Default>::default();
-                merge(&mut message, ProtoReader::new(bytes), &mut SharedPayloads::new(bytes))?;
+                message.merge(fields(bytes), &mut SharedPayloads::new(bytes))?;
                 Ok(message)
             }
         }

@@ -1,4 +1,6 @@
 //! Encodes the stream of groups.
+//!
+//! It writes only the prefix that `mod.rs` draws. The encoders of etcd's streams write the rest.
 
 use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config};
 use crate::GroupId;
@@ -9,6 +11,9 @@ use crate::error::EncodeError;
 use crate::raftpb::{MessageType, RaftMessage, VARINT_BYTES_MAX, put_varint};
 
 /// Encodes the messages of many groups. No frame depends on an earlier one.
+///
+/// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
+/// After an error, drop that message and go on.
 #[derive(Clone, Debug)]
 pub struct Encoder {
     appends: msgappv2::Encoder,

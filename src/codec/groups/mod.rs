@@ -34,10 +34,15 @@
 //! let frame = decoder.decode(&mut received)?.expect("the frame is complete");
 //! assert_eq!((decoder.group(), frame.kind), (GroupId(9), FrameKind::AppEntries));
 //! assert_eq!(frame.message, commit_only);
+//!
+//! let vote = Message { message_type: MessageType::VOTE, ..Message::default() };
+//! groups::Encoder::new(CodecConfig::default()).encode(GroupId(9), &vote, &mut queue)?;
+//! assert_eq!(queue.chunk()[..12], [2, 9, 0, 0, 0, 0, 0, 0, 0, 30, 0x08, 5]); // kind, group, length, first field
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
 mod decoder;
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod encoder;
 
 pub use decoder::Decoder;

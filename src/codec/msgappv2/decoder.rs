@@ -8,37 +8,111 @@
 //!
 //! Entries are decoded as they arrive. The decoder splits all whole entries off the block at once,
 //! as one *run*. Each payload is a slice of that run.
+//!
+//! `mod.rs` draws the frames, `raftpb` reads the protobuf, and `progress.rs` has the methods that all decoders share.
 
 use super::partial_frame::PartialFrame;
 use super::{APP_ENTRIES, LINK_HEARTBEAT, MSG_APP, PREFIX_BYTES, State};
 use crate::MemberId;
-use crate::buf::{Charge, Need, PayloadSlicer, ReceiveBuffer, Span};
-use crate::codec::whole_message::{self, LENGTH_BYTES, check_length, peek_length};
+use crate::buf::{Need, PayloadSlicer, Reader, ReceiveBuffer, Span};
+use crate::codec::progress::{Decoded, Progress, decoding_methods, ending_methods};
+use crate::codec::whole_message::{LENGTH_BYTES, check_length};
 use crate::codec::{CodecConfig, Deviations, Frame, FrameKind, Limits};
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::raftpb::{
-    DecodeFailure, EntryTemplate, EntryType, Head, MessageType, Parts, ProtoReader, RaftMessage,
-    RawEntry, read_entry,
+    EntryTemplate, EntryType, Head, MessageType, Parts, ProtoReader, RaftMessage, RawEntry,
 };
 use bytes::{Buf, Bytes, BytesMut};
-use std::fmt;
 
 /// Decodes the `msgappv2` stream of one connection.
+///
+/// The decoder does no I/O. The caller reads bytes into a [`ReceiveBuffer`], and the decoder takes frames
+/// out of that buffer. All decoders in [`codec`](crate::codec) have the contract below.
+///
+/// # Order of calls
+///
+/// 1. Create a decoder and a `ReceiveBuffer` for each connection. Use them only with each other.
+/// 2. Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], and do what it returns: read from the socket into
+///    the [room](crate::buf::Space::Room), [wait](crate::buf::Space::Wait) for memory and ask again, or
+///    [go on](crate::buf::Space::Decode) without a read.
+/// 3. Call [`decode`](Self::decode) until it returns `None`. Then repeat step 2.
+/// 4. When the peer has closed the connection, call [`finish`](Self::finish). It reports a frame that was cut off.
+///
+/// # Contract
+///
+/// - The frames and the errors do not depend on how the bytes are split into reads.
+/// - A frame is returned only when it is complete and valid. Do not pass a
+///   [link heartbeat](Frame::is_link_heartbeat) to raft.
+/// - No input causes a panic. Each length is compared with its [limit](Limits). Memory grows with the bytes that have
+///   arrived, and not with an announced length.
+/// - Payloads are slices of the buffer's blocks, and may outlive the decoder and the buffer. Each keeps its whole block
+///   in [the budget](crate::buf::PoolConfig::budget_bytes). So copy a payload that you keep for long.
+/// - In steady state the decoder allocates nothing, if the caller drops the messages.
+///
+/// # After an error
+///
+/// Close the connection, because the start of the next frame is unknown. `decode` and `finish` return the same error
+/// from then on. The frames before it are valid. [`offset`](Self::offset) tells where the rejected frame begins, and
+/// [`DecodeError::fault`] whether the peer caused the error. An error of `space` ends the stream too.
+///
+/// # Example
+///
+/// ```
+/// use bytes::{Buf, BufMut};
+/// use raftwire::MemberId;
+/// use raftwire::buf::{Pool, ReceiveBuffer, Space};
+/// use raftwire::codec::{CodecConfig, msgappv2::Decoder};
+/// use raftwire::error::DecodeErrorKind;
+/// use raftwire::raftpb::Message;
+/// use std::time::{Duration, Instant};
+///
+/// let mut socket: &[u8] = &[
+///     0x00,                         // a link heartbeat
+///     0x01, 0, 0, 0, 0, 0, 0, 0, 1, // AppEntries with one entry
+///     0, 0, 0, 0, 0, 0, 0, 6,       //   the length of the entry
+///     0x18, 1, 0x22, 2, b'h', b'i', //   its index and its data
+///     0, 0, 0, 0, 0, 0, 0, 1,       //   the commit index
+///     0x07,                         // no kind of frame
+/// ];
+/// let mut decoder = Decoder::<Message>::new(CodecConfig::new(MemberId(2), MemberId(1)));
+/// let mut received = ReceiveBuffer::new(Pool::default());
+/// let mut messages = Vec::new();
+/// let end = 'stream: loop {
+///     match received.space(decoder.needed(), Instant::now())? {
+///         Space::Room(_) if socket.is_empty() => break decoder.finish(&received),
+///         // This socket returns one byte for each read.
+///         Space::Room(mut room) => room.put_u8(socket.get_u8()),
+///         Space::Wait { .. } => std::thread::sleep(Duration::from_millis(1)),
+///         _ => {}
+///     }
+///     loop {
+///         match decoder.decode(&mut received) {
+///             Ok(Some(frame)) if frame.is_link_heartbeat() => {}
+///             Ok(Some(frame)) => messages.push(frame.message),
+///             Ok(None) => break,
+///             Err(error) => break 'stream Err(error),
+///         }
+///     }
+/// };
+/// assert_eq!((messages.len(), messages[0].from, messages[0].commit), (1, MemberId(1), 1));
+/// assert_eq!(messages[0].entries[0].data.as_deref(), Some(&b"hi"[..]));
+///
+/// let error = end.unwrap_err();
+/// assert_eq!((error.kind, decoder.offset()), (DecodeErrorKind::FrameKind(7), 32));
+/// assert_eq!(decoder.decode(&mut received), Err(error));
+/// # Ok::<(), raftwire::error::DecodeError>(())
+/// ```
 pub struct Decoder<M: RaftMessage> {
     config: CodecConfig,
     state: State,
-    /// The stream offset of the first unparsed byte.
-    position: u64,
-    /// The stream offset of the frame that contains the first unparsed byte.
-    offset: u64,
+    progress: Progress,
     partial: Option<PartialFrame<M::Entry>>,
-    /// A whole MsgApp frame that waits for memory.
-    waiting_frame: Option<Bytes>,
-    needed: Need,
-    failed: Option<DecodeError>,
     /// Matches the next entry if it has the expected term and index.
     template: Option<EntryTemplate>,
 }
+
+decoding_methods!(decode_from, debug: config, state);
+ending_methods!();
 
 impl<M: RaftMessage> Decoder<M> {
     /// Creates the decoder of a new connection.
@@ -47,39 +121,14 @@ impl<M: RaftMessage> Decoder<M> {
     /// that arrive as AppEntries frames.
     #[must_use]
     pub fn new(config: CodecConfig) -> Self {
-        Self {
-            config: config.with_sane_limits(),
-            state: State::default(),
-            position: 0,
-            offset: 0,
-            partial: None,
-            waiting_frame: None,
-            needed: Need::Bytes(1),
-            failed: None,
-            template: None,
-        }
+        let (config, progress) = (config.with_sane_limits(), Progress::new(1));
+        Self { config, state: State::default(), progress, partial: None, template: None }
     }
 
     /// Returns the state of the stream.
     #[must_use]
     pub fn state(&self) -> State {
         self.state
-    }
-
-    /// Returns what [`decode`](Self::decode) needs before it can continue.
-    ///
-    /// Pass it to [`ReceiveBuffer::space`].
-    #[must_use]
-    pub fn needed(&self) -> Need {
-        self.needed
-    }
-
-    /// Returns the offset of the current frame from the start of the stream.
-    ///
-    /// That is the frame that [`decode`](Self::decode) has begun, or else the next one.
-    #[must_use]
-    pub fn offset(&self) -> u64 {
-        self.offset
     }
 
     /// Lets the next frame follow `state`, between these members. It begins at `offset` of the stream.
@@ -91,7 +140,8 @@ impl<M: RaftMessage> Decoder<M> {
         offset: u64,
     ) {
         (self.config.remote, self.config.local) = (from, to);
-        (self.state, self.position) = (state, offset);
+        self.state = state;
+        self.progress.begin(offset);
     }
 
     /// Returns whether part of an AppEntries frame was decoded.
@@ -111,27 +161,9 @@ impl<M: RaftMessage> Decoder<M> {
         };
         let last = partial.entries.iter().rev().take(LAST);
         let lengths = last.map(|entry| M::entry(entry).data.map_or(0, Bytes::len));
-        let has_begun = self.needed != Need::Bytes(LENGTH_BYTES);
+        let has_begun = self.progress.needed != Need::Bytes(LENGTH_BYTES);
         let left = partial.left.saturating_sub(usize::from(has_begun));
         left.saturating_mul(LENGTH_BYTES + lengths.min().unwrap_or_default())
-    }
-
-    /// Decodes the next frame.
-    ///
-    /// Returns `None` if it needs more bytes or more memory; see [`needed`](Self::needed).
-    ///
-    /// # Errors
-    ///
-    /// A length or count is above its limit, the protobuf is malformed, the frame kind is unknown,
-    /// or strict mode rejects the frame; see the [module](crate::codec). The stream cannot be
-    /// resumed, and every further call returns the same error.
-    #[inline]
-    pub fn decode(
-        &mut self,
-        received: &mut ReceiveBuffer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        let (input, slicer) = received.parts();
-        self.decode_from(input, slicer)
     }
 
     #[inline]
@@ -139,7 +171,7 @@ impl<M: RaftMessage> Decoder<M> {
         &mut self,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
+    ) -> Decoded<Frame<M>> {
         let Some((len, payload, commit)) = self.find_single(input) else {
             return self.decode_any(input, slicer);
         };
@@ -155,9 +187,8 @@ impl<M: RaftMessage> Decoder<M> {
         } else {
             input.advance(len);
         }
-        slicer.record_parsed(len);
-        (self.offset, self.position) = (self.position, self.position + len as u64);
-        let message = self.message(self.head(index, commit), entries, None);
+        self.progress.parsed(len, slicer);
+        let message = Parts::plain(self.config.append_head(term, index, commit), entries, None);
         Ok(Some(self.frame(FrameKind::AppEntries, message, Deviations::default())))
     }
 
@@ -166,10 +197,11 @@ impl<M: RaftMessage> Decoder<M> {
     /// Returns its length, its payload and its commit index. [`decode_any`](Self::decode_any) decodes any other frame.
     #[inline]
     fn find_single(&self, input: &[u8]) -> Option<(usize, Option<Span>, u64)> {
-        let [APP_ENTRIES, 0, 0, 0, 0, 0, 0, 0, count @ (0 | 1)] = *input.first_chunk()? else {
+        let [APP_ENTRIES, 0, 0, 0, 0, 0, 0, 0, count @ (0 | 1)] = Reader::new(input).array()?
+        else {
             return None;
         };
-        if self.failed.is_some() || self.partial.is_some() || self.waiting_frame.is_some() {
+        if self.progress.failed.is_some() || self.progress.is_within_frame() {
             return None;
         }
         let mut payload = None;
@@ -179,7 +211,7 @@ impl<M: RaftMessage> Decoder<M> {
             payload = Some(template.match_entry(input, PREFIX_BYTES)?);
         }
         let end = payload.map_or(PREFIX_BYTES, |span| span.end);
-        let (commit, len) = (peek_length(input, end)?, end + LENGTH_BYTES);
+        let (commit, len) = (Reader::u64_at(input, end)?, end + LENGTH_BYTES);
         // An entry is shorter than its frame. If the frame exceeds the limit for entries, the general decoder checks the exact
         // length.
         let Limits { frame_bytes_max, entry_bytes_max, entries_max, .. } = self.config.limits;
@@ -187,110 +219,63 @@ impl<M: RaftMessage> Decoder<M> {
         fits.then_some((len, payload, commit))
     }
 
-    /// Returns the head of an AppEntries frame whose entries follow `index`.
-    #[inline]
-    fn head(&self, index: u64, commit: u64) -> Head {
-        let (to, from, term) = (self.config.local, self.config.remote, self.state.term);
-        let message_type = MessageType::APP;
-        Head { message_type, to, from, term, log_term: term, index, commit, ..Head::default() }
-    }
-
-    #[inline(never)]
-    fn decode_any(
-        &mut self,
-        input: &mut BytesMut,
-        slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        if let Some(error) = self.failed {
-            return Err(error);
-        }
-        let decoded = self.decode_frame(input, slicer);
-        if let Err(error) = &decoded {
-            self.failed = Some(*error);
-        }
-        decoded
-    }
-
     fn decode_frame(
         &mut self,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
+    ) -> Decoded<Frame<M>> {
         if let Some(partial) = self.partial.take() {
             return self.app_entries(partial, 0, input, slicer);
         }
-        if let Some(frame) = self.waiting_frame.take() {
-            return self.msg_app(frame, slicer);
+        // Any other frame that has begun is a whole MsgApp that waits for memory.
+        if self.progress.is_within_frame() {
+            return self.msg_app(input, slicer);
         }
-        self.offset = self.position;
-        match input.first() {
-            Some(&APP_ENTRIES) => {
-                let Some(count) = peek_length(input, 1) else {
-                    return self.wait_for(Need::Bytes(PREFIX_BYTES));
+        let mut reader = Reader::new(input);
+        match reader.u8() {
+            Some(APP_ENTRIES) => {
+                let Some(count) = reader.u64() else {
+                    return self.progress.wait_for(Need::Bytes(PREFIX_BYTES));
                 };
                 let partial = self.begin_app_entries(count)?;
                 self.app_entries(partial, PREFIX_BYTES, input, slicer)
             }
-            Some(&MSG_APP) => {
-                let Some(length) = peek_length(input, 1) else {
-                    return self.wait_for(Need::Bytes(PREFIX_BYTES));
-                };
-                let limit = self.config.limits.message_bytes_max;
-                let length = check_length(length, limit, "MsgApp.length", self.position + 1)?;
-                let len = PREFIX_BYTES + length;
-                if input.len() < len {
-                    return self.wait_for(Need::Bytes(len));
-                }
-                let frame = input.split_to(len).freeze();
-                self.position += len as u64;
-                self.msg_app(frame, slicer)
-            }
-            Some(&LINK_HEARTBEAT) => {
+            Some(MSG_APP) => self.msg_app(input, slicer),
+            Some(LINK_HEARTBEAT) => {
                 input.advance(1);
-                self.position += 1;
-                slicer.record_parsed(1);
-                let head = Head { message_type: MessageType::HEARTBEAT, ..Head::default() };
-                let message = self.message(head, Vec::new(), None);
+                self.progress.parsed(1, slicer);
+                let message = Parts::plain(Head::link_heartbeat(), Vec::new(), None);
                 Ok(Some(self.frame(FrameKind::LinkHeartbeat, message, Deviations::default())))
             }
-            Some(&kind) => {
+            Some(kind) => {
                 let kind = DecodeErrorKind::FrameKind(kind);
-                Err(DecodeError::new(kind, "frame.kind", self.position))
+                Err(DecodeError::new(kind, "frame.kind", self.progress.offset))
             }
-            None => self.wait_for(Need::Bytes(1)),
+            None => self.progress.wait_for(Need::Bytes(1)),
         }
-    }
-
-    fn wait_for(&mut self, needed: Need) -> Result<Option<Frame<M>>, DecodeError> {
-        self.needed = needed;
-        Ok(None)
-    }
-
-    #[inline]
-    fn message(&self, head: Head, entries: Vec<M::Entry>, charge: Option<Charge>) -> M {
-        let responses = Vec::new();
-        M::from_parts(Parts { head, entries, charge, context: None, snapshot: None, responses })
     }
 
     #[inline]
     fn frame(&mut self, kind: FrameKind, message: M, deviations: Deviations) -> Frame<M> {
-        self.needed = Need::Bytes(1);
-        let (offset, len) = (self.offset, self.position - self.offset);
-        Frame { kind, offset, len, message, deviations }
+        self.progress.frame(kind, message, deviations, 1)
     }
 
     fn begin_app_entries(&self, count: u64) -> Result<PartialFrame<M::Entry>, DecodeError> {
-        let error = |kind| DecodeError::new(kind, "AppEntries.count", self.position + 1);
+        let offset = self.progress.offset + 1;
         // Each entry takes at least 8 bytes, so the limit of the frame also limits the count.
         let empty = (PREFIX_BYTES + LENGTH_BYTES) as u64;
         let Limits { frame_bytes_max: limit, entries_max, .. } = self.config.limits;
-        check_length(empty, limit, "AppEntries.length", self.position + 1)?;
+        check_length(empty, limit, "AppEntries.length", offset)?;
         let limit = entries_max.min((limit - empty) / LENGTH_BYTES as u64);
-        let left = check_length(count, limit, "AppEntries.count", self.position + 1)?;
+        let left = check_length(count, limit, "AppEntries.count", offset)?;
         let mut deviations = Deviations::default();
         if self.state.index.checked_add(count).is_none() {
             if self.config.is_strict() {
-                return Err(error(DecodeErrorKind::IndexWrap));
+                return Err(DecodeError::new(
+                    DecodeErrorKind::IndexWrap,
+                    "AppEntries.count",
+                    offset,
+                ));
             }
             deviations.add(Deviations::INDEX_WRAP);
         }
@@ -307,14 +292,14 @@ impl<M: RaftMessage> Decoder<M> {
         start: usize,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
+    ) -> Decoded<Frame<M>> {
         // Find the whole entries by their lengths.
         let mut whole = 0;
         let mut at = start;
         let mut needed = None;
         let mut too_long = None;
         while whole < partial.left {
-            let Some(length) = peek_length(input, at) else {
+            let Some(length) = Reader::u64_at(input, at) else {
                 needed = Some(at + LENGTH_BYTES);
                 break;
             };
@@ -333,7 +318,7 @@ impl<M: RaftMessage> Decoder<M> {
             at = end;
             whole += 1;
         }
-        let commit = if whole == partial.left { peek_length(input, at) } else { None };
+        let commit = if whole == partial.left { Reader::u64_at(input, at) } else { None };
         if whole == partial.left {
             match commit {
                 Some(_) => at += LENGTH_BYTES,
@@ -341,46 +326,44 @@ impl<M: RaftMessage> Decoder<M> {
             }
         }
         if let Err(list_bytes) = partial.make_room(whole, slicer, M::vec_pool()) {
-            self.position += start as u64;
-            slicer.record_parsed(start);
+            self.progress.parsed(start, slicer);
             input.advance(start);
             self.partial = Some(partial);
-            return self.wait_for(Need::Memory(list_bytes));
+            return self.progress.wait_for(Need::Memory(list_bytes));
         }
         let mut run = input.split_to(at).freeze();
         let run_bytes = at;
-        let base = self.position;
-        self.position += run_bytes as u64;
         let (mut at, taken) = match self.template_for(&partial, &run, start, whole) {
             Some(template) => partial.take_matching::<M>(template, &mut run, start, whole, slicer),
             None => (start, 0),
         };
         for position in taken..whole {
             // The loop above checked that the length and the entry are there.
-            let length = peek_length(&run, at).and_then(|length| usize::try_from(length).ok());
+            let length = Reader::u64_at(&run, at).and_then(|length| usize::try_from(length).ok());
             let start = at + LENGTH_BYTES;
             let span = Span { start, end: start + length.unwrap_or_default() };
             at = span.end;
             slicer.record_item(LENGTH_BYTES + span.len());
-            let entry = self.read_entry(&mut partial, &run, span, base)?;
+            let entry = self.read_entry(&mut partial, &run, span)?;
             partial.entries.push(entry.make::<M>(span, |span| match position + 1 == whole {
                 true => slicer.last_payload(std::mem::take(&mut run), span),
                 false => slicer.payload(&run, span),
             }));
             partial.next_index = partial.next_index.wrapping_add(1);
         }
-        slicer.record_parsed(run_bytes);
+        self.progress.parsed(run_bytes, slicer);
         if let Some(error) = too_long {
             return Err(error);
         }
         partial.left -= whole;
         let Some(commit) = commit else {
             self.partial = Some(partial);
-            return self.wait_for(Need::Bytes(needed.unwrap_or_default() - run_bytes));
+            return self.progress.wait_for(Need::Bytes(needed.unwrap_or_default() - run_bytes));
         };
-        let index = self.state.index;
+        let State { term, index } = self.state;
         self.state.index = index.wrapping_add(partial.entries.len() as u64);
-        let message = self.message(self.head(index, commit), partial.entries, partial.charge);
+        let head = self.config.append_head(term, index, commit);
+        let message = Parts::plain(head, partial.entries, partial.charge);
         Ok(Some(self.frame(FrameKind::AppEntries, message, partial.deviations)))
     }
 
@@ -396,12 +379,12 @@ impl<M: RaftMessage> Decoder<M> {
         whole: usize,
     ) -> Result<usize, DecodeError> {
         let limits = &self.config.limits;
-        let offset = self.position + at as u64;
+        let offset = self.progress.position + at as u64;
         let len = check_length(length, limits.entry_bytes_max, "Entry.length", offset)?;
         let end = at + LENGTH_BYTES + len;
         // At least a length for each further entry and the commit index follow.
         let rest = (partial.left - whole) * LENGTH_BYTES;
-        let frame_bytes = self.position - self.offset + end as u64 + rest as u64;
+        let frame_bytes = self.progress.position - self.progress.offset + end as u64 + rest as u64;
         check_length(frame_bytes, limits.frame_bytes_max, "AppEntries.length", offset)?;
         Ok(end)
     }
@@ -420,7 +403,7 @@ impl<M: RaftMessage> Decoder<M> {
         if whole == 0 {
             return None;
         }
-        let first = *run.get(start + LENGTH_BYTES)?;
+        let first = Reader::at(run, start + LENGTH_BYTES)?.u8()?;
         let (term, index) = (self.state.term, partial.next_index);
         if !self.template.as_ref().is_some_and(|template| template.is_for(first, term, index)) {
             self.template = EntryTemplate::new(first, term, index);
@@ -435,11 +418,10 @@ impl<M: RaftMessage> Decoder<M> {
         partial: &mut PartialFrame<M::Entry>,
         run: &Bytes,
         span: Span,
-        base: u64,
     ) -> Result<RawEntry, DecodeError> {
-        let entry = read_entry(ProtoReader::over(run, span), self.config.dialect)
-            .and_then(|entry| entry.check_type::<M>(span.start))
-            .map_err(|error| error.shifted(base))?;
+        let (fields, base) = (ProtoReader::new(Reader::over(run, span)), self.progress.position);
+        let entry =
+            RawEntry::read::<M>(fields, self.config.dialect).map_err(|it| it.shifted(base))?;
         if entry.index != partial.next_index || entry.term != self.state.term {
             partial.check_entry(&entry, self.state.term, &self.config, base + span.start as u64)?;
         }
@@ -447,23 +429,13 @@ impl<M: RaftMessage> Decoder<M> {
     }
 
     /// Decodes a whole MsgApp frame.
-    fn msg_app(
-        &mut self,
-        frame: Bytes,
-        slicer: &mut PayloadSlicer,
-    ) -> Result<Option<Frame<M>>, DecodeError> {
-        let decoded =
-            whole_message::decode(&frame, PREFIX_BYTES, self.offset, &self.config, slicer);
-        let message: M = match decoded {
-            Ok(message) => message,
-            Err(DecodeFailure::Invalid(error)) => return Err(error),
-            Err(DecodeFailure::NoMemory { list_bytes }) => {
-                self.waiting_frame = Some(frame);
-                return self.wait_for(Need::Memory(list_bytes));
-            }
+    fn msg_app(&mut self, input: &mut BytesMut, slicer: &mut PayloadSlicer) -> Decoded<Frame<M>> {
+        let prefix = (PREFIX_BYTES, "MsgApp.length");
+        let Some(message) =
+            self.progress.whole_message::<M>(prefix, &self.config, input, slicer)?
+        else {
+            return Ok(None);
         };
-        slicer.record_parsed(frame.len());
-        slicer.record_item(frame.len());
         let head = message.head();
         let deviations = self.check_message(&message, &head)?;
         let last = message.entries().last();
@@ -473,7 +445,7 @@ impl<M: RaftMessage> Decoder<M> {
     }
 
     fn check_message(&self, message: &M, head: &Head) -> Result<Deviations, DecodeError> {
-        let offset = self.offset + PREFIX_BYTES as u64;
+        let offset = self.progress.offset + PREFIX_BYTES as u64;
         let mut deviations = Deviations::default();
         let mut report = |deviation, kind, field| {
             if self.config.is_strict() {
@@ -502,51 +474,12 @@ impl<M: RaftMessage> Decoder<M> {
         Ok(deviations)
     }
 
-    /// Checks how the stream ended.
-    ///
-    /// Call it after the peer closed the connection and [`decode`](Self::decode) returned `None`.
-    /// It returns deviations only in [`Mode::AsEtcd`](crate::codec::Mode::AsEtcd).
-    ///
-    /// # Errors
-    ///
-    /// [`DecodeErrorKind::Truncated`] if the stream ended inside a frame, or the error that
-    /// [`decode`](Self::decode) returned.
-    pub fn finish(&self, received: &ReceiveBuffer) -> Result<Deviations, DecodeError> {
-        self.finish_from(received.unparsed())
-    }
-
-    pub(crate) fn finish_from(&self, rest: &[u8]) -> Result<Deviations, DecodeError> {
-        if let Some(error) = self.failed {
-            return Err(error);
+    /// Returns the field in which the unparsed bytes end, and whether they end right before a field.
+    fn field_at(&self, unparsed: usize) -> (&'static str, bool) {
+        match &self.partial {
+            Some(partial) if partial.left == 0 => ("AppEntries.commit", unparsed == 0),
+            Some(_) => ("AppEntries.entries", matches!(unparsed, 0 | LENGTH_BYTES)),
+            None => ("frame", matches!(unparsed, 1 | PREFIX_BYTES)),
         }
-        let mut deviations = Deviations::default();
-        let read = rest.len();
-        if read == 0 && self.partial.is_none() && self.waiting_frame.is_none() {
-            return Ok(deviations);
-        }
-        // Go's reader treats an end between two fields as the end of the stream.
-        let (between, field) = match &self.partial {
-            Some(partial) if partial.left == 0 => (read == 0, "AppEntries.commit"),
-            Some(_) => (read == 0 || read == LENGTH_BYTES, "AppEntries.entries"),
-            None => (read == 1 || read == PREFIX_BYTES, "frame"),
-        };
-        if self.config.is_strict() || !between || self.waiting_frame.is_some() {
-            let offset = self.position + read as u64;
-            return Err(DecodeError::new(DecodeErrorKind::Truncated, field, offset));
-        }
-        deviations.add(Deviations::END_INSIDE_FRAME);
-        Ok(deviations)
-    }
-}
-
-impl<M: RaftMessage> fmt::Debug for Decoder<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decoder")
-            .field("config", &self.config)
-            .field("state", &self.state)
-            .field("offset", &self.position)
-            .field("needed", &self.needed)
-            .field("failed", &self.failed)
-            .finish_non_exhaustive()
     }
 }

@@ -1,4 +1,6 @@
 //! Encodes `msgappv2`.
+//!
+//! `mod.rs` draws the frames, and `raftpb` writes the protobuf. The caller writes the queue to its socket.
 
 use super::{APP_ENTRIES, LINK_HEARTBEAT, MSG_APP, PREFIX_BYTES, State};
 use crate::buf::WriteQueue;
@@ -10,6 +12,10 @@ use crate::raftpb::{
 };
 
 /// Encodes the `msgappv2` stream of one connection.
+///
+/// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
+/// Each frame depends on the earlier ones. So write all of them, in order, and create a new encoder for the next connection.
+/// After an error, drop that message and go on.
 #[derive(Clone, Debug)]
 pub struct Encoder {
     config: CodecConfig,
@@ -44,6 +50,7 @@ impl Encoder {
     fn kind_of<M: RaftMessage>(&self, message: &M, head: &Head) -> FrameKind {
         let State { term, index } = self.state;
         // etcd's encoder checks nothing else: neither the message type nor the entries' indexes.
+        // Source: etcd 3.7.4, `rafthttp/msgappv2_codec.go:89-95`.
         if head.is_link_heartbeat() {
             FrameKind::LinkHeartbeat
         } else if head.index == index

@@ -8,7 +8,7 @@
 //!
 //! Both ends keep a [`State`]: the term, and the index of the last entry on the stream. Both are 0
 //! on a new connection. A message follows the state if its `logTerm` and `term` are the term of the
-//! state, and its `index` is the index of the state. Such a message needs no header and becomes an
+//! state, and its `index` is the index of the state. Such a message needs no head and becomes an
 //! AppEntries frame. Any other message is sent whole, and sets the state.
 //!
 //! An AppEntries frame carries entries and a commit index. `from` and `to` are the members of the
@@ -31,16 +31,20 @@
 //! };
 //! let (mut encoder, mut queue) = (Encoder::new(CodecConfig::default()), WriteQueue::new());
 //! assert_eq!(encoder.encode(&commit_only, &mut queue)?, FrameKind::MsgApp); // sets the state
+//! assert_eq!(queue.chunk()[..11], [2, 0, 0, 0, 0, 0, 0, 0, 30, 0x08, 3]); // kind, length, first field
 //! queue.clear();
 //! assert_eq!(encoder.encode(&commit_only, &mut queue)?, FrameKind::AppEntries);
 //! assert_eq!(queue.chunk(), [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 15]);
 //! # Ok::<(), raftwire::error::EncodeError>(())
 //! ```
 //!
+//! The example of [`Decoder`] has the bytes of a link heartbeat, and of a frame with an entry.
+//!
 //! Source: etcd 3.7.4, `server/etcdserver/api/rafthttp/msgappv2_codec.go:87-155` (`encode`) and
 //! `179-254` (`decode`). The frames are the same since 3.4.
 
 mod decoder;
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod encoder;
 mod partial_frame;
 

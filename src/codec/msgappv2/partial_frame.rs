@@ -1,4 +1,6 @@
 //! An AppEntries frame that has not arrived completely.
+//!
+//! It holds the list of entries and its charge. The decoders find the entries and check their lengths.
 
 use crate::buf::{Charge, POOLED_VEC_BYTES_MAX, PayloadSlicer, VecPool};
 use crate::codec::{CodecConfig, Deviations};
