@@ -1,4 +1,6 @@
 //! The context that all tasks of a running transport share, and the events of an open stream.
+//!
+//! The state of each peer is in `peer.rs`, and the handles of the tasks are in `tasks.rs`.
 
 use super::accept::PartedSnapshots;
 use super::calls::{Handlers, Room};
@@ -10,8 +12,7 @@ use super::peers::Peers;
 use super::send::{Pacer, SendQueue};
 use super::stats::StreamCounters;
 use super::{
-    ConnectionError, Dial, Dialer, Direction, Event, MessageHandler, StreamKind, TcpDial,
-    TransportConfig,
+    ConnectionError, Dialer, Direction, Event, MessageHandler, StreamKind, TcpDial, TransportConfig,
 };
 use crate::buf::Pool;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,8 +38,6 @@ pub(crate) struct Starter {
 pub(crate) struct TaskContext<M> {
     pub(crate) config: Arc<TransportConfig>,
     pub(crate) identity: Identity,
-    pub(crate) dial: Arc<dyn Dial>,
-    /// `dial` with its timeouts.
     pub(crate) dialer: Dialer,
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) peers: Arc<Peers>,
@@ -75,6 +74,11 @@ fn unknown_pool(pool: &Pool) -> Pool {
     Pool::new(config)
 }
 
+/// Returns how many bytes the long messages in chunked bodies may have together, before they reach `pool`.
+pub(crate) fn chunked_bytes_max(pool: &Pool) -> usize {
+    (pool.config().budget_bytes / 2).min(Semaphore::MAX_PERMITS)
+}
+
 impl<M: 'static> TaskContext<M> {
     pub(crate) fn new(
         config: Arc<TransportConfig>,
@@ -90,17 +94,15 @@ impl<M: 'static> TaskContext<M> {
             let dial = dial.with_tls(config.tls.clone());
             Arc::new(dial)
         });
-        let dialer = Dialer::new(dial.clone(), config.timeouts.connect);
+        let dialer = Dialer::new(dial, config.timeouts.connect);
         #[cfg(feature = "tls-no-provider")]
         let dialer = dialer.with_tls(config.tls.clone());
         let unknown_pool = unknown_pool(&config.pool);
         Self {
             identity: Identity::of(&config),
-            dial,
             dialer,
-            chunked_room: [&unknown_pool, &config.pool].map(|pool| {
-                Semaphore::new((pool.config().budget_bytes / 2).min(Semaphore::MAX_PERMITS))
-            }),
+            chunked_room: [&unknown_pool, &config.pool]
+                .map(|pool| Semaphore::new(chunked_bytes_max(pool))),
             call_handlers,
             unknown_callers: Room::new(config.call_bytes_max),
             unknown_pool,

@@ -1,6 +1,8 @@
 //! The errors of streams, of `send`, and of the transport.
 //!
 //! Each error includes its cause in its text. So `source` skips the cause, and no text is printed twice.
+//!
+//! The errors of the codecs are in `crate::error`, and those of calls in `calls/error.rs`.
 
 use super::StreamKind;
 use crate::error::{DecodeError, EncodeError};
@@ -11,8 +13,18 @@ use std::time::Duration;
 
 /// Why a stream could not be opened, or why it ended.
 ///
-/// The transport reconnects after every error. The [`Fault`](crate::error::Fault) of an inner error says
-/// whether the peer or this process caused it.
+/// The transport reconnects by itself, so the caller need not act on an error. The operator may have to:
+///
+/// | variants | cause | what to do |
+/// |---|---|---|
+/// | `Dial`, `DialTimeout`, `HeadTruncated`, `Io`, `ReadTimeout`, `SlowBody`, `WriteTimeout`, `Closed` | the network, or a peer that is down | Wait. If it lasts, check both. |
+/// | `UnknownMember`, `Unsupported`, `Status` | a peer that is starting or refuses | Wait. If it lasts, read the peer's log. |
+/// | `NoUrl`, `NeedsTls`, `IncompatibleVersion`, `ClusterMismatch`, `MemberMismatch`, `DialectMismatch`, `ChunkedLimit` | the settings of either member | Correct them. |
+/// | `Head`, `Version`, `ProbeResponse`, `Body`, `UnexpectedBytes`, `InvalidCall` | invalid bytes from the peer or a proxy | Check what listens at the address. |
+/// | `Decode` | [`DecodeError::fault`] tells | See [the errors of decoders](crate::error). |
+/// | `Removed` | the cluster | Stop this member. |
+/// | `Panicked`, `Snapshot`, `Aborted` | this process | Correct the handler, the body or the message. |
+/// | `Replaced`, `Stopped`, `Canceled`, `Moved`, `Cut` | no failure | Nothing. |
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ConnectionError {
@@ -87,6 +99,11 @@ pub enum ConnectionError {
     Cut,
     /// The peer sent an invalid frame on a connection for [calls](super::Transport::call).
     InvalidCall(&'static str),
+    /// Posted messages without a `Content-Length` exceed the limit that they share, which has this many bytes.
+    ///
+    /// The limit is half of [the budget](crate::buf::PoolConfig::budget_bytes), and a sixteenth for unknown addresses.
+    /// The first MiB of each message does not count.
+    ChunkedLimit(usize),
 }
 
 impl fmt::Display for ConnectionError {
@@ -142,6 +159,11 @@ impl fmt::Display for ConnectionError {
             Self::Moved => f.write_str("the peer has moved to another address"),
             Self::Cut => f.write_str("the peer is cut off by cut_peer"),
             Self::InvalidCall(why) => write!(f, "invalid frame of a call: {why}"),
+            Self::ChunkedLimit(bytes) => write!(
+                f,
+                "chunked messages exceed their shared limit of {bytes} bytes: let the proxy keep \
+                 Content-Length, or raise PoolConfig::budget_bytes on the receiver"
+            ),
             Self::Panicked => f.write_str("the handler panicked"),
             Self::Snapshot(error) => write!(f, "cannot read the snapshot: {error}"),
         }
@@ -187,6 +209,13 @@ impl From<DecodeError> for ConnectionError {
 }
 
 /// Why [`send`](super::Transport::send) refused a message.
+///
+/// | variants | cause | what to do |
+/// |---|---|---|
+/// | `NoStream`, `QueueFull` | the peer or the network | Tell raft that the peer is unreachable. A later message may pass. |
+/// | `UnknownPeer` | the membership | Drop the message, or add the peer. |
+/// | `WrongMethod`, `Encode`, `NoGroups` | the caller | Correct the message or the settings. The same call fails again. |
+/// | `Stopped` | the caller | Stop sending. |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SendError {
@@ -228,6 +257,9 @@ impl fmt::Display for SendError {
 impl std::error::Error for SendError {}
 
 /// Why a call to a [`Transport`](super::Transport) failed.
+///
+/// `Io` comes from the system. Each other variant is a mistake of the caller: correct the setting, the argument or the
+/// order of calls.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum TransportError {

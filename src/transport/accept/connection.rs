@@ -366,6 +366,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 let cause = explain_undecodable(&error, CODEC_LIMITS);
                 origin.refusal(400, "error unmarshalling raft message", &cause)
             }
+            // etcd has no such limit. So each sender gets the cause, and so does the log.
+            Err(error @ ConnectionError::ChunkedLimit(_)) => {
+                HttpResponse::error(400, &format!("error reading raft message: {error}"))
+            }
             Err(_) => HttpResponse::error(400, "error reading raft message"),
         };
         if response.status == 204 {

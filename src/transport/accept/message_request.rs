@@ -1,11 +1,13 @@
 //! Receives a message that is the body of a request.
+//!
+//! `route.rs` has checked the head. `posted.rs` checks the message and delivers it.
 
 use super::body::BodyReader;
 use crate::buf::{Need, Pool, ReceiveBuffer, Space};
 use crate::codec::{CodecConfig, message};
 use crate::raftpb::RaftMessage;
 use crate::transport::ConnectionError;
-use crate::transport::context::MEMORY_RETRY;
+use crate::transport::context::{MEMORY_RETRY, chunked_bytes_max};
 use bytes::{BufMut, BytesMut};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
@@ -38,7 +40,9 @@ impl<M: RaftMessage> MessageReceiver<M> {
         let mut frame = BytesMut::zeroed(size_of::<u64>());
         let (length, _held) = match body.body.bytes_left() {
             Some(length) => (length, None),
-            None => collect(&mut body, &mut frame, self.bytes_max, room).await?,
+            None => {
+                collect(&mut body, &mut frame, self.bytes_max, room, self.buffer.pool()).await?
+            }
         };
         frame[..size_of::<u64>()].copy_from_slice(&length.to_be_bytes());
         self.receive_frame(&mut frame, &mut body).await
@@ -88,6 +92,7 @@ async fn collect<'a>(
     frame: &mut BytesMut,
     bytes_max: u64,
     room: &'a Semaphore,
+    pool: &Pool,
 ) -> Result<(u64, Option<SemaphorePermit<'a>>), ConnectionError> {
     let (mut length, mut held) = (0, None::<SemaphorePermit<'_>>);
     // Above the limit, the decoder refuses the length.
@@ -97,7 +102,8 @@ async fn collect<'a>(
         length += piece.len();
         if length > CHUNKED_BYTES_FREE {
             let bytes = u32::try_from(piece.len()).unwrap_or(u32::MAX);
-            let more = room.try_acquire_many(bytes).or(Err(ConnectionError::UnexpectedBytes))?;
+            let full = |_| ConnectionError::ChunkedLimit(chunked_bytes_max(pool));
+            let more = room.try_acquire_many(bytes).map_err(full)?;
             match &mut held {
                 Some(held) => held.merge(more),
                 None => held = Some(more),

@@ -1,4 +1,6 @@
 //! The HTTP side of a connection that this member dialed.
+//!
+//! `request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
 
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
 use crate::transport::context::TaskContext;
@@ -52,18 +54,18 @@ impl HttpClient {
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
         context.check_dial(peer.id, url)?;
-        let dialed = match context.config.proxies.as_ref().filter(|it| it.cover(url)) {
+        let (socket, via) = match context.config.proxies.as_ref().filter(|it| it.cover(url)) {
             Some(proxies) => {
                 let urls = peer.urls().all();
-                Box::pin(proxies.dial(&context.dialer, url, &urls, purpose)).await
+                let dialed = Box::pin(proxies.dial(&context.dialer, url, &urls, purpose)).await;
+                dialed.map_err(ConnectionError::Dial)?
             }
             None => {
-                let within = context.dialer.time_max(url.is_tls());
-                let dialed = timeout(within, context.dial.dial(url)).await;
-                dialed.map_err(|_| ConnectionError::DialTimeout(within))?.map(|it| (it, None))
+                // The error of a late dial contains `DialTimeout`.
+                let dialed = context.dialer.direct(url).await;
+                (dialed.map_err(|it| it.downcast().unwrap_or_else(ConnectionError::Dial))?, None)
             }
         };
-        let (socket, via) = dialed.map_err(ConnectionError::Dial)?;
         context.check_dialed(peer.id, url, &socket)?;
         // Anyone may use the proxy, so its address must not count as that of the peer.
         if via.is_none()

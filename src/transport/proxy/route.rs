@@ -5,13 +5,15 @@
 //! stays direct. And no dial to a peer that was once reached directly waits for a proxy.
 //!
 //! While the route uses the proxy, a check only dials directly. If that works, the route changes back.
+//!
+//! `tunnel.rs` speaks with the proxy.
 
 use super::server::Server;
 use super::tunnel::refusal;
 use crate::transport::client::probe_request;
 use crate::transport::first::{First, first};
 use crate::transport::socket::write_all;
-use crate::transport::{BoxSocket, Dial, PeerUrl};
+use crate::transport::{BoxSocket, ConnectionError, Dial, PeerUrl};
 use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::sync::Arc;
@@ -89,24 +91,20 @@ impl Dialer {
         timeout(HEAD_START, answer).await.unwrap_or(Ok(()))
     }
 
-    /// Returns how long a dial may take.
+    /// Runs a step of a dial. If it is late, the error contains [`ConnectionError::DialTimeout`].
     #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_variables, reason = "no TLS"))]
-    pub(crate) fn time_max(&self, has_handshake: bool) -> Duration {
-        #[cfg(feature = "tls-no-provider")]
-        if let Some(tls) = self.tls.as_ref().filter(|_| has_handshake) {
-            return self.timeout.saturating_add(tls.config().handshake_timeout);
-        }
-        self.timeout
-    }
-
     pub(super) async fn in_time<T>(
         &self,
         has_handshake: bool,
         step: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
-        let within = self.time_max(has_handshake);
-        let late =
-            |_| io::Error::new(ErrorKind::TimedOut, format!("no response within {within:?}"));
+        let within = self.timeout;
+        #[cfg(feature = "tls-no-provider")]
+        let within = match self.tls.as_ref().filter(|_| has_handshake) {
+            Some(tls) => within.saturating_add(tls.config().handshake_timeout),
+            None => within,
+        };
+        let late = |_| io::Error::new(ErrorKind::TimedOut, ConnectionError::DialTimeout(within));
         timeout(within, step).await.map_err(late)?
     }
 }

@@ -219,4 +219,5 @@ async fn chunked_messages_share_a_limit() {
         assert_eq!(member.recorder.events("refused Some(400)").len(), refusals);
         clients.push(client);
     }
+    assert_eq!(member.recorder.events("their shared limit of 1048576 bytes").len(), 1);
 }
