@@ -36,8 +36,14 @@ impl<M: RaftMessage<Entry: Send> + Send + 'static> TransportMessage for M {}
 
 /// Exchanges raft messages between one member and all its peers.
 ///
-/// Create a transport with [`new`](Self::new), pass a clone to the raft that will receive its messages, and
-/// then call [`start`](Self::start).
+/// | order | call | purpose |
+/// |---|---|---|
+/// | 1 | [`new`](Self::new) | Needs no runtime. Pass a clone to the raft that will receive the messages. |
+/// | 2 | [`start`](Self::start) | Sets the [`MessageHandler`] and the runtime. |
+/// | 3 | [`serve`](Self::serve), [`listen`](Self::listen) or [`accept`](Self::accept) | Takes the connections that peers dial. |
+/// | 3 | [`add_peer`](Self::add_peer) | Dials a peer. [`update_peer`](Self::update_peer) and [`remove_peer`](Self::remove_peer) follow the membership. |
+/// | 4 | [`send`](Self::send), [`send_snapshot`](Self::send_snapshot), [`call`](Self::call) | From any thread. The handler gets messages and events meanwhile. |
+/// | 5 | [`stop`](Self::stop) | Writes what is queued, and closes the connections. |
 ///
 /// All clones are the same transport. Dropping the last one closes all connections at once.
 /// [`stop`](Self::stop) writes queued messages first. A [`MessageHandler`] that holds a clone prevents the

@@ -1,4 +1,6 @@
 //! Many messages that leave together.
+//!
+//! A burst holds no message. Each one goes into its queue in `send` at once.
 
 use super::send::Sending;
 use super::{SendError, StreamKind, Transport};

@@ -1,4 +1,6 @@
 //! Finds the connections that lack TLS although the settings ask for it.
+//!
+//! TLS itself is in `crate::tls`.
 
 use super::context::TaskContext;
 use super::socket::TLS_SETTING;

@@ -4,6 +4,8 @@
 //! free, a new connection takes the slot of the oldest one. A peer sends its request as soon as it is
 //! connected, and needs the slot only for that moment. A snapshot takes longer. Its connection is protected, and
 //! the number of snapshots has a limit of its own.
+//!
+//! `accept` has the sockets, and closes a connection that has lost its slot.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};

@@ -5,6 +5,8 @@
 //! answer for many commits. It competes again after each deferral, so the fastest followers end up in the quorum.
 //!
 //! Each adapter finds the stragglers of its raft. See [`defers_appends`](super::TransportConfig::defers_appends).
+//!
+//! This file holds no message. The appends wait in their queue; see `send/queue/timing.rs`.
 
 use super::Alarm;
 use std::task::{Context, Poll, ready};

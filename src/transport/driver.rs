@@ -3,6 +3,8 @@
 //! One thread does all the work of a transport: it reads a stream, passes the messages to the raft, and
 //! writes the answers. No message waits for another thread to wake up. `docs/design.md` compares the
 //! alternatives.
+//!
+//! The driver knows no transport. `tasks.rs` starts the tasks, on this runtime or another one.
 
 use std::io;
 use std::thread;
@@ -31,7 +33,7 @@ pub struct Driver {
 /// a busy link.
 const EVENT_INTERVAL: u32 = 31;
 
-/// Tasks that another thread has woken take turns with those that this thread has woken.
+/// Tasks that another thread has woken alternate with those that this thread has woken.
 ///
 /// By default tokio runs one remote task for 30 local ones. Only a few tasks run between two fsyncs of a raft on this thread,
 /// so each remote task would wait for an fsync of its own.
@@ -94,7 +96,7 @@ mod tests {
     use std::task::Poll;
 
     #[test]
-    fn tasks_from_other_threads_take_turns_with_a_busy_one() {
+    fn tasks_from_other_threads_alternate_with_a_busy_one() {
         let driver = Driver::start().unwrap();
         let ((order, polls), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
         let busy = order.clone();

@@ -1,4 +1,6 @@
 //! Counts the messages that did not reach a peer, by class and reason.
+//!
+//! `event.rs` has the reports of these losses, and `metrics.rs` exports the counts.
 
 use super::{MessageClass, SendError};
 use crate::MemberId;

@@ -1,4 +1,6 @@
 //! The events that the transport reports to its handler.
+//!
+//! `context.rs` emits them, and `log.rs` logs them.
 
 use super::{ConnectionError, MessageClass};
 use crate::{GroupId, MemberId};

@@ -1,4 +1,6 @@
 //! Describes a refused message, with the facts that a [`SendError`] has no room for.
+//!
+//! The error itself is in `error.rs`.
 
 use super::{QueueLimits, SendError, SnapshotLimits, Transport};
 use crate::MemberId;

@@ -1,4 +1,6 @@
 //! Remembers the last failure at each address, so that a repeated one is reported once.
+//!
+//! `url.rs` chooses the next address, and `receive/reader.rs` decides when to dial it.
 
 use super::{ConnectionError, PeerUrl};
 use std::io;

@@ -1,4 +1,6 @@
 //! Waits for the first of two futures.
+//!
+//! It stands for `tokio::select!`, because the library does not use tokio's macros. Timeouts are in `progress.rs`.
 
 use std::future::poll_fn;
 use std::pin::pin;

@@ -1,4 +1,6 @@
 //! A histogram of durations.
+//!
+//! It only counts. `metrics.rs` converts it for Prometheus.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;

@@ -1,4 +1,6 @@
 //! The trait that the embedder implements to answer other requests on the peer port.
+//!
+//! The paths of raft never reach it: `accept/route.rs` takes those first.
 
 use super::HttpResponse;
 use crate::http::RequestHead;

@@ -1,5 +1,7 @@
 //! Statistics in the JSON of etcd's `/v2/stats`. Needs the feature `serde`.
 //!
+//! The embedder serves the path. The counters are in `stats.rs`.
+//!
 //! Source: etcd 3.7.4, `v2stats/leader.go:34-101` and `server.go:48-72`.
 //! `recvPkgRate` and its relatives are missing, as in etcd without recent
 //! traffic. A rate needs a period, and the reader knows best which: the counters of [`StreamStats`](super::StreamStats)

@@ -1,6 +1,8 @@
 //! Logs the events of a transport with `tracing`. Needs the feature `tracing`.
 //!
 //! Healthy members log only when streams open and end. A peer that is still starting gets no warning.
+//!
+//! The embedder installs the subscriber. The texts of the events are in `event.rs`.
 
 use super::{ConnectionError, Direction, Event};
 use crate::MemberId;

@@ -2,6 +2,8 @@
 //!
 //! The transport counts messages anyway. The metrics read these counters when Prometheus asks, so they cost nothing
 //! for each message.
+//!
+//! `metrics/families.rs` lists them. The embedder serves `/metrics`.
 
 mod families;
 

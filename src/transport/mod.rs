@@ -111,6 +111,7 @@ mod api;
 mod burst;
 pub(crate) mod calls;
 mod cleartext;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod client;
 mod config;
 mod connection_slots;
@@ -141,6 +142,7 @@ mod peers;
 mod probe;
 mod progress;
 mod proxy;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod receive;
 mod remotes;
 mod send;

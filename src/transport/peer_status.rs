@@ -2,6 +2,8 @@
 //!
 //! etcd has one flag for all connections of a peer, and clears it whenever one of them fails. So the flag flaps
 //! while the other connections work. Here a peer stays active as long as any of them works.
+//!
+//! The status only records what the connections report. `probe.rs` asks a peer actively.
 
 use super::proxy::Unreached;
 use super::{ConnectionError, Direction};

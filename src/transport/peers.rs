@@ -1,4 +1,6 @@
 //! The peers and remotes of this member, and the members that were removed from the cluster.
+//!
+//! `peer.rs` has the state of each one. The embedder decides the membership, and `api.rs` starts the tasks.
 
 use super::peer::Peer;
 use super::send::{Close, Sending};

@@ -1,5 +1,7 @@
 //! The prober: asks a peer for its time, to measure the round trip and the difference between the clocks.
 //!
+//! `peer_status.rs` tells whether the connections to a peer work.
+//!
 //! Source: etcd 3.7.4, `rafthttp/probing_status.go:33-98`.
 //!
 //! Differences: the round trip is measured on a connection that stays

@@ -1,4 +1,6 @@
 //! A timeout for a peer that makes no progress.
+//!
+//! Each reader and writer reports its own progress, and closes its own connection.
 
 use super::alarm::Ticks;
 use std::task::{Context, Poll, ready};

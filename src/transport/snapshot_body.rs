@@ -1,4 +1,6 @@
 //! The database that is sent with a `MsgSnap`.
+//!
+//! The transport does not look into it. `send/snapshot` reads and sends it.
 
 use std::fmt;
 use std::fs::File;

@@ -1,4 +1,6 @@
 //! The counters of the snapshots that are sent to a peer, or received from it.
+//!
+//! The counters of streams are in `stats.rs`.
 
 use super::histogram::Histogram;
 use std::sync::atomic::{AtomicU64, Ordering};

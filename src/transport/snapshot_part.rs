@@ -1,6 +1,12 @@
 //! The requests of a snapshot in parts, as both sides know them. `docs/wire.md` describes the protocol.
 //!
 //! The parts together are the body of etcd's snapshot request: the `MsgSnap` with its length, and the database.
+//!
+//! ```text
+//! X-Raftwire-Snapshot: ID OFFSET CHECKSUM      each in hexadecimal
+//! ```
+//!
+//! `send/snapshot/parts.rs` sends them, and `accept/snapshot_parts.rs` receives them.
 
 use crate::http::Headers;
 use std::fmt;
@@ -63,4 +69,13 @@ impl fmt::Display for PartHead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x} {:x} {:x}", self.id, self.offset, self.checksum)
     }
+}
+
+#[test]
+fn writes_and_reads_the_layout_of_the_module_documentation() {
+    let head = PartHead { id: 7, offset: 0x4_0000, checksum: 0xe306_9283 };
+    assert_eq!(head.to_string(), "7 40000 e3069283");
+    let mut headers = Headers::new();
+    headers.insert(SNAPSHOT, "7 40000 e3069283").unwrap();
+    assert_eq!(PartHead::read(&headers), Some(head));
 }

@@ -1,4 +1,6 @@
 //! The traits for sockets and for dialing, and the TCP options.
+//!
+//! Listeners are in `accept/listener.rs`, proxies in `proxy`, and the handshake in `crate::tls`.
 
 use super::PeerUrl;
 #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -90,7 +92,7 @@ pub(crate) fn limit_unsent(socket: &BoxSocket, bytes: u32) {
 ///
 /// Most streams carry data in one direction only. On such a connection Linux sends an acknowledgement with each
 /// read that empties the socket, which costs a packet and the reader's time. After this call it waits for two
-/// full segments or 40 ms. The effect ends when these 40 ms have passed once.
+/// full packets or 40 ms. The effect ends when these 40 ms have passed once.
 pub(crate) fn delay_acks(socket: &BoxSocket) {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     if let Some(socket) = (**socket).carrier() {

@@ -1,4 +1,6 @@
 //! The counters of streams, and the statistics that the embedder can read.
+//!
+//! `metrics.rs` and `json_stats.rs` export them. Snapshots have their counters in `snapshot_counters.rs`.
 
 use super::{ProbeStats, SnapshotStats, StreamKind};
 use crate::MemberId;

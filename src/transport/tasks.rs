@@ -1,4 +1,6 @@
 //! The tasks of a transport, and the runtime on which they run.
+//!
+//! This file starts and ends them. Their work is in `send`, `receive`, `accept`, `calls` and `probe.rs`.
 
 use super::accept::serve_connection;
 use super::context::TaskContext;

@@ -1,4 +1,6 @@
 //! The addresses of a peer, and the choice of the next one to dial.
+//!
+//! `socket.rs` resolves host names and connects.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -195,7 +197,7 @@ impl UrlPicker {
     }
 
     /// Returns all addresses, beginning with the current one.
-    pub(crate) fn in_turn(&self) -> Vec<PeerUrl> {
+    pub(crate) fn in_dial_order(&self) -> Vec<PeerUrl> {
         let mut urls = self.all();
         urls.rotate_left(self.current);
         urls

@@ -1,5 +1,7 @@
 //! The versions that members report to each other, and which of them are compatible.
 //!
+//! `identity.rs` has the headers. The embedder decides the version of the cluster.
+//!
 //! Source: etcd 3.7.4, `rafthttp/util.go:169-183` (`checkVersionCompatibility`) and
 //! `stream.go:52-65` (`supportedStream`). Only major and minor count.
 

@@ -1,4 +1,6 @@
 //! Reads the body of a request.
+//!
+//! `crate::http` parses the framing. This file adds the socket and the timeout.
 
 use crate::http::{Body, Step};
 use crate::transport::{BoxSocket, ConnectionError};

@@ -1,4 +1,6 @@
 //! Limits the CPU time of handshakes with strangers.
+//!
+//! `secure.rs` makes the handshakes, and `connection_slots.rs` limits the number of connections.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;

@@ -1,5 +1,7 @@
 //! Recognizes requests for the `msgapp` stream of etcd 2.0 to 2.2: `GET /raft/stream/FROM`, with a term.
 //!
+//! `route.rs` makes all other checks, and `codec::msgapp` has the frames.
+//!
 //! Source: etcd 2.0.5, `rafthttp/http.go:114-169`. etcd 2.2.5 panics if the term is invalid (`stream.go:189-191`).
 
 use super::response::HttpResponse;

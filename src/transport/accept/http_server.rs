@@ -8,6 +8,8 @@
 //!                  ├▶ Receive ───▶ the caller reads the body and answers ──▶ next ...
 //!                  └▶ OpenStream                    the rest of the connection is the stream
 //! ```
+//!
+//! `route.rs` checks each request, and `connection.rs` has the socket.
 
 use super::response::{HttpResponse, write_duplex_head, write_stream_head};
 use super::route::{Endpoint, route};
@@ -177,7 +179,7 @@ impl HttpServer {
         let (now, before) = (self.unparsed.len(), self.incomplete.min(self.unparsed.len()));
         now >= self.limits.bytes_max
             || now >= 2 * before
-            || self.unparsed[before..].contains(&b'\n')
+            || self.unparsed.get(before..).is_some_and(|new| new.contains(&b'\n'))
     }
 }
 

@@ -1,4 +1,6 @@
 //! Accepts connections from a listener.
+//!
+//! `connection.rs` serves each of them, and `connection_slots.rs` limits their number.
 
 use crate::transport::context::TaskContext;
 use crate::transport::{BoxSocket, Event, SocketOptions, TransportError, TransportMessage};

@@ -1,4 +1,6 @@
 //! Checks a message that came in a request, and passes it to the handler.
+//!
+//! `message_request.rs` decodes the message. The messages of streams take `receive/delivery.rs`.
 
 use super::response::HttpResponse;
 use crate::error::{DecodeError, DecodeErrorKind};

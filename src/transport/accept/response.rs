@@ -1,4 +1,6 @@
 //! Responses, written as Go's HTTP server writes them.
+//!
+//! `route.rs` and `connection.rs` choose the response, and `connection.rs` sends it.
 
 use crate::http::Headers;
 use crate::transport::identity::{

@@ -1,6 +1,8 @@
 //! Checks the head of a request, and finds the endpoint that it asks for. Sans-IO.
 //!
 //! The checks and their order, status codes and texts are those of etcd 3.4 to 3.7.
+//! `http_server.rs` parses the head, and `connection.rs` reads the body.
+//!
 //! Source: etcd 3.7.4, `rafthttp/http.go:103-526` (each `ServeHTTP`, and `checkClusterCompatibilityFromHeader`).
 //! `testdata/vectors/http-transcripts.txt` has the responses of 3.4.23.
 //!

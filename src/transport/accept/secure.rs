@@ -1,4 +1,6 @@
 //! Makes the TLS handshake on an accepted connection.
+//!
+//! The certificates and their checks are in `crate::tls`.
 
 use super::connection::while_held;
 use crate::tls::TlsError;

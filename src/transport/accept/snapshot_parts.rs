@@ -5,6 +5,8 @@
 //! ```
 //!
 //! A task of its own receives the snapshot, so the handler does not notice a broken connection.
+//!
+//! `snapshot_part.rs` describes the requests, and `snapshot_request.rs` decodes their joined bytes.
 
 use super::body::BodyReader;
 use super::posted::Origin;

@@ -1,4 +1,6 @@
 //! Reads the database that follows a received `MsgSnap`.
+//!
+//! `snapshot_request.rs` reads the message before it, and answers the request.
 
 use super::body::{BYTES_PER_TIMEOUT_MIN, BodyReader, BodyTimeout};
 use crate::GroupId;

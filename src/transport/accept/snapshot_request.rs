@@ -1,5 +1,7 @@
 //! Receives a `MsgSnap` and its database, which are the body of a request.
 //!
+//! The handler saves the database, which it reads from `snapshot_reader.rs`. `snapshot_parts.rs` joins parts first.
+//!
 //! Source: etcd 3.7.4, `rafthttp/http.go:208-334` (`snapshotHandler`).
 
 use super::body::{BodyReader, BodyTimeout};

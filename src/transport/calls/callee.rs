@@ -1,4 +1,6 @@
 //! The callee's side: reads the requests of one connection, runs their handlers, and writes the answers.
+//!
+//! `accept` has answered the upgrade, and `handlers.rs` has the handlers.
 
 use super::Call;
 use super::duplex::Duplex;
@@ -39,7 +41,7 @@ pub(crate) async fn serve_calls<M>(
         running: BTreeMap::new(),
         tasks: JoinSet::new(),
     };
-    poll_fn(|cx| callee.turn(&mut duplex, cx).err().map_or(Poll::Pending, Poll::Ready)).await
+    poll_fn(|cx| callee.poll_once(&mut duplex, cx).err().map_or(Poll::Pending, Poll::Ready)).await
 }
 
 /// The answer of a handler. `None` if the call was canceled first.
@@ -58,7 +60,11 @@ struct Callee<'a, M> {
 
 impl<M> Callee<'_, M> {
     /// Reads requests, collects answers and writes them. The timers of `duplex` also wake the task, so it notices a removed caller.
-    fn turn(&mut self, duplex: &mut Duplex, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
+    fn poll_once(
+        &mut self,
+        duplex: &mut Duplex,
+        cx: &mut Context<'_>,
+    ) -> Result<(), ConnectionError> {
         let TaskContext { peers, unknown_callers, .. } = self.context;
         if peers.membership(self.from) == Membership::Removed {
             return Err(ConnectionError::Stopped);

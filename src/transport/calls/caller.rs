@@ -1,4 +1,6 @@
 //! The caller's side: the methods of the transport, and the task that dials a peer and carries the calls to it.
+//!
+//! `link.rs` holds the open calls, and `duplex.rs` has the socket.
 
 use super::duplex::Duplex;
 use super::frame::{Head, NAME_BYTES_MAX};
@@ -47,7 +49,7 @@ impl<M: TransportMessage> Transport<M> {
     /// `peer` may be a peer, a remote, or this member itself.
     ///
     /// All calls to a peer share one connection, which the first call opens. They run at the same time, in any
-    /// order, and delay no raft message. Requests of up to 16 KiB, of up to 1 MiB, and larger ones take turns.
+    /// order, and delay no raft message. Requests of up to 16 KiB, of up to 1 MiB, and larger ones alternate.
     /// A call waits if the unanswered requests of its size have 16 MiB, 32 MiB, or four times
     /// [`call_bytes_max`](crate::transport::TransportConfig::call_bytes_max). Each request counts 1 KiB more than its length.
     ///
@@ -180,7 +182,7 @@ impl LinkTask {
                 let _ = time::timeout(pause, peer.urls_updated()).await;
             }
             let mut why = ConnectionError::NoUrl.into();
-            let urls = peer.urls().in_turn();
+            let urls = peer.urls().in_dial_order();
             for url in urls {
                 why = match peer.while_at(&url, self.carry(&context, &url)).await {
                     Ok(Err(not_opened)) => not_opened,

@@ -1,4 +1,6 @@
 //! The socket of a connection with calls: its buffers, link heartbeats and timeouts. Both ends use it.
+//!
+//! `inbox.rs` and `outbox.rs` decode and encode the frames.
 
 use super::frame::HEARTBEAT;
 use super::inbox::NoFrame;
@@ -15,7 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 const READ_BYTES: usize = 64 << 10;
 
 /// How many reads, and how many writes, the task makes before it yields to the streams on its thread.
-const SYSTEM_CALLS_PER_TURN: usize = 4;
+const SYSTEM_CALLS_PER_POLL: usize = 4;
 
 pub(super) struct Duplex {
     socket: BoxSocket,
@@ -65,7 +67,7 @@ impl Duplex {
                 }
             }
             self.received.advance(self.received.len() - rest.len());
-            if reads == SYSTEM_CALLS_PER_TURN {
+            if reads == SYSTEM_CALLS_PER_POLL {
                 cx.waker().wake_by_ref();
                 break;
             }
@@ -108,7 +110,7 @@ impl Duplex {
         while self.heartbeats.poll_tick(cx).is_ready() {
             owes_heartbeat = true;
         }
-        for _ in 0..SYSTEM_CALLS_PER_TURN {
+        for _ in 0..SYSTEM_CALLS_PER_POLL {
             if self.written == self.batch.len() {
                 self.written = 0;
                 self.batch.clear();

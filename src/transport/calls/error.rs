@@ -1,4 +1,6 @@
 //! Why a call has no answer.
+//!
+//! The errors of the connection itself are in `transport/error.rs`.
 
 use super::frame::NAME_BYTES_MAX;
 use crate::MemberId;

@@ -9,6 +9,8 @@
 //! ```
 //!
 //! A piece has [`PIECE_BYTES`], or the rest of its body.
+//!
+//! `outbox.rs` cuts bodies into pieces, and `inbox.rs` decodes the frames.
 
 use crate::GroupId;
 use bytes::BufMut;
@@ -24,7 +26,7 @@ pub(crate) const PIECE_BYTES: usize = 16 << 10;
 
 pub(crate) const NAME_BYTES_MAX: usize = u8::MAX as usize;
 
-/// Bodies have a lane for each range of lengths. The lanes take turns, and each carries one body after the other.
+/// Bodies have a lane for each range of lengths. The lanes alternate, and each carries one body after the other.
 pub(crate) const LANES: usize = 3;
 
 /// Returns the lane of a body with this length.
@@ -100,5 +102,16 @@ mod tests {
 
         let fields = "02 0000000000000007 00000005 01";
         assert_eq!(hex(&Head::Answer(Status::Failed)), fields.replace(' ', ""));
+
+        // A cancellation comes first. The last byte of the body is a piece of lane 1.
+        let (mut outbox, mut out) =
+            (crate::transport::calls::outbox::Outbox::default(), Vec::new());
+        outbox.push(8, Head::Answer(Status::Answered), vec![0xab; PIECE_BYTES + 1].into(), ());
+        outbox.cancel(7);
+        while outbox.len() > 0 {
+            outbox.encode(&mut out, drop);
+        }
+        let frames = const_hex::encode(out);
+        assert!(frames.starts_with("04000000000000000702") && frames.ends_with("0301ab"));
     }
 }

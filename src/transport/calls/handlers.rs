@@ -1,7 +1,10 @@
 //! The embedder's handlers for calls, by name.
+//!
+//! `callee.rs` runs them. Raft's messages go to `message_handler.rs` instead.
 
 use super::CallErrorKind;
 use super::frame::Status;
+use crate::buf::Reader;
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -90,7 +93,7 @@ pub(super) fn outcome(
     Err(match status {
         Status::Answered if body.len() <= bytes_max => return Ok(body),
         Status::Answered => too_large(body.len() as u64),
-        Status::TooLarge => too_large(body.first_chunk().copied().map_or(0, u64::from_be_bytes)),
+        Status::TooLarge => too_large(Reader::new(&body).u64().unwrap_or(0)),
         Status::Failed => {
             let text = body.get(..ERROR_BYTES_MAX).unwrap_or(&body);
             CallErrorKind::Handler(String::from_utf8_lossy(text).into_owned())

@@ -1,10 +1,14 @@
 //! Decodes the frames of calls, and joins the pieces of their bodies. Sans-IO.
+//!
+//! `frame.rs` draws the frames, and `room.rs` decides whether a body gets memory.
 
 use super::frame::{
     ANSWER, CANCEL, HEARTBEAT, Head, LANES, PIECE, PIECE_BYTES, REQUEST, Status, lane_of,
 };
 use crate::GroupId;
-use bytes::{Buf, Bytes, TryGetError};
+use crate::buf::Reader;
+use NoFrame::Incomplete;
+use bytes::Bytes;
 
 /// The receiving half of a connection. `T` is what a body holds while it occupies memory.
 #[derive(Debug)]
@@ -41,12 +45,6 @@ pub(crate) enum NoFrame {
     Invalid(&'static str),
 }
 
-impl From<TryGetError> for NoFrame {
-    fn from(_: TryGetError) -> Self {
-        Self::Incomplete
-    }
-}
-
 impl<T> Inbox<T> {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, lanes: [const { None }; LANES] }
@@ -60,12 +58,12 @@ impl<T> Inbox<T> {
         input: &mut &[u8],
         admit: impl FnOnce(usize) -> Option<T>,
     ) -> Result<Received<T>, NoFrame> {
-        let mut rest = *input;
-        let received = match rest.try_get_u8()? {
+        let mut rest = Reader::new(input);
+        let received = match rest.u8().ok_or(Incomplete)? {
             HEARTBEAT => Received::Nothing,
             kind @ (REQUEST | ANSWER) => self.begin(kind, &mut rest, admit)?,
             PIECE => {
-                let lane = self.lanes.get_mut(usize::from(rest.try_get_u8()?));
+                let lane = self.lanes.get_mut(usize::from(rest.u8().ok_or(Incomplete)?));
                 let Some(lane @ Some(_)) = lane else {
                     return Err(NoFrame::Invalid("a piece belongs to no call"));
                 };
@@ -73,49 +71,49 @@ impl<T> Inbox<T> {
                 add(lane, take(&mut rest, left.min(PIECE_BYTES))?)
             }
             CANCEL => {
-                let id = rest.try_get_u64()?;
+                let id = rest.u64().ok_or(Incomplete)?;
                 let mut lanes = self.lanes.iter_mut();
                 let was_partial = lanes.any(|lane| lane.take_if(|it| it.id == id).is_some());
                 Received::Cancel { id, was_partial }
             }
             _ => return Err(NoFrame::Invalid("a frame has an unknown type")),
         };
-        *input = rest;
+        *input = rest.rest();
         Ok(received)
     }
 
     fn begin(
         &mut self,
         kind: u8,
-        rest: &mut &[u8],
+        rest: &mut Reader<'_>,
         admit: impl FnOnce(usize) -> Option<T>,
     ) -> Result<Received<T>, NoFrame> {
-        let id = rest.try_get_u64()?;
-        let left = usize::try_from(rest.try_get_u32()?).ok().filter(|it| *it <= self.bytes_max);
+        let id = rest.u64().ok_or(Incomplete)?;
+        let left = u32::from_be_bytes(rest.array().ok_or(Incomplete)?);
+        let left = usize::try_from(left).ok().filter(|it| *it <= self.bytes_max);
         let left = left.ok_or(NoFrame::Invalid("a body is longer than the agreed limit"))?;
         let head = if kind == REQUEST {
-            let (group, name_bytes) = (GroupId(rest.try_get_u64()?), rest.try_get_u8()?);
+            let (group, name_bytes) =
+                (GroupId(rest.u64().ok_or(Incomplete)?), rest.u8().ok_or(Incomplete)?);
             let name = str::from_utf8(take(rest, name_bytes.into())?);
             let name = name.map_err(|_| NoFrame::Invalid("a name is not UTF-8"))?.into();
             Head::Request { group, name }
         } else {
-            let status = Status::ALL.get(usize::from(rest.try_get_u8()?));
+            let status = Status::ALL.get(usize::from(rest.u8().ok_or(Incomplete)?));
             Head::Answer(*status.ok_or(NoFrame::Invalid("an answer has an unknown status"))?)
         };
-        let lane = &mut self.lanes[lane_of(left)];
-        if lane.is_some() {
-            return Err(NoFrame::Invalid(
-                "a body begins before the last one in its lane has ended",
-            ));
-        }
+        let Some(lane @ None) = self.lanes.get_mut(lane_of(left)) else {
+            let why = "a body begins before the last one in its lane has ended";
+            return Err(NoFrame::Invalid(why));
+        };
         let piece = take(rest, left.min(PIECE_BYTES))?;
         *lane = Some(Partial { id, head, left, body: admit(left).map(|held| (Vec::new(), held)) });
         Ok(add(lane, piece))
     }
 }
 
-fn take<'a>(rest: &mut &'a [u8], bytes: usize) -> Result<&'a [u8], NoFrame> {
-    rest.split_off(..bytes).ok_or(NoFrame::Incomplete)
+fn take<'a>(rest: &mut Reader<'a>, bytes: usize) -> Result<&'a [u8], NoFrame> {
+    Ok(rest.take(bytes).ok_or(Incomplete)?.rest())
 }
 
 /// Adds a piece to the body in `lane`.

@@ -8,6 +8,8 @@
 //!
 //! All calls to a peer share one connection, which carries no raft message. Both ends always read. So a cancellation
 //! arrives however busy the callee is, and the caller holds back what the callee has no [`Room`] for.
+//!
+//! Raft's messages never take this connection. They are in `send` and `receive`.
 
 mod callee;
 mod caller;
@@ -15,6 +17,7 @@ mod duplex;
 mod error;
 pub(crate) mod frame;
 mod handlers;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod inbox;
 mod link;
 pub(crate) mod outbox;

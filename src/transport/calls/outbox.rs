@@ -1,10 +1,12 @@
 //! Queues requests or answers, and encodes them piece by piece. Sans-IO.
+//!
+//! `frame.rs` draws the frames, and `duplex.rs` writes them to the socket.
 
 use super::frame::{CANCEL, Head, LANES, PIECE, PIECE_BYTES, lane_of};
 use bytes::{Buf, BufMut, Bytes};
 use std::collections::VecDeque;
 
-/// A batch takes no further turn of the lanes once it has this many bytes.
+/// A batch takes no further pass over the lanes once it has this many bytes.
 const BATCH_BYTES: usize = 64 << 10;
 
 /// The sending half of a connection. `T` is what a body holds until it is encoded.
@@ -62,8 +64,8 @@ impl<T> Outbox<T> {
         }
         while out.len() < BATCH_BYTES && self.lanes.iter().any(|lane| !lane.is_empty()) {
             for (number, lane) in (0..).zip(&mut self.lanes) {
-                let turn_end = out.len() + PIECE_BYTES;
-                while let Some(queued) = lane.front_mut().filter(|_| out.len() < turn_end) {
+                let share_end = out.len() + PIECE_BYTES;
+                while let Some(queued) = lane.front_mut().filter(|_| out.len() < share_end) {
                     match queued.head.take() {
                         Some(head) => head.write(queued.id, queued.rest.len(), out),
                         None => out.extend([PIECE, number]),

@@ -1,4 +1,6 @@
 //! Limits the memory that the calls of one caller occupy on the callee.
+//!
+//! It only counts. `inbox.rs` allocates the bodies, and not from the pool of the streams.
 
 use super::frame::{LANES, lane_of};
 use std::collections::HashMap;
@@ -28,7 +30,7 @@ impl Windows {
         Self(windows.map(|units| Arc::new(Semaphore::new(units))))
     }
 
-    /// Waits for room, in turn. Returns `None` once the windows are closed.
+    /// Waits for room, in the order of arrival. Returns `None` once the windows are closed.
     pub(super) async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.0[lane_of(bytes)].clone().acquire_many_owned(units(bytes)).await.ok()
     }

@@ -1,4 +1,6 @@
 //! The HTTP client: connects to a peer, sends requests, and interprets the responses.
+//!
+//! It repeats nothing. Its callers in `send`, `receive`, `calls` and `probe.rs` decide when to dial again.
 
 mod connection;
 mod request;

@@ -1,4 +1,6 @@
 //! A proxy, as its URL describes it.
+//!
+//! `tunnel.rs` connects through it.
 
 use crate::transport::PeerUrl;
 use std::fmt;

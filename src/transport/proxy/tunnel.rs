@@ -1,5 +1,7 @@
 //! Opens a connection to a peer through a proxy, and checks that the peer answers there.
 //!
+//! `route.rs` decides whether the proxy is used.
+//!
 //! Sources: RFC 9110 (`CONNECT`), RFC 9112 (targets in absolute form), RFC 1928 and RFC 1929 (SOCKS).
 
 use super::route::Dialer;

@@ -1,4 +1,6 @@
 //! Reads the connection of an outgoing stream. Only a duplex connection carries anything in that direction.
+//!
+//! `delivery.rs` decodes and delivers the answers, and `send/writer.rs` writes the stream.
 
 use super::delivery::Delivery;
 use crate::buf::Pool;

@@ -6,6 +6,8 @@
 //! [`Polling::Adaptive`] predicts this from the previous gaps between reads. The reader starts to poll after a
 //! number of short gaps in a row. It stops if a poll finds no data, or if polling takes too long on average. Each
 //! time it stops, it needs more short gaps to start again.
+//!
+//! This file only decides. `delivery.rs` reads the socket.
 
 use crate::transport::Polling;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Opens a stream from a peer.
+//!
+//! `reader.rs` chooses the address and the time of each dial, and `delivery.rs` reads the open stream.
 
 use super::upgrade::Upgrade;
 use crate::http::{Body, ResponseHead};

@@ -11,6 +11,8 @@
 //!
 //! The decoder closes a gap by moving the shorter side: the beginning of the frame up, or the next chunk
 //! down. So at most one byte is moved for each byte received, however the peer splits its chunks.
+//!
+//! `codec` decodes the frames, and `delivery.rs` reads the socket.
 
 use crate::GroupId;
 use crate::buf::{Need, ReceiveBuffer, Space};
@@ -165,7 +167,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
     /// Moves everything after the payload out of `buffer`.
     fn split_off_rest(&mut self) -> Result<(), ConnectionError> {
         let (bytes, _) = self.buffer.parts();
-        let raw = &bytes[self.payload + self.gap..];
+        let raw = bytes.get(self.payload + self.gap..).unwrap_or_default();
         // Nearly always only the CRLF of the chunk is left. Removing it here saves a split.
         if raw.len() <= 2 {
             // Ignore an error here. The same step fails again after the chunk is decoded.

@@ -1,6 +1,8 @@
 //! Reads an open stream and passes its messages to the handler.
 //!
 //! `reader.rs` dials and reconnects. `decoder.rs` turns the bytes into messages.
+//!
+//! Source: etcd 3.7.4, `rafthttp/stream.go:470-558` (`streamReader.decodeLoop`).
 
 use super::busy_poll::BusyPoll;
 use super::decoder::StreamDecoder;
@@ -32,12 +34,12 @@ use tokio::time::{Instant, Sleep, sleep};
 ///
 /// On a busy link with messages of 64 bytes each way, a limit of 256 costs 0.012 system calls per message, and
 /// 1024 costs 0.0044. A higher limit delays the first answer: 1024 messages take a quarter of a millisecond.
-const MESSAGES_PER_TURN: u32 = 1024;
+const MESSAGES_PER_POLL: u32 = 1024;
 
 /// The reader reads again before it yields, until it has read this many bytes or decoded this many frames.
 ///
 /// One write then carries the answers to several reads. With more frames, the peer's window would run empty, and
-/// the two members would take turns instead of working at the same time.
+/// the two members would alternate instead of working at the same time.
 const REREAD_BYTES_MAX: usize = 1 << 20;
 const REREAD_FRAMES_MAX: u32 = 128;
 
@@ -140,7 +142,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionError> {
         // A panic in the handler ends this stream only.
-        catch_unwind(AssertUnwindSafe(|| self.poll_turn(socket, cx)))
+        catch_unwind(AssertUnwindSafe(|| self.poll_once(socket, cx)))
             .unwrap_or(Poll::Ready(ConnectionError::Panicked))
     }
 
@@ -157,7 +159,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             && self.context.config.polling == Polling::Never
     }
 
-    fn poll_turn(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
+    fn poll_once(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
         if !self.may_be_silent()
             && let Poll::Ready(timeout) = self.timeout.poll_expired(cx)
         {
@@ -172,7 +174,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         let delivered = match if was_idle { Ok(Delivered::Nothing) } else { self.deliver(cx) } {
             Ok(Delivered::Nothing) => match self.poll_reads(socket, was_idle, cx) {
                 Poll::Ready(delivered) => delivered,
-                // An answer has begun in this turn, so no timer runs for it yet.
+                // An answer has begun in this poll, so no timer runs for it yet.
                 Poll::Pending if self.is_answers && !self.may_be_silent() => {
                     return self.timeout.poll_expired(cx).map(ConnectionError::ReadTimeout);
                 }
@@ -195,7 +197,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         }
     }
 
-    /// Reads and delivers until the socket has no more bytes, or the turn is over.
+    /// Reads and delivers until the socket has no more bytes, or the task has to yield.
     fn poll_reads(
         &mut self,
         socket: &mut BoxSocket,
@@ -282,7 +284,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         }
     }
 
-    /// Passes received messages to the handler, up to [`MESSAGES_PER_TURN`].
+    /// Passes received messages to the handler, up to [`MESSAGES_PER_POLL`].
     fn deliver(&mut self, cx: &mut Context<'_>) -> Result<Delivered, ConnectionError> {
         let context = self.context;
         let from = self.peer.id;
@@ -294,7 +296,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         let waits_for_appends = self.kind == StreamKind::MsgApp && !context.config.has_groups;
         let (mut frames, mut has_request) = (0, false);
         let result = loop {
-            if frames == MESSAGES_PER_TURN {
+            if frames == MESSAGES_PER_POLL {
                 break Ok(Delivered::Progress);
             }
             if context.handler.poll_ready(from, cx).is_pending()

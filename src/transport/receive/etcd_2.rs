@@ -3,6 +3,8 @@
 //! That stream carries the messages of one term, and the request names the term. A follower that has accepted an
 //! append knows the term of the leader. At a new term either of them ends the stream, and the follower dials again.
 //!
+//! `codec::msgapp` has the frames, and `accept/etcd_2.rs` is the other side.
+//!
 //! Source: etcd 2.2.5, `rafthttp/stream.go:291-329` (`streamReader.run`) and `377-387` (`updateMsgAppTerm`).
 
 use super::connect::{self, Connected};

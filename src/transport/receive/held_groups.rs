@@ -2,6 +2,8 @@
 //!
 //! A waiting message is a copy. Otherwise a few small ones would keep so many receive blocks alive that the memory
 //! budget stops all streams.
+//!
+//! `delivery.rs` asks the handler. `held_proposals.rs` does the same for a transport without groups.
 
 use crate::GroupId;
 use crate::raftpb::{Dialect, Packed, RaftMessage};
@@ -92,7 +94,7 @@ impl HeldGroups {
         let held = self.groups.entry(group).or_insert_with(|| {
             let (is_woken, woken) = (AtomicBool::new(false), self.woken.0.clone());
             let waker = Arc::new(GroupWaker { group, is_woken, woken, task: task.clone() });
-            // The handler knows only the task's waker so far. The next turn passes it this one.
+            // The handler knows only the task's waker so far. The next poll passes it this one.
             waker.clone().wake();
             Held { messages: VecDeque::new(), bytes: 0, waker }
         });
@@ -114,7 +116,7 @@ impl HeldGroups {
             self.groups.values().for_each(|held| held.waker.clone().wake());
         }
         let mut delivered = 0;
-        // A handler may wake its group at once. That group has to wait for the next turn.
+        // A handler may wake its group at once. That group has to wait for the next poll.
         let woken: Vec<_> = self.woken.1.try_iter().collect();
         for group in woken {
             let Some(held) = self.groups.get_mut(&group) else { continue };

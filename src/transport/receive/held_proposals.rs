@@ -1,6 +1,8 @@
 //! Proposals that wait until the handler is ready for them, while other messages are delivered.
 //!
 //! A raft without a leader may accept no proposals for seconds. Heartbeats and votes must not wait for that.
+//!
+//! `delivery.rs` asks the handler. `held_groups.rs` does the same for a transport with groups.
 
 use std::collections::VecDeque;
 

@@ -3,6 +3,8 @@
 //! ```text
 //! the connection that this member dialed ──▶ Delivery ──bytes──▶ StreamDecoder ──▶ MessageHandler::message
 //! ```
+//!
+//! Posted messages and snapshots arrive in `accept`, because the peer dials for them.
 
 mod answers;
 mod busy_poll;

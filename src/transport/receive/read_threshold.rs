@@ -3,6 +3,8 @@
 //! etcd writes a message of 64 KiB in pieces of 4 KiB. Waking the reader for each piece costs more than the bytes.
 //! The length of a frame is only known at its end, so the reader predicts it, and a timer limits the damage of a wrong
 //! prediction. raftwire writes a whole batch as one chunk, whose length is known from its start.
+//!
+//! `decoder.rs` tells how many bytes are missing, and `socket.rs` has the socket option.
 
 use crate::transport::BoxSocket;
 use crate::transport::socket::set_read_threshold;

@@ -1,4 +1,8 @@
 //! The task that receives one stream from one peer. It dials, delivers messages, and reconnects.
+//!
+//! `connect.rs` makes the request, and `delivery.rs` reads the open stream.
+//!
+//! Source: etcd 3.7.4, `rafthttp/stream.go:395-468` (`streamReader.run`).
 
 #[cfg(not(feature = "etcd-2"))]
 use super::connect::connect;

@@ -2,6 +2,8 @@
 //!
 //! A failed upgrade has two possible causes. A proxy may not pass it on, or the peer may just have restarted. Only a later
 //! attempt tells them apart. That attempt has a connection of its own, so its failure leaves the open stream alone.
+//!
+//! This file only decides when to ask. `connect.rs` makes the request.
 
 use crate::transport::ConnectionError;
 use crate::transport::first::{First, first};

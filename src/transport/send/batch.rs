@@ -6,6 +6,8 @@
 //!
 //! A batch is one HTTP chunk. Its size is known only when the batch is complete. It is then written directly
 //! before the first frame, at the end of the room.
+//!
+//! `encoder.rs` writes the frames, and `queue.rs` keeps the batches in order.
 
 use crate::GroupId;
 use crate::buf::{Later, Mark, SHARE_BYTES_MIN, WriteQueue};

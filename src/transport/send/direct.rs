@@ -2,6 +2,8 @@
 //!
 //! The writer task is still woken. It updates the counters, writes any remaining bytes, and handles errors. Messages
 //! that are sent before it runs form a batch as usual.
+//!
+//! `queue/timing.rs` calls this, and `writer.rs` makes all other writes.
 
 use super::slices::with_slices;
 use crate::buf::WriteQueue;

@@ -1,4 +1,6 @@
 //! Encodes messages for a connection: as frames of a stream, or as HTTP requests.
+//!
+//! This file chooses the codec, and adds the head of a request. The frames are in `codec`.
 
 use crate::GroupId;
 use crate::buf::WriteQueue;

@@ -3,6 +3,8 @@
 //! The kernel starts a copy for each slice of a vectored write. With payloads of 1 KiB that costs more than to copy
 //! them together first, into a buffer that stays in the cache. Joining saves a tenth of the sender's CPU time for
 //! messages of 64 x 1 KiB (`raftwire bench stream`).
+//!
+//! `writer.rs` makes the write. `slices.rs` lists the slices that are not joined.
 
 use crate::buf::WriteQueue;
 

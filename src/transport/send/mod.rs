@@ -7,6 +7,8 @@
 //!
 //! Transport::send_snapshot ──▶ SnapshotRequest ──▶ a connection for this snapshot only
 //! ```
+//!
+//! `peer.rs` chooses the way of a message, and `accept` takes the connections that peers dial.
 
 mod batch;
 mod direct;

@@ -11,6 +11,10 @@
 //! etcd sends each request on one of four connections, so messages may overtake each other. Here each lane has a
 //! connection, and sends a request once the last one is answered. So a lane keeps its order. Each batch of its queue
 //! is one request.
+//!
+//! `peer.rs` decides which messages come here. `snapshot` sends the snapshots.
+//!
+//! Source: etcd 3.7.4, `rafthttp/pipeline.go:64-176`.
 
 use super::batch::BatchFormat;
 use super::encoder::{Encoder, RequestEncoder};

@@ -1,6 +1,8 @@
 //! Counts what each group has in a send queue, so that no group takes it all.
 //!
 //! A group is known here only while it has queued messages.
+//!
+//! `queue.rs` holds the messages, and chooses their lanes.
 
 use crate::GroupId;
 use crate::transport::{QueueLevel, QueueLimits};

@@ -1,4 +1,6 @@
 //! Lists the slices of a batch for one vectored write.
+//!
+//! `writer.rs` and `direct.rs` make the write.
 
 use super::batch::BATCH_SLICES_MAX;
 use crate::buf::WriteQueue;

@@ -2,6 +2,10 @@
 //!
 //! The writer passes a whole batch to the socket in one `write` call, or in one `writev` call if payloads are
 //! queued by reference. Messages that are sent during the call form the next batch.
+//!
+//! The writer does not encode messages or dial. `queue.rs` has the batches, and `accept` or `receive` passes it the connection.
+//!
+//! Source: etcd 3.7.4, `rafthttp/stream.go:159-308` (`streamWriter.run`). Line 168 has the period of link heartbeats.
 
 use super::batch::{Batch, BatchFormat};
 use super::direct::Direct;
@@ -23,7 +27,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::time::Instant;
 
 /// How many write calls a writer makes before it yields to the other tasks on its thread.
-const CALLS_PER_TURN: u32 = 4;
+const CALLS_PER_POLL: u32 = 4;
 
 /// How a connection carries a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +193,7 @@ impl<'a> StreamWriter<'a> {
         loop {
             if let Some(TakenBatch { batch, .. }) = &mut self.current {
                 let direct = batch.written.take();
-                if calls >= CALLS_PER_TURN && direct.is_none() {
+                if calls >= CALLS_PER_POLL && direct.is_none() {
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }

@@ -1,4 +1,6 @@
 //! Attaches connections to a send queue, and detaches them.
+//!
+//! The socket stays with `writer.rs`. The queue knows a connection by its number.
 
 use super::{
     BULK, BatchFormat, Close, Connection, Encoder, SPARE_IDLE, SendQueue, Shares, State,

@@ -4,6 +4,8 @@
 //! SnapshotBody ──▶ Pieces ──▶ Pacer ─┬─▶ parts: many requests, to raftwire
 //!                                    └─▶ whole: one request, to etcd
 //! ```
+//!
+//! The embedder provides the database. `accept/snapshot_request.rs` is the other side.
 
 mod pacer;
 mod parts;
@@ -126,8 +128,8 @@ impl SnapshotRequest {
             let transfer = peer.snapshots_sent.start();
             let mut has_parts = false;
             let result = async {
-                let turn = peer.snapshot_places.await_turn(&mut report.place);
-                until_stopped(turn, &peer, &cancel).await?;
+                let waiting = peer.snapshot_places.await_sending(&mut report.place);
+                until_stopped(waiting, &peer, &cancel).await?;
                 let sending = Box::pin(send(&target, id, envelope, body, &mut has_parts));
                 until_stopped(checking_cuts(sending), &peer, &cancel).await?
             };

@@ -2,6 +2,8 @@
 //!
 //! The sender keeps each part until the peer has answered it. On a new connection it sends those parts again. So the
 //! body is read once, and need not be able to seek.
+//!
+//! `snapshot_part.rs` describes the requests, and `accept/snapshot_parts.rs` is the other side.
 
 use super::Target;
 use super::pieces::{Pieces, Unread};

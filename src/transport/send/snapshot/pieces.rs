@@ -1,4 +1,6 @@
 //! Reads the body of a snapshot in pieces. By default a thread that may block reads one piece ahead of the socket.
+//!
+//! `parts.rs` and `whole.rs` write the pieces.
 
 use crate::transport::ConnectionError;
 use std::future::Future;

@@ -1,4 +1,6 @@
-//! Limits how many snapshots are sent to one peer, and how many wait for their turn.
+//! Limits how many snapshots are sent to one peer, and how many wait for a place.
+//!
+//! `pacer.rs` limits their rate.
 
 use crate::transport::SnapshotLimits;
 use std::sync::Arc;
@@ -38,7 +40,7 @@ impl SnapshotPlaces {
     }
 
     /// Waits until the snapshot of `place` may be sent.
-    pub(super) async fn await_turn(&self, place: &mut Option<Place>) {
+    pub(super) async fn await_sending(&self, place: &mut Option<Place>) {
         if place.as_ref().is_some_and(|place| place.is_waiting) {
             // Nobody closes the semaphore.
             let permit = self.sending.clone().acquire_owned().await.ok();

@@ -7,6 +7,8 @@
 //! last chunk              only if the body was complete
 //! ```
 //!
+//! A broken connection loses the snapshot. Only `parts.rs` can continue.
+//!
 //! Source: etcd 3.7.4, `rafthttp/snapshot_sender.go:67-199`. etcd sends the database in chunks of 32 KiB.
 
 use super::pieces::{Pieces, Unread};
