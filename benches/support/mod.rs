@@ -197,45 +197,32 @@ pub(crate) fn payload(seed: u64, bytes: usize) -> Bytes {
     words.flatten().take(bytes).collect()
 }
 
+type Decoded = Result<Option<Frame<Message>>, DecodeError>;
+
 /// The decoder of either stream.
 pub(crate) trait Decode {
     fn needed(&self) -> Need;
 
-    fn decode(
-        &mut self,
-        received: &mut ReceiveBuffer,
-    ) -> Result<Option<Frame<Message>>, DecodeError>;
+    fn decode(&mut self, received: &mut ReceiveBuffer) -> Decoded;
 }
 
-impl Decode for msgappv2::Decoder<Message> {
-    #[inline]
-    fn needed(&self) -> Need {
-        self.needed()
-    }
+macro_rules! impl_decode {
+    ($($stream:ident),*) => { $(
+        impl Decode for $stream::Decoder<Message> {
+            #[inline]
+            fn needed(&self) -> Need {
+                self.needed()
+            }
 
-    #[inline]
-    fn decode(
-        &mut self,
-        received: &mut ReceiveBuffer,
-    ) -> Result<Option<Frame<Message>>, DecodeError> {
-        self.decode(received)
-    }
+            #[inline]
+            fn decode(&mut self, received: &mut ReceiveBuffer) -> Decoded {
+                self.decode(received)
+            }
+        }
+    )* };
 }
 
-impl Decode for message::Decoder<Message> {
-    #[inline]
-    fn needed(&self) -> Need {
-        self.needed()
-    }
-
-    #[inline]
-    fn decode(
-        &mut self,
-        received: &mut ReceiveBuffer,
-    ) -> Result<Option<Frame<Message>>, DecodeError> {
-        self.decode(received)
-    }
-}
+impl_decode!(msgappv2, message);
 
 /// The receiving end of a stream.
 #[derive(Debug)]

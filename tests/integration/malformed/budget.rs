@@ -59,24 +59,15 @@ const BLOCK_BYTES: usize = 256 << 10;
 // ones before it together have the same size.
 
 #[test]
-fn allocates_nothing_for_an_announced_entry() {
-    let announced = [vec![1], be(1), be(512 * MIB - 25)].concat();
-    assert_eq!(allocated_after(MsgAppV2, &announced, 0), BLOCK_BYTES);
-    assert!(allocated_after(MsgAppV2, &announced, 2 << 20) <= 4 * (2 << 20));
-}
-
-#[test]
-fn allocates_nothing_for_an_announced_msg_app() {
-    let announced = [vec![2], be(512 * MIB)].concat();
-    assert_eq!(allocated_after(MsgAppV2, &announced, 0), BLOCK_BYTES);
-    assert!(allocated_after(MsgAppV2, &announced, 2 << 20) <= 4 * (2 << 20));
-}
-
-#[test]
-fn allocates_nothing_for_an_announced_message() {
-    let announced = be(512 * MIB);
-    assert_eq!(allocated_after(MessageStream, &announced, 0), BLOCK_BYTES);
-    assert!(allocated_after(MessageStream, &announced, 2 << 20) <= 4 * (2 << 20));
+fn allocates_nothing_for_an_announced_entry_or_message() {
+    for (stream, announced) in [
+        (MsgAppV2, [vec![1], be(1), be(512 * MIB - 25)].concat()),
+        (MsgAppV2, [vec![2], be(512 * MIB)].concat()),
+        (MessageStream, be(512 * MIB)),
+    ] {
+        assert_eq!(allocated_after(stream, &announced, 0), BLOCK_BYTES, "{announced:x?}");
+        assert!(allocated_after(stream, &announced, 2 << 20) <= 4 * (2 << 20), "{announced:x?}");
+    }
 }
 
 #[test]

@@ -11,21 +11,23 @@ fn assert_entry_rejected(entry: &[u8], kind: DecodeErrorKind, name: &'static str
     assert_rejected(MessageStream, &framed(&body), kind, name, MESSAGE_AT + at);
 }
 
-macro_rules! malformed_entries {
-    ($($name:ident: $bytes:literal => $kind:expr, $field:literal, $at:literal;)*) => {
-        mod entries {
+/// Declares a module with one test for each row. The test passes the row to `$assert`.
+macro_rules! malformed {
+    (mod $module:ident, $assert:ident; $($name:ident: $bytes:literal => $kind:expr, $field:literal, $at:literal;)*) => {
+        mod $module {
             use super::*;
             $(
                 #[test]
                 fn $name() {
-                    assert_entry_rejected(&wire($bytes), $kind, $field, $at);
+                    $assert(&wire($bytes), $kind, $field, $at);
                 }
             )*
         }
     };
 }
 
-malformed_entries! {
+malformed! {
+    mod entries, assert_entry_rejected;
     rejects_field_number_0: "00" => Key, "Entry", 0;
     rejects_wire_type_6: "1801 0e" => Key, "Entry", 2;
     rejects_wire_type_7: "1801 2f" => Key, "Entry", 2;
@@ -102,21 +104,8 @@ fn assert_message_rejected(body: &[u8], kind: DecodeErrorKind, field: &'static s
     assert_rejected(MessageStream, &framed(body), kind, field, MESSAGE_AT + at);
 }
 
-macro_rules! malformed_messages {
-    ($($name:ident: $bytes:literal => $kind:expr, $field:literal, $at:literal;)*) => {
-        mod messages {
-            use super::*;
-            $(
-                #[test]
-                fn $name() {
-                    assert_message_rejected(&wire($bytes), $kind, $field, $at);
-                }
-            )*
-        }
-    };
-}
-
-malformed_messages! {
+malformed! {
+    mod messages, assert_message_rejected;
     rejects_field_number_0: "0803 00" => Key, "Message", 2;
     rejects_wire_type_7: "0803 0f" => Key, "Message", 2;
     rejects_a_type_that_is_bytes: "0a00" => WireType(2), "Message.type", 1;

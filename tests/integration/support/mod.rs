@@ -89,8 +89,7 @@ fn ids(value: &Value) -> Vec<MemberId> {
 }
 
 pub(crate) fn hex(text: &str) -> Vec<u8> {
-    let pair = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(pair).collect()
+    const_hex::decode(text).unwrap()
 }
 
 fn payload(value: &Value) -> Option<Bytes> {

@@ -2,6 +2,15 @@
 
 use super::support::*;
 
+/// Starts a member whose only peer behaves as `endpoint`.
+fn dialing(endpoint: Endpoint) -> (Network, Member) {
+    let network = Network::default();
+    network.set(&url("two"), endpoint);
+    let member = Member::start(1, &network);
+    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    (network, member)
+}
+
 /// The times of the requests for a stream, relative to the first.
 fn asked(network: &Network, kind: &str) -> Vec<Duration> {
     let requests = network.requests();
@@ -25,10 +34,7 @@ fn check_waits(times: &[Duration], mut wait: u64, took: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn backs_off_while_a_stream_cannot_be_opened() {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::Responds(Vec::new(), Some(Duration::ZERO)));
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, member) = dialing(Endpoint::Responds(Vec::new(), Some(Duration::ZERO)));
     sleep(Duration::from_secs(60)).await;
     let mut jittered = Vec::new();
     for kind in ["msgapp", "message"] {
@@ -60,11 +66,7 @@ async fn backs_off_while_the_peer_refuses_connections() {
 
 #[tokio::test(start_paused = true)]
 async fn reconnects_at_once_after_a_long_lived_stream() {
-    let network = Network::default();
-    let answer = STREAM_HEAD.as_bytes().to_vec();
-    network.set(&url("two"), Endpoint::Responds(answer, Some(ms(1500))));
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, _member) = dialing(Endpoint::Responds(STREAM_HEAD.into(), Some(ms(1500))));
     sleep(Duration::from_secs(30)).await;
     for kind in ["msgapp", "message"] {
         let times = asked(&network, kind);
@@ -106,11 +108,7 @@ async fn reports_a_peer_as_gone_if_its_stream_ends_and_its_address_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn backs_off_after_short_lived_streams() {
-    let network = Network::default();
-    let answer = STREAM_HEAD.as_bytes().to_vec();
-    network.set(&url("two"), Endpoint::Responds(answer, Some(ms(500))));
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, _member) = dialing(Endpoint::Responds(STREAM_HEAD.into(), Some(ms(500))));
     sleep(Duration::from_secs(30)).await;
     for kind in ["msgapp", "message"] {
         let times = asked(&network, kind);

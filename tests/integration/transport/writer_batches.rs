@@ -76,6 +76,20 @@ async fn uses_plain_writes_if_the_socket_has_no_vectored_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn flushes_once_when_no_more_messages_wait() {
+    let member = Member::with_peer();
+    let script = script(MSGAPP, [vectored(5, Accept(100)), any(Accept(5000)), any(AcceptAll)]);
+    member.attach(MSGAPP, &script).await;
+    assert_eq!(script.flushes(), 1, "after the head of the response");
+    let sent = appends(&[4096, 10, 5000]);
+    member.send_all(&sent);
+    settle().await;
+    assert_eq!((script.calls().len(), script.flushes()), (3, 1));
+    assert_eq!(decode_batches(MSGAPP, &script.written()), [sent]);
+    script.finish();
+}
+
+#[tokio::test(start_paused = true)]
 async fn continues_a_partial_write() {
     let member = Member::with_peer();
     let sent = appends(&[20, 4096, 0, 4097, 60]);

@@ -113,6 +113,15 @@ impl Recorder {
         self.recorded().holds_appends = true;
     }
 
+    fn poll_unless(&self, is_held: fn(&Recorded) -> bool, cx: &Context<'_>) -> Poll<()> {
+        let mut recorded = self.recorded();
+        if !is_held(&recorded) {
+            return Poll::Ready(());
+        }
+        recorded.wakers.push(cx.waker().clone());
+        Poll::Pending
+    }
+
     pub(crate) fn resume(&self) {
         let mut recorded = self.recorded();
         recorded.is_paused = false;
@@ -189,29 +198,14 @@ impl MessageHandler<Message> for Recorder {
     }
 
     fn poll_ready(&self, _: MemberId, cx: &mut Context<'_>) -> Poll<()> {
-        let mut recorded = self.recorded();
-        if !recorded.is_paused {
-            return Poll::Ready(());
-        }
-        recorded.wakers.push(cx.waker().clone());
-        Poll::Pending
+        self.poll_unless(|recorded| recorded.is_paused, cx)
     }
 
     fn poll_append_ready(&self, _: MemberId, cx: &mut Context<'_>) -> Poll<()> {
-        let mut recorded = self.recorded();
-        if !recorded.holds_appends {
-            return Poll::Ready(());
-        }
-        recorded.wakers.push(cx.waker().clone());
-        Poll::Pending
+        self.poll_unless(|recorded| recorded.holds_appends, cx)
     }
 
     fn poll_proposal_ready(&self, _: MemberId, cx: &mut Context<'_>) -> Poll<()> {
-        let mut recorded = self.recorded();
-        if !recorded.holds_proposals {
-            return Poll::Ready(());
-        }
-        recorded.wakers.push(cx.waker().clone());
-        Poll::Pending
+        self.poll_unless(|recorded| recorded.holds_proposals, cx)
     }
 }

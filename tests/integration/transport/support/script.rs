@@ -68,6 +68,7 @@ struct State {
     /// The response to writes after the last step. `None` fails the test.
     default_action: Option<Action>,
     calls: Vec<Call>,
+    flushes: usize,
     written: Vec<u8>,
     failures: Vec<String>,
     is_dropped: bool,
@@ -96,13 +97,14 @@ impl Script {
             steps: steps.into_iter().collect(),
             default_action: None,
             calls: Vec::new(),
+            flushes: 0,
             written: Vec::new(),
             failures: Vec::new(),
             is_dropped: false,
         })))
     }
 
-    /// Makes the socket report that it action not support vectored writes.
+    /// Makes the socket report that it does not support vectored writes.
     pub(crate) fn not_vectored(self) -> Self {
         lock(&self.0).is_vectored = false;
         self
@@ -161,16 +163,21 @@ impl Script {
         String::from_utf8(lock(&self.0).head.clone()).unwrap()
     }
 
-    /// Accept what was written after the head since the last call.
+    /// Takes what was written after the head since the last call.
     pub(crate) fn written(&self) -> Vec<u8> {
         self.check();
         std::mem::take(&mut lock(&self.0).written)
     }
 
-    /// Accept the successful writes since the last call.
+    /// Takes the successful writes since the last call.
     pub(crate) fn calls(&self) -> Vec<Call> {
         self.check();
         std::mem::take(&mut lock(&self.0).calls)
+    }
+
+    /// Takes the number of flushes since the last call.
+    pub(crate) fn flushes(&self) -> usize {
+        std::mem::take(&mut lock(&self.0).flushes)
     }
 
     pub(crate) fn is_dropped(&self) -> bool {
@@ -273,6 +280,7 @@ impl AsyncWrite for ScriptedSocket {
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        lock(&self.0).flushes += 1;
         Poll::Ready(Ok(()))
     }
 
