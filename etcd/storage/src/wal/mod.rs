@@ -18,7 +18,7 @@
 //! # The end of the log
 //!
 //! A crash may leave any sectors of the last batch unwritten. These are still zero, so the log ends
-//! early or with a *torn* record. The [`WalReader`] distinguishes these cases:
+//! early or with a *torn* record. The [`WalReader`] distinguishes these cases (`recovery.rs`):
 //!
 //! | at the next frame | in the last segment | in other segments |
 //! |---|---|---|
@@ -79,6 +79,7 @@ mod open;
 mod options;
 mod reader;
 mod record;
+mod recovery;
 mod removed;
 mod repair;
 mod replay;

@@ -5,6 +5,7 @@
 use super::error::{Corruption, CorruptionKind, WalError};
 use super::frame::{LENGTH_BYTES, Lengths};
 use super::record::{RecordFields, RecordKind};
+use super::recovery::{Action, decide};
 use super::segment::{Segment, SegmentName};
 use crate::disk::DiskError;
 use bytes::Bytes;
@@ -95,17 +96,22 @@ impl WalReader {
     /// [`Wal::open`](super::Wal::open) finds out whether durable records followed it.
     pub fn next_record(&mut self) -> Result<Option<Record>, WalError> {
         while self.tail.is_none() {
-            let next = self.frame()?;
-            let is_empty = !matches!(next, NextFrame::Record(_))
-                && self.seen.with_metadata != Some(self.current);
-            if is_empty && self.seen.empty_segment.is_none() {
+            let (fault, has_unwritten_sector) = match self.frame()? {
+                NextFrame::Record(record) => return Ok(Some(record)),
+                NextFrame::Nothing => (None, false),
+                NextFrame::Faulty(kind) => (Some(kind), false),
+                NextFrame::Damaged(kind, body) => {
+                    (Some(kind), has_unwritten_sector(self.offset + LENGTH_BYTES as u64, &body))
+                }
+            };
+            if self.seen.with_metadata != Some(self.current) && self.seen.empty_segment.is_none() {
                 self.seen.empty_segment = Some(self.path().to_owned());
             }
-            match next {
-                NextFrame::Record(record) => return Ok(Some(record)),
-                NextFrame::End if self.current + 1 < self.segments.len() => self.next_segment()?,
-                NextFrame::End => self.end(None),
-                NextFrame::Torn(kind) => self.end(Some(kind)),
+            match decide(fault, self.current + 1 == self.segments.len(), has_unwritten_sector) {
+                Action::NextSegment => self.next_segment()?,
+                Action::End => self.end(None),
+                Action::Torn(kind) => self.end(Some(kind)),
+                Action::Refuse(kind) => return Err(self.corrupt(self.offset, kind)),
             }
         }
         Ok(None)
@@ -146,10 +152,6 @@ impl WalReader {
         &self.segments[self.current].path
     }
 
-    const fn is_last(&self) -> bool {
-        self.current + 1 == self.segments.len()
-    }
-
     fn end(&mut self, torn: Option<CorruptionKind>) {
         self.tail = Some(Tail { path: self.path().to_owned(), offset: self.offset, torn });
     }
@@ -182,31 +184,31 @@ impl WalReader {
     fn frame(&mut self) -> Result<NextFrame, WalError> {
         let length = self.peek(LENGTH_BYTES as u64)?;
         if length.is_empty() {
-            return Ok(NextFrame::End);
+            return Ok(NextFrame::Nothing);
         }
         let Some(length) = length.first_chunk() else {
             let kind =
                 CorruptionKind::Overrun { frame: LENGTH_BYTES as u64, rest: length.len() as u64 };
-            return self.short(kind);
+            return Ok(NextFrame::Faulty(kind));
         };
         let Some(lengths) = Lengths::decode(*length) else {
-            return Ok(NextFrame::End);
+            return Ok(NextFrame::Nothing);
         };
         let bytes = LENGTH_BYTES as u64 + lengths.body();
         let rest = self.length.saturating_sub(self.offset);
         if bytes > rest {
-            return self.short(CorruptionKind::Overrun { frame: bytes, rest });
+            return Ok(NextFrame::Faulty(CorruptionKind::Overrun { frame: bytes, rest }));
         }
         let frame = self.peek(bytes)?;
         if (frame.len() as u64) < bytes {
             // Another process truncated the file.
             let rest = frame.len() as u64;
-            return self.short(CorruptionKind::Overrun { frame: bytes, rest });
+            return Ok(NextFrame::Faulty(CorruptionKind::Overrun { frame: bytes, rest }));
         }
         let body = frame.slice(LENGTH_BYTES..);
         let record_bytes = body.len() - usize::from(lengths.padding);
         let Ok(fields) = RecordFields::decode(body.slice(..record_bytes)) else {
-            return self.damaged(&body, CorruptionKind::Protobuf);
+            return Ok(NextFrame::Damaged(CorruptionKind::Protobuf, body));
         };
         let (kind, stored) = (RecordKind(fields.kind()), fields.crc());
         let data = fields.data.unwrap_or_default();
@@ -214,13 +216,13 @@ impl WalReader {
             // The running CRC is 0 before the first record.
             if self.crc != 0 && self.crc != stored {
                 let kind = CorruptionKind::Chain { stored, computed: self.crc };
-                return Err(self.corrupt(self.offset, kind));
+                return Ok(NextFrame::Faulty(kind));
             }
             self.crc = stored;
         } else {
             let computed = crc32c::crc32c_append(self.crc, &data);
             if computed != stored {
-                return self.damaged(&body, CorruptionKind::Crc { stored, computed });
+                return Ok(NextFrame::Damaged(CorruptionKind::Crc { stored, computed }, body));
             }
             self.crc = computed;
         }
@@ -237,32 +239,17 @@ impl WalReader {
         self.skip(bytes);
         Ok(NextFrame::Record(record))
     }
-
-    /// Handles a frame that is longer than the rest of the segment.
-    fn short(&self, kind: CorruptionKind) -> Result<NextFrame, WalError> {
-        if self.is_last() {
-            Ok(NextFrame::Torn(kind))
-        } else {
-            Err(self.corrupt(self.offset, kind))
-        }
-    }
-
-    /// Handles a frame whose record is damaged.
-    fn damaged(&self, body: &[u8], kind: CorruptionKind) -> Result<NextFrame, WalError> {
-        if self.is_last() && has_unwritten_sector(self.offset + LENGTH_BYTES as u64, body) {
-            return Ok(NextFrame::Torn(kind));
-        }
-        Err(self.corrupt(self.offset, kind))
-    }
 }
 
 /// What the reader finds at an offset.
 enum NextFrame {
     Record(Record),
     /// Nothing was written here.
-    End,
-    /// Only a part of the record was written.
-    Torn(CorruptionKind),
+    Nothing,
+    /// A frame that is too long, or that breaks the chain of CRCs.
+    Faulty(CorruptionKind),
+    /// A frame whose record is damaged, and its bytes after the length.
+    Damaged(CorruptionKind, Bytes),
 }
 
 /// Returns whether one of the sectors of `bytes`, which begin at `offset`, was never written.
