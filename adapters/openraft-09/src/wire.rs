@@ -33,13 +33,10 @@ trait WithoutNode<I> {
 impl<I: NodeId> WithoutNode<I> for CommittedLeaderId<I> {}
 
 impl<C: RaftTypes> Release for Nine<C> {
-    type Id = C::NodeId;
-    type Node = C::Node;
-    type Command = C::D;
     type Vote = Vote<C::NodeId>;
     type LogId = LogId<C::NodeId>;
-    type Membership = Membership<C::NodeId, C::Node>;
-    type Entry = Entry<C>;
+
+    raftwire_openraft_core::define_entries!();
 
     fn split_vote(Vote { leader_id, committed }: &Self::Vote) -> (Leader<'_, C::NodeId>, bool) {
         let node = leader_id.voted_for().map(Cow::Owned);
@@ -62,32 +59,6 @@ impl<C: RaftTypes> Release for Nine<C> {
         let leader_id = CommittedLeaderId::new(term, node.unwrap_or_default());
         // `LogId::new` panics at some ids of term 0.
         (has_node || leader_id.voted_for().is_none()).then_some(LogId { leader_id, index })
-    }
-
-    fn split_entry(entry: &Entry<C>) -> (&Self::LogId, Content<&C::D, &Self::Membership>) {
-        let content = match &entry.payload {
-            EntryPayload::Blank => Content::Blank,
-            EntryPayload::Normal(command) => Content::Command(command),
-            EntryPayload::Membership(membership) => Content::Membership(membership),
-        };
-        (&entry.log_id, content)
-    }
-
-    fn entry(log_id: Self::LogId, content: Content<C::D, Self::Membership>) -> Entry<C> {
-        let payload = match content {
-            Content::Blank => EntryPayload::Blank,
-            Content::Command(command) => EntryPayload::Normal(command),
-            Content::Membership(membership) => EntryPayload::Membership(membership),
-        };
-        Entry { log_id, payload }
-    }
-
-    fn voters(membership: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
-        membership.get_joint_config()
-    }
-
-    fn nodes(membership: &Self::Membership) -> impl Iterator<Item = (&C::NodeId, &C::Node)> {
-        membership.nodes()
     }
 
     fn membership(

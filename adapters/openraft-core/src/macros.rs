@@ -248,6 +248,45 @@ macro_rules! define_traits {
     };
 }
 
+/// Defines the items of `Release` for entries and memberships, within an `impl<C: RaftTypes>`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! define_entries {
+    () => {
+        type Id = C::NodeId;
+        type Node = C::Node;
+        type Command = C::D;
+        type Membership = Membership<C::NodeId, C::Node>;
+        type Entry = C::Entry;
+
+        fn split_entry(entry: &C::Entry) -> (&Self::LogId, Content<&C::D, &Self::Membership>) {
+            let content = match &entry.payload {
+                EntryPayload::Blank => Content::Blank,
+                EntryPayload::Normal(command) => Content::Command(command),
+                EntryPayload::Membership(membership) => Content::Membership(membership),
+            };
+            (&entry.log_id, content)
+        }
+
+        fn entry(log_id: Self::LogId, content: Content<C::D, Self::Membership>) -> C::Entry {
+            let payload = match content {
+                Content::Blank => EntryPayload::Blank,
+                Content::Command(command) => EntryPayload::Normal(command),
+                Content::Membership(membership) => EntryPayload::Membership(membership),
+            };
+            Entry { log_id, payload }
+        }
+
+        fn voters(membership: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
+            membership.get_joint_config()
+        }
+
+        fn nodes(membership: &Self::Membership) -> impl Iterator<Item = (&C::NodeId, &C::Node)> {
+            membership.nodes()
+        }
+    };
+}
+
 /// Defines `Forwarder`. `$release` implements `Release`.
 #[doc(hidden)]
 #[macro_export]

@@ -24,13 +24,10 @@ use std::marker::PhantomData;
 pub(crate) struct Alpha<C>(PhantomData<C>);
 
 impl<C: RaftTypes> Release for Alpha<C> {
-    type Id = C::NodeId;
-    type Node = C::Node;
-    type Command = C::D;
     type Vote = C::Vote;
     type LogId = LogIdOf<C>;
-    type Membership = Membership<C::NodeId, C::Node>;
-    type Entry = C::Entry;
+
+    raftwire_openraft_core::define_entries!();
 
     fn split_vote(vote: &C::Vote) -> (Leader<'_, C::NodeId>, bool) {
         let (term, node) = (vote.leader_id().term().as_u64(), vote.leader_id().node_id());
@@ -48,32 +45,6 @@ impl<C: RaftTypes> Release for Alpha<C> {
 
     fn log_id(term: u64, node: Option<C::NodeId>, index: u64) -> Option<LogIdOf<C>> {
         Some(LogId::new(C::LeaderId::join(term.try_into().ok()?, node)?, index))
-    }
-
-    fn split_entry(entry: &C::Entry) -> (&LogIdOf<C>, Content<&C::D, &Self::Membership>) {
-        let content = match &entry.payload {
-            EntryPayload::Blank => Content::Blank,
-            EntryPayload::Normal(command) => Content::Command(command),
-            EntryPayload::Membership(membership) => Content::Membership(membership),
-        };
-        (&entry.log_id, content)
-    }
-
-    fn entry(log_id: LogIdOf<C>, content: Content<C::D, Self::Membership>) -> C::Entry {
-        let payload = match content {
-            Content::Blank => EntryPayload::Blank,
-            Content::Command(command) => EntryPayload::Normal(command),
-            Content::Membership(membership) => EntryPayload::Membership(membership),
-        };
-        Entry { log_id, payload }
-    }
-
-    fn voters(membership: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
-        membership.get_joint_config()
-    }
-
-    fn nodes(membership: &Self::Membership) -> impl Iterator<Item = (&C::NodeId, &C::Node)> {
-        membership.nodes()
     }
 
     fn membership(
