@@ -43,6 +43,8 @@ pub(super) struct Reader<'a> {
     pub(super) bytes: &'a [u8],
     /// How many bytes of a run are left.
     pub(super) run: u8,
+    /// For how many more items the lists may let their types reserve memory.
+    reservable: usize,
     depth: usize,
     depth_max: usize,
     /// The depth as an old node counts it.
@@ -59,7 +61,7 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(bytes: &'a [u8], depth_max: usize) -> Self {
-        Self { bytes, depth_max, ..Self::default() }
+        Self { bytes, reservable: bytes.len(), depth_max, ..Self::default() }
     }
 
     /// Returns the next tag.
@@ -180,8 +182,10 @@ impl<'a> Reader<'a> {
 
     /// Lets `read` take the items of a list or a map, and checks that it has taken all.
     fn items<T>(&mut self, len: u128, read: impl FnOnce(Items<'_, 'a>) -> Result<T>) -> Result<T> {
-        // A type may reserve memory for the expected length, and each item has at least one byte.
-        let len = usize::try_from(len).unwrap_or(0).min(self.bytes.len());
+        // A type may reserve memory for the expected length, and each item has a byte of its own. Nested lists share
+        // that limit, or each level could reserve for the same bytes again.
+        let len = usize::try_from(len).unwrap_or(0).min(self.bytes.len()).min(self.reservable);
+        self.reservable -= len;
         let value = self.nested(LEVEL, |reader| read(Items { reader, len, names: &[] }))?;
         self.skip(END).then_some(value).ok_or_else(|| Error::custom("a list or a map is too long"))
     }
