@@ -188,6 +188,11 @@ fn brinks(seeds: &Seeds) -> Result<()> {
     let last = [&[8, 3, 0x20, 1, 0x28, 1, 0x30], &[0xff; 9][..], &[1]].concat();
     let wrap = [&[2], &framed(&last)[..], &app_entries(&[0x10, 1])].concat();
     seeds.stream("msgappv2", "index-wrap", 0, [2, 1], &wrap)?;
+    // A snapshot at the last level. Its encoding is too deep.
+    let nest = |body: Vec<u8>, _| {
+        [&[0x72, body.len() as u8 | 0x80, (body.len() >> 7) as u8], &body[..]].concat()
+    };
+    seeds.write("raftpb_message", "deep-snapshot", &(0..99).fold(vec![0x4a, 0], nest))?;
     // Terms of 64, 65 and 67 bits, and of eleven bytes.
     for (name, end) in [("64", &[1][..]), ("65", &[2]), ("67", &[8]), ("more", &[0x81, 0])] {
         let name = format!("varint-of-{name}-bits");

@@ -185,17 +185,15 @@ fn compare_with_naive(stream: Stream, config: &CodecConfig, etcd: &Outcome, byte
 
 fn survives_encoding(stream: Stream, config: &CodecConfig, etcd: &Outcome, env: &Env) {
     let messages = etcd.frames.iter().map(|frame| &frame.message);
-    if messages.clone().any(may_become_too_deep) {
-        return;
-    }
-    let (kinds, bytes) = codecs::encode(stream, config, messages);
+    let messages = messages.filter(|message| !may_become_too_deep(message));
+    let (kinds, bytes) = codecs::encode(stream, config, messages.clone());
     let again = codecs::decode_pieces(stream, config, &bytes, std::iter::empty(), env.now);
     assert_eq!(again.end, Ok(Deviations::default()));
-    assert_eq!(again.frames.len(), etcd.frames.len());
-    for ((frame, kind), first) in again.frames.iter().zip(kinds).zip(&etcd.frames) {
+    assert_eq!(again.frames.len(), messages.clone().count());
+    for ((frame, kind), first) in again.frames.iter().zip(kinds).zip(messages) {
         assert_eq!(frame.kind, kind);
         let (local, remote) = (config.local, config.remote);
-        let expected = carried(&first.message, kind, config.dialect, local.0, remote.0);
+        let expected = carried(first, kind, config.dialect, local.0, remote.0);
         assert_eq!(frame.message, expected);
     }
     // 3.7 encodes the entries of a proposal differently from those of a MsgApp. An AppEntries frame

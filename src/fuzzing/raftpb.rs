@@ -5,9 +5,10 @@
 //!
 //! - We and prost accept the same bytes and decode the same message, except for [`may_differ`].
 //! - In each dialect, the encoding is what prost writes for the fields of that dialect.
-//! - That encoding decodes to the fields that the dialect carries.
+//! - That encoding decodes to the fields that the dialect carries. The encoder completes a snapshot, which adds
+//!   two levels. If those exceed the limit, prost must refuse the encoding too.
 
-use super::carried::{may_become_too_deep, written};
+use super::carried::written;
 use super::env::Env;
 use super::input::Input;
 use super::naive;
@@ -63,15 +64,21 @@ where
             let too_deep = theirs.as_ref().is_err_and(naive::is_too_deep);
             let theirs = theirs.map(Into::<T>::into);
             assert!(may_differ(ours.as_ref().err(), too_deep), "{ours:?}, prost {theirs:?}");
-            return;
+            let Ok(ours) = ours else { return };
+            ours
         }
     };
     for dialect in Dialect::ETCD {
         let encoded = message.encode(dialect);
         let expected = plain(&message, dialect).encode_to_vec();
         assert_eq!(encoded, expected, "our encoding differs from prost's in {dialect:?}");
-        let again = T::decode(&encoded.into());
-        assert_eq!(again.as_ref(), Ok(&carried(&message, dialect)), "{dialect:?}");
+        match T::decode(&encoded.into()) {
+            Err(error) if error.kind == DecodeErrorKind::Nesting => {
+                let theirs = P::decode(&expected[..]);
+                assert!(theirs.is_err_and(|it| naive::is_too_deep(&it)), "{error} in {dialect:?}");
+            }
+            again => assert_eq!(again, Ok(carried(&message, dialect)), "{dialect:?}"),
+        }
     }
 }
 
@@ -80,9 +87,7 @@ fn same<T: Clone>(message: &T, _dialect: Dialect) -> T {
 }
 
 pub(super) fn message(input: &[u8], _env: &Env) {
-    if !Message::decode(&Bytes::copy_from_slice(input)).is_ok_and(|it| may_become_too_deep(&it)) {
-        compare::<Message, plain::Message>(input, naive::plain_message, written);
-    }
+    compare::<Message, plain::Message>(input, naive::plain_message, written);
 }
 
 pub(super) fn entry(input: &[u8], _env: &Env) {
