@@ -4,4 +4,4 @@ set -eu
 # shellcheck source=fuzz/env.sh
 . "$(dirname "$0")/env.sh"
 
-cargo fuzz build -s "$SANITIZER"
+build "$(targets | grep -v ^member_)"

@@ -1,28 +1,76 @@
-# Sourced by the scripts beside it: where things are, and how targets are built.
+# Sourced by the scripts beside it: which targets there are, and how to compile and run one.
 #
-# Targets build with the toolchain at hand: cargo-fuzz needs two flags that stable rustc keeps back.
+# The scripts pass the flags of cargo-fuzz to stable Rust themselves, because installing that tool takes minutes.
 # No sanitizer: the crate forbids unsafe code, and overflow checks and debug assertions are on.
 # `SANITIZER=address fuzz/run.sh ...` works as well, at a tenth of the speed (`raftpb_message`).
+# shellcheck shell=sh disable=SC2034,SC2154 # the scripts read `found`, and set `usage`
 
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit
+# For the sanitizers. With the same value in all scripts, cargo reuses the procedural macros.
 export RUSTC_BOOTSTRAP=1
-SANITIZER=${SANITIZER:-none}
-# cargo-fuzz ignores this variable, with which CI saves time.
-[ "${CARGO_PROFILE_RELEASE_DEBUG:-}" != false ] || export RUSTFLAGS="${RUSTFLAGS:--Cdebuginfo=0}"
-CARGO_FUZZ_VERSION=0.13.2
 
-. .ci/tools.sh
-cargo_tool cargo-fuzz "$CARGO_FUZZ_VERSION"
+# New inputs of `fuzz/run.sh`, a directory for each target.
+found=fuzz/target/found
+
+# refuse LINE...: ends the script, because it was called wrongly or a tool is missing.
+refuse() {
+    printf '%s\n' "$@" >&2
+    exit 2
+}
+
+command -v cargo >/dev/null || refuse "error: cargo is missing. Install Rust from https://rustup.rs"
+host=$(rustc -vV | sed -n 's/^host: //p')
+build_folder=${CARGO_TARGET_DIR:-fuzz/target}
 
 targets() {
-    cargo fuzz list
+    sed -n 's/^ *{ name = "\([a-z0-9_]*\)".*/\1/p' fuzz/Cargo.toml
 }
 
-# run_target TARGET ARGUMENT...: compiles a target, and runs it.
-run_target() {
-    case $1 in member_*) set -- --features member "$@" ;; esac
-    cargo fuzz run -s "$SANITIZER" "$@"
+# matching NAMES: prints the targets with these names. A name may be a pattern, such as 'http_*'.
+matching() (
+    set -f
+    for pattern in $1; do
+        targets | grep -xe "$(printf '%s\n' "$pattern" | sed 's/[^a-z0-9_*]/-/g; s/\*/.*/g')" ||
+            refuse "error: there is no target '$pattern'. The targets are:" "$(targets | xargs -n 6 echo ' ')"
+    done
+)
+
+check_seconds() {
+    case $1 in
+    *[!0-9]* | ??????????*) refuse "error: SECONDS must be a whole number of at most 9 digits, not '$1'" "$usage" ;;
+    esac
 }
+
+# build TARGETS: compiles these targets, with only the features that they need.
+build() (
+    compiler=${CXX:-c++}
+    command -v "${compiler%% *}" >/dev/null ||
+        refuse "error: libFuzzer needs a C++ compiler, and '$compiler' is missing. Install g++ or clang, or set CXX."
+    names=$1
+    set --
+    for name in $names; do
+        feature=$(sed -n "s/.*{ name = \"$name\".*required-features = \[\"\(.*\)\"\].*/\1/p" fuzz/Cargo.toml)
+        set -- "$@" --bin "$name" --features "$feature"
+    done
+    options='--cfg fuzzing -Cdebug-assertions -Cpasses=sancov-module -Cllvm-args=-simplifycfg-branch-fold-threshold=0'
+    for kind in level=4 inline-8bit-counters pc-table trace-compares; do
+        options="$options -Cllvm-args=-sanitizer-coverage-$kind"
+    done
+    case $host in *-linux-*) options="$options -Cllvm-args=-sanitizer-coverage-stack-depth" ;; esac
+    [ "${SANITIZER:-none}" = none ] || options="$options -Zsanitizer=$SANITIZER"
+    # With --target, build scripts and macros do not get these options.
+    RUSTFLAGS="$options ${RUSTFLAGS:-}" cargo build --manifest-path fuzz/Cargo.toml --release --no-default-features \
+        --target "$host" --target-dir "$build_folder" "$@"
+)
+
+# run_target TARGET ARGUMENT...: runs a compiled target.
+run_target() (
+    name=$1
+    shift
+    mkdir -p "fuzz/artifacts/$name"
+    export ASAN_OPTIONS="detect_odr_violation=0:${ASAN_OPTIONS:-}"
+    "$build_folder/$host/release/$name" -artifact_prefix="fuzz/artifacts/$name/" "$@"
+)
 
 # dictionary TARGET: makes a dictionary of the words on stdin, and prints its path.
 dictionary() {
@@ -39,6 +87,8 @@ flags() {
     http2_connection | member_grpc) echo "-max_len=4096" ;;
     member_json) echo "-max_len=4096 -dict=$(grep -rhoE '[A-Za-z_]+ = [0-9]' proto/etcd | cut -d ' ' -f 1 | dictionary "$1")" ;;
     member_config) echo "-max_len=4096 -dict=$(grep -oE -- '--[a-z][a-z0-9-]+' docs/flags.md | cut -c 3- | dictionary "$1")" ;;
+    certificates) echo "-max_len=8192" ;;
+    serde_decode) echo "-max_len=4096 -dict=fuzz/dict/serde.dict" ;;
     snapshot_parts) echo "-max_len=98" ;;
     call_frames) echo "-max_len=256" ;;
     bolt_open) echo "-max_len=16386" ;;
@@ -52,16 +102,18 @@ flags() {
     esac
 }
 
-# New inputs of `fuzz/run.sh`, a directory for each target.
-found=fuzz/target/found
-
-# fuzz TARGET DIR SECONDS [FLAG...]: new inputs go to DIR. libFuzzer writes to the first directory only,
-# so the committed corpus stays as it is.
+# fuzz TARGET DIR SECONDS: prints a summary, or the failure. New inputs go to DIR/TARGET, and libFuzzer's output to
+# DIR/TARGET.log. libFuzzer writes to the first directory only, so the committed corpus stays as it is.
 fuzz() (
-    target=$1 new=$2 seconds=$3
-    shift 3
+    new=$2/$1 log=$2/$1.log
     mkdir -p "$new"
     # shellcheck disable=SC2046 # flags are words
-    run_target "$target" "$new" "fuzz/corpus/$target" -- \
-        $(flags "$target") -max_total_time="$seconds" "$@"
+    if ! run_target "$1" "$new" "fuzz/corpus/$1" $(flags "$1") -max_total_time="$3" >"$log" 2>&1; then
+        grep -v '^#[0-9]*.\(NEW\|REDUCE\|pulse\)' "$log" >&2
+        input=$(sed -n 's/.*Test unit written to //p' "$log")
+        echo "FAILED: $1.${input:+ To reproduce: fuzz/reproduce.sh $1 $input}" >&2
+        exit 1
+    fi
+    awk -v name="$1" '$2 == "DONE" { edges = $4 }
+        $1 == "Done" { print name ": no failure in " $2 " inputs and " $5 " s, which reached " edges " branches" }' "$log"
 )

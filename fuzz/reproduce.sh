@@ -2,7 +2,13 @@
 # Runs one input again: fuzz/reproduce.sh TARGET FILE.
 set -eu
 test $# -eq 2 || { echo "usage: $0 TARGET FILE" >&2; exit 2; }
+test -e "$2" || { echo "error: there is no file '$2'" >&2; exit 2; }
 file=$(realpath "$2")
+# shellcheck source=fuzz/env.sh
 . "$(dirname "$0")/env.sh"
 
-run_target "$1" "$file"
+chosen=$(matching "$1")
+build "$chosen"
+for target in $chosen; do
+    RUST_BACKTRACE=${RUST_BACKTRACE:-1} run_target "$target" "$file"
+done

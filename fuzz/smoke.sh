@@ -1,24 +1,20 @@
 #!/bin/sh
-# Fuzzes every target for 10 seconds, or for SECONDS: fuzz/smoke.sh [SECONDS [TARGET]]. For CI: new inputs are
-# dropped. Each processor fuzzes a target at a time. A failure prints how to reproduce it.
-# The targets member_* run only if TARGET names one, because they take minutes to compile.
+# Fuzzes for CI, 10 seconds for each target by default: new inputs are dropped. Each processor fuzzes a target at a time.
+# The targets member_* run only if TARGET names them, because they take minutes to compile.
 set -eu
+# shellcheck source=fuzz/env.sh
 . "$(dirname "$0")/env.sh"
 
+usage="usage: fuzz/smoke.sh [SECONDS [TARGET]]. TARGET may be a pattern such as 'member_*'."
+[ $# -le 2 ] || refuse "$usage"
 seconds=${1:-10}
-if [ $# -lt 2 ]; then
-    fuzz/build.sh
-    targets | grep -v ^member_ | xargs -P "$(nproc)" -n 1 fuzz/smoke.sh "$seconds"
-    exit
-fi
-target=$2
+check_seconds "$seconds"
+chosen=$(matching "${2:-$(targets | grep -v ^member_)}")
+
+build "$chosen"
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT
-fuzz "$target" "$new/$target" "$seconds" -print_final_stats=1 >"$new/log" 2>&1 || {
-    cat "$new/log"
-    echo "FAILED: $target. To reproduce: fuzz/reproduce.sh $target fuzz/artifacts/$target/FILE" >&2
-    ls "fuzz/artifacts/$target" >&2
-    # xargs starts no other target.
-    exit 255
-}
-echo "== $target: $(sed -n 's/.*number_of_executed_units: */runs /p; s/^Done/done/p' "$new/log" | xargs)"
+# After status 255, xargs starts no other target.
+# shellcheck disable=SC2016 # the inner shell expands these
+echo "$chosen" | xargs -P "$(nproc)" -I {} \
+    sh -euc '. fuzz/env.sh; fuzz "$@" || exit 255' fuzz/smoke.sh {} "$new" "$seconds"

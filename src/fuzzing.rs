@@ -5,18 +5,22 @@
 //! does not hold. `docs/ci.md` has the commands. The private feature `__fuzzing` enables this
 //! module, which is not part of the public interface.
 
+#[cfg(feature = "net")]
 mod calls;
 mod carried;
 mod codecs;
 mod decode;
 mod encode;
 mod env;
+#[cfg(feature = "framed")]
 mod framed;
 mod groups;
+#[cfg(feature = "http")]
 pub mod http;
 mod input;
 pub mod naive;
 mod raftpb;
+#[cfg(feature = "net")]
 mod transport;
 
 pub use carried::carried;
@@ -30,25 +34,36 @@ use std::path::Path;
 /// The body of a fuzz target.
 pub type Body = fn(&[u8], &Env);
 
-/// All targets, by the name of their corpus.
+/// The targets of the features that are on, by the name of their corpus.
 pub const TARGETS: &[(&str, Body)] = &[
     ("msgappv2_decode", msgappv2_decode),
     ("message_decode", message_decode),
     ("groups_decode", groups::stream),
+    #[cfg(feature = "framed")]
     ("framed", framed::adapters),
     ("msgappv2_encode", encode::msgappv2),
     ("message_encode", encode::message),
     ("raftpb_message", raftpb::message),
     ("raftpb_entry", raftpb::entry),
     ("raftpb_others", raftpb::others),
+    #[cfg(feature = "http")]
     ("http_request", http::request),
+    #[cfg(feature = "http")]
     ("http_response", http::response),
+    #[cfg(feature = "http")]
     ("http_body", http::body),
+    #[cfg(feature = "net")]
     ("server_connection", transport::server_connection),
+    #[cfg(feature = "net")]
     ("client_connection", transport::client_connection),
+    #[cfg(feature = "net")]
     ("stream_receive", transport::stream_receive),
+    #[cfg(feature = "net")]
     ("snapshot_parts", transport::snapshot_parts),
+    #[cfg(feature = "net")]
     ("call_frames", calls::frames),
+    #[cfg(feature = "tls-no-provider")]
+    ("certificates", crate::tls::fuzzing::certificates),
 ];
 
 fn msgappv2_decode(input: &[u8], env: &Env) {

@@ -1,5 +1,1 @@
-//! The body is in `raftwire::fuzzing`.
-
-#![no_main]
-
-raftwire_fuzz::target!("call_frames");
+../src/target.rs

@@ -1,5 +1,1 @@
-//! The body is in `raftwire::fuzzing`.
-
-#![no_main]
-
-raftwire_fuzz::target!("http_response");
+../src/target.rs

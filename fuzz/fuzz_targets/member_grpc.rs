@@ -1,5 +1,1 @@
-//! The body is in `raftwire_etcd::fuzzing`.
-
-#![no_main]
-
-raftwire_fuzz::target!("member_grpc");
+../src/target.rs

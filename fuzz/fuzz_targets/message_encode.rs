@@ -1,5 +1,1 @@
-//! The body is in `raftwire::fuzzing`.
-
-#![no_main]
-
-raftwire_fuzz::target!("message_encode");
+../src/target.rs

@@ -1,5 +1,1 @@
-//! The body is in `raftwire::fuzzing`.
-
-#![no_main]
-
-raftwire_fuzz::target!("msgappv2_decode");
+../src/target.rs

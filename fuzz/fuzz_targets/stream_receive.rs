@@ -1,5 +1,1 @@
-//! The body is in `raftwire::fuzzing`.
-
-#![no_main]
-
-raftwire_fuzz::target!("stream_receive");
+../src/target.rs

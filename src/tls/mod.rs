@@ -45,6 +45,8 @@ mod chain;
 mod config;
 mod error;
 mod files;
+#[cfg(feature = "__fuzzing")]
+pub(crate) mod fuzzing;
 mod handshake;
 mod lists;
 mod pem;

@@ -93,12 +93,16 @@ impl Revoked {
         }
         let contents = files::read(path).map_err(failed)?;
         if last.as_ref().is_none_or(|it| it.contents != contents) {
-            let lists = from_der(&contents).or_else(|| from_pem(&contents));
-            *lock(&self.lists) = lists.map(Arc::new);
+            *lock(&self.lists) = parse(&contents).map(Arc::new);
         }
         *last = Some(LastRead { at: now, stamp, contents });
         Ok(())
     }
+}
+
+/// Reads a file in DER or PEM. Returns `None` if it is malformed.
+pub(super) fn parse(contents: &[u8]) -> Option<Lists> {
+    from_der(contents).or_else(|| from_pem(contents))
 }
 
 /// Reads lists that follow each other.

@@ -59,6 +59,8 @@ pub mod internal {
     pub use crate::calls::{Call, Calls, REQUESTS_MAX};
     pub use crate::flight::{Answered, Flight, Sent};
     pub use crate::format::Coder;
+    #[cfg(feature = "__fuzzing")]
+    pub use crate::format::TARGETS;
     pub use crate::forwarder::{Forwarder, Local, NotWritten};
     pub use crate::groups::BoxFuture;
     pub use crate::host::Host;

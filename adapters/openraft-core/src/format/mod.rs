@@ -10,6 +10,8 @@ use bytes::{Bytes, BytesMut};
 pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
 pub use strict::Strict;
+#[cfg(feature = "__fuzzing")]
+pub use tagged::fuzzing::TARGETS;
 
 /// Any error.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -11,6 +11,8 @@ mod choice;
 mod digest;
 #[cfg(test)]
 mod drawn;
+#[cfg(feature = "__fuzzing")]
+pub(super) mod fuzzing;
 mod missing;
 mod outline;
 mod read;

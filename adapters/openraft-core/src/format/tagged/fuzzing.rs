@@ -1,0 +1,120 @@
+//! The fuzz target for the format `Serde`. The private feature `__fuzzing` enables it.
+//!
+//! The input is a byte that selects a style, followed by the bytes of a [`Command`]. Properties:
+//!
+//! - Nothing panics in any style. The input bounds the memory, and a decoded value has a bounded depth.
+//! - `STRICT` decodes the same value as `Serde`, or fails.
+//! - A decoded value passes the check, and arrives unchanged over the network and from a store.
+
+use super::read::read_as;
+use super::{DEPTH_MAX, JSON_SCALARS, write};
+use crate::format::{Format, Serde, Strict};
+use bytes::Bytes;
+use raftwire::fuzzing::{Body, Env};
+use serde::{Deserialize, Deserializer, Serialize};
+use std::collections::BTreeMap;
+
+/// All targets, by the name of their corpus.
+pub const TARGETS: &[(&str, Body)] = &[("serde_decode", decode)];
+
+/// A type with the attributes that are hard for a format.
+#[derive(Debug, Deserialize, Serialize)]
+enum Command {
+    Unit,
+    Scalars(i128, f32, char, Vec<u8>),
+    Keys(BTreeMap<Option<i8>, Option<Option<()>>>),
+    Many(Vec<Option<Self>>),
+    Json(serde_json::Value),
+    Tagged(Tagged),
+    Adjacent(Adjacent),
+    Flat {
+        #[serde(alias = "k", default, skip_serializing_if = "String::is_empty")]
+        key: String,
+        #[serde(flatten)]
+        rest: BTreeMap<String, Untagged>,
+    },
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(tag = "op")]
+enum Tagged {
+    Set {
+        value: Untagged,
+    },
+    Patch {
+        #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+        ttl: Option<Option<u32>>,
+    },
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(tag = "t", content = "c", deny_unknown_fields)]
+enum Adjacent {
+    Empty,
+    Pair(bool, Option<u8>),
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(i64),
+    Text(String),
+    Blob(Bytes),
+    Record { id: u16 },
+}
+
+fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D::Error> {
+    Deserialize::deserialize(reader).map(Some)
+}
+
+fn decode(input: &[u8], env: &Env) {
+    let (style, bytes) = input.split_first().unwrap_or((&0, &[]));
+    // `JSON_SCALARS` is the highest flag.
+    let style = style % (2 * JSON_SCALARS);
+    let (mut styled, mut lenient, mut strict) = (None, None, None);
+    let peak = (env.peak_of)(&mut || {
+        styled = read_as::<Command>(bytes, style, DEPTH_MAX).ok().map(|it| it.value);
+        lenient = Serde::decode(Bytes::copy_from_slice(bytes)).ok();
+        strict = Strict::<Serde>::decode(Bytes::copy_from_slice(bytes)).ok();
+    });
+    // A `serde_json::Value` takes 632 bytes for a map of 4 bytes, and up to five readings exist at a time.
+    let peak_max = 1024 * bytes.len() + (16 << 10);
+    assert!(peak <= peak_max, "{peak} bytes for {} bytes", bytes.len());
+    if let Some(strict) = &strict {
+        assert_same(lenient.as_ref().expect("`Serde` accepts more than `STRICT`"), strict);
+    }
+    styled.iter().chain(&lenient).for_each(survives_encoding);
+}
+
+fn survives_encoding(command: &Command) {
+    let saved = Serde::save_checked(command).expect("a store takes each decoded value");
+    assert_same(&Serde::load(&saved).expect("load"), command);
+    // A value at the limit may grow by a level, such as bytes that become a list.
+    if write(command).is_err() {
+        return;
+    }
+    let (for_leader, copy) = super::check(command).expect("check");
+    assert_same(&copy, command);
+    for bytes in [for_leader, Serde::encode(command).expect("encode")] {
+        assert_same(&Strict::<Serde>::decode(bytes).expect("decode"), command);
+    }
+}
+
+/// Compares the `Debug` texts, so that NaN equals itself.
+#[track_caller]
+fn assert_same(one: &Command, other: &Command) {
+    assert_eq!(format!("{one:?}"), format!("{other:?}"));
+}
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "the target does not read the time")]
+fn every_committed_input_passes() {
+    let peak_of = |run: &mut dyn FnMut()| {
+        usize::try_from(allocation_counter::measure(run).bytes_max).unwrap()
+    };
+    let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus");
+    let env = Env { now: std::time::Instant::now(), peak_of };
+    raftwire::fuzzing::check_corpus(TARGETS, corpus.as_ref(), &env);
+}
