@@ -18,7 +18,10 @@ fn a_client_that_does_not_read_delays_nobody() {
     let client = site.client();
     let all = RangeRequest { key: "key".into(), range_end: "kez".into(), ..Default::default() };
     let one = RangeRequest { key: "key0".into(), ..Default::default() };
-    (0..VALUES).for_each(|key| site.put(&format!("key{key}"), vec![7; 100_000]));
+    for key in 0..VALUES {
+        let (key, value) = (format!("key{key}").into(), vec![7; 100_000].into());
+        wait(client.put(PutRequest { key, value, ..Default::default() })).unwrap();
+    }
     let put = PutRequest { key: "key0".into(), ..Default::default() };
     let revision = wait(client.put(put)).unwrap().header.unwrap().revision;
 

@@ -67,8 +67,11 @@ fn watchers_take_little_memory_and_get_every_event() {
 
 #[test]
 fn clients_that_list_all_keys_take_little_memory() {
-    let site = Site::alone(&[]);
-    (0..VALUES).for_each(|key| site.put(&format!("key{key}"), vec![7; 1 << 20]));
+    let (site, client, _) = member();
+    for key in 0..VALUES {
+        let (key, value) = (format!("key{key}").into(), vec![7; 1 << 20].into());
+        wait(client.put(PutRequest { key, value, ..Default::default() })).unwrap();
+    }
     let before = site.anonymous_bytes();
     wait(async {
         let (range, range_end) = ("key".into(), "kez".into());

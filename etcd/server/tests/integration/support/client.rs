@@ -81,7 +81,7 @@ pub(crate) fn http_send(
     body: &[u8],
 ) -> Option<(u16, Bytes)> {
     let (mut socket, mut response) = (std::net::TcpStream::connect(address).ok()?, Vec::new());
-    socket.set_read_timeout(Some(DEADLINE)).ok()?;
+    socket.set_read_timeout(Some(ANSWER)).ok()?;
     let length = format!("Content-Length: {}", body.len());
     let head = format!(
         "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{length}\r\n{fields}\r\n"

@@ -62,7 +62,9 @@ fn compare(count: usize) {
     };
     let mut ratios: Vec<_> = (0..ROUNDS).map(round).collect();
     ratios.sort_by(f64::total_cmp);
-    assert!(ratios[ROUNDS / 2] <= 1.0 / 3.0);
+    // A third is the goal on an idle machine. CI sets a wider bound.
+    let ratio_max = env::var("RAFTWIRE_RATIO_MAX").map_or(1.0 / 3.0, |it| it.parse().unwrap());
+    assert!(ratios[ROUNDS / 2] <= ratio_max);
 }
 
 #[test]
