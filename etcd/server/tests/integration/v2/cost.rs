@@ -3,7 +3,7 @@
 use crate::support::{Cluster, ETCD_TIMING, Program, Site};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::{fs, thread};
+use std::{env, fs, thread};
 
 const CLIENTS: u32 = 64;
 const PUTS_PER_CLIENT: u32 = 1500;
