@@ -1,7 +1,7 @@
 //! What a search must reach, and which plans are likely to get there.
 
 use crate::machine::counts::{Counted, Hit, counted};
-use crate::plan::{Kind, Loss, Plan};
+use crate::plan::{Aim, Kind, Loss, Plan};
 use crate::promise::Promise;
 
 counted! {
@@ -90,6 +90,10 @@ fn hit(hit: Hit, plan: &Plan) -> bool {
 fn seen(seen: Seen, plan: &Plan) -> bool {
     use Seen::*;
     let mix = plan.clients;
+    let answers_late = |is_aim: fn(Aim) -> bool| {
+        plan.members >= 3
+            && plan.faults.iter().any(|it| it.kind == Kind::LateAnswers && is_aim(it.aim))
+    };
     match seen {
         Write | Read | DeletionInLog | FutureRead | AuditOfFiles | Election => true,
         UnansweredWrite | UnansweredDeletion => fault(Kind::CrashAt(Default::default(), 0), plan),
@@ -103,9 +107,9 @@ fn seen(seen: Seen, plan: &Plan) -> bool {
         Defragmentation | PairOfHashes => mix.maintenance > 1,
         AllowedRequest | RefusedRequest => plan.has_users,
         SuspectedLeader => fault(Kind::Kill, plan),
-
         RightsAfterSnapshot => fault(Kind::Lag, plan) && plan.has_users,
-        LateAnswerToLeader | LateAnswerToFollower => fault(Kind::LateAnswers, plan),
+        LateAnswerToLeader => answers_late(|aim| matches!(aim, Aim::Leader)),
+        LateAnswerToFollower => answers_late(|aim| matches!(aim, Aim::Follower)),
     }
 }
 

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 /// Every n-th seed runs twice, to check that the simulator is deterministic.
 const REPEAT_PERIOD: u64 = 11;
-/// The search gives up on a goal after so many suitable runs. If each third one reaches it, they all miss it in one
-/// search of 10 million.
-const MISSES_MAX: u64 = 40;
+/// The search gives up on a goal after so many suitable runs. If only each sixth one reaches it, they all miss it in
+/// one search of 2 million.
+const MISSES_MAX: u64 = 80;
 /// How many seeds the search looks at, to find a suitable one.
 const CANDIDATES_MAX: usize = 100_000;
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
