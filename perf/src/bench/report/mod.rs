@@ -115,9 +115,7 @@ impl Report {
     fn left_out(&self) -> Option<String> {
         let count = self.unclear_losses.len();
         self.rows.iter().find_map(Row::rival).map(|_| {
-            format!(
-                "Left out: {count} figures that are worse by less than 1.25, by chance, or by a tiny amount."
-            )
+            format!("Left out: {count} losses that are below 1.25, tiny, or may be by chance.")
         })
     }
 

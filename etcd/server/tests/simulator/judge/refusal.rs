@@ -16,6 +16,7 @@ pub(crate) enum Refusal {
     PermissionDenied,
     WrongPassword,
     InvalidToken,
+    NoToken,
     ChangedUsers,
     /// The caller has no key in the queue of a lock or an election.
     NotQueued,
@@ -23,7 +24,7 @@ pub(crate) enum Refusal {
     Busy,
 }
 
-const TEXTS: [(&str, Refusal); 15] = [
+const TEXTS: [(&str, Refusal); 16] = [
     ("mvcc: required revision has been compacted", Refusal::Compacted),
     ("mvcc: required revision is a future revision", Refusal::FutureRevision),
     ("etcdserver: key not found", Refusal::KeyNotFound),
@@ -33,6 +34,7 @@ const TEXTS: [(&str, Refusal); 15] = [
     ("etcdserver: permission denied", Refusal::PermissionDenied),
     ("authentication failed, invalid user ID or password", Refusal::WrongPassword),
     ("etcdserver: invalid auth token", Refusal::InvalidToken),
+    ("etcdserver: user name is empty", Refusal::NoToken),
     ("etcdserver: revision of auth store is old", Refusal::ChangedUsers),
     ("mutex: session is expired", Refusal::NotQueued),
     ("election: not leader", Refusal::NotQueued),

@@ -32,7 +32,8 @@ fn elections(plan: &mut Plan) {
     plan.faults = spread(16, plan.span, || {
         let kind =
             one_of(&[Depose, Depose, Depose, LateAnswers, Mute, Kill, PowerLoss, MoveLeader]);
-        (kind, one_of(&[Aim::Leader, Aim::Leader, Aim::Leader, Aim::Winner]), 1500)
+        let other = if kind == LateAnswers { Aim::Follower } else { Aim::Leader };
+        (kind, one_of(&[Aim::Leader, other, other, Aim::Winner]), 1500)
     });
 }
 
