@@ -61,15 +61,15 @@ pub trait Codec: Debug {
     /// Returns how many bytes the codec has copied since [`load`](Self::load).
     fn copied_bytes(&self) -> u64;
 
-    /// Returns true if the codec need not write the bytes of the load's stream.
+    /// Returns true if the codec has its own wire format, so its bytes are not compared with etcd's.
     fn has_own_format(&self) -> bool {
         false
     }
 
-    /// Replaces the messages that the last pass of encoding has consumed. This is not timed.
+    /// Creates the messages again, if the encoder has taken them by value. This is not timed.
     fn refill(&mut self) {}
 
-    /// Returns the lead and the rest of the stream for a pass of decoding. This is not timed.
+    /// Returns the bytes to decode: the first messages, which are never measured, and the rest. This is not timed.
     fn stream(&mut self, load: &Load) -> Result<[Bytes; 2], String> {
         Ok([load.stream.slice(..load.lead_bytes), load.stream.slice(load.lead_bytes..)])
     }

@@ -136,7 +136,7 @@ impl Load {
         (self.lead..end).step_by(step).map(move |start| start..end.min(start + step))
     }
 
-    /// Returns over how many messages allocations and copies are counted.
+    /// Returns the number of messages for which allocations and copies are counted.
     pub fn counted_messages(&self, followers: usize) -> u64 {
         let pass_bytes = (self.stream.len() - self.lead_bytes).max(1);
         let passes = (COUNTED_BYTES / pass_bytes / followers).max(1) as u64;

@@ -53,7 +53,7 @@ impl<M, E, D: Decoder> Recipe<M, E, D> {
 
 pub(crate) struct Own<M, E, D: Decoder, F> {
     recipe: Recipe<M, E, D>,
-    /// Calls the encoder. It takes the message out of its place if the encoder consumes messages.
+    /// Calls the encoder. If the encoder takes messages by value, this leaves `None` in place of the message.
     encode: F,
     appends: Vec<AppEntries>,
     messages: Vec<Option<M>>,
@@ -89,7 +89,7 @@ impl<M, E, D: Decoder, F> Own<M, E, D, F> {
         }
     }
 
-    /// Notes what became of the received bytes that were at the addresses `before`.
+    /// Records whether the received bytes were consumed or moved. `before` has their earlier addresses.
     fn follow_buffer(&mut self, before: Range<*const u8>) {
         // Taking bytes from the front leaves the end in place. A `reserve` that copies does not.
         if self.received.as_ptr_range().end != before.end {
@@ -144,7 +144,7 @@ where
             payloads: message.entries.iter().filter_map(|entry| entry.data.clone()).collect(),
         });
         self.appends = appends.collect();
-        // The load's lead has no entries. This one has the same shape as the other messages.
+        // The load's first message has no entries. This codec gets one with the shape of the other messages instead.
         let first = self.appends[0].clone();
         let index = first.index - first.payloads.len() as u64;
         self.appends.insert(0, AppEntries { index, commit: index, ..first });

@@ -100,7 +100,7 @@ pub struct Applied {
     /// The index of the last one.
     pub index: u64,
     pub count: u64,
-    /// Covers the index, key and length of each value, and their order. Hashing all bytes would outweigh the networks.
+    /// Depends on the index, key and length of each value, and on their order. Hashing all bytes would take longer than sending them.
     pub checksum: u64,
 }
 

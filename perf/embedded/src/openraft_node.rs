@@ -96,7 +96,7 @@ macro_rules! define_node {
         }
 
         impl Openraft {
-            /// Returns a task that writes one value after the other, and counts them.
+            /// Returns a future that writes one value at a time until `end`. Its result is the number of writes.
             fn propose<F>(&self, command: F, end: Instant) -> BoxFuture<'static, Outcome<u64>>
             where
                 F: Fn(u64) -> Command + Send + 'static,

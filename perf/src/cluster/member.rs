@@ -112,7 +112,7 @@ impl Member {
             std::mem::swap(&mut line, &mut last_line);
             line.clear();
         }
-        // `wait` closes the input, so look at it before.
+        // `wait` closes the member's input, so check the input first.
         let is_unexpected = self.process().child.stdin.is_some();
         let (number, status) = (self.number, self.process().wait().unwrap_or_default());
         // Print the report while `progress` is locked. A script may type `start` as soon as it reads

@@ -38,7 +38,7 @@ counted! {
     }
 }
 
-/// The name of a count that must not stay 0, and a test for plans that reach it in at least each third run.
+/// The name of a count that must not stay 0, and a filter for plans that are likely to raise it.
 pub(crate) type Goal = (&'static str, Box<dyn Fn(&Plan) -> bool + Sync>);
 
 pub(crate) fn goals() -> Vec<Goal> {

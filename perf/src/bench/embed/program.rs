@@ -29,7 +29,7 @@ pub(crate) fn run() -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Returns the program that the variable names, or else a current one beside this command, or else builds it.
+/// Returns the program that [`VARIABLE`] names. Without that, takes an up-to-date one beside this command, or builds it.
 ///
 /// A note says if the program has other sources than this command.
 pub(super) fn find(notes: &mut Vec<String>) -> Result<(Contender, Built), String> {

@@ -62,7 +62,7 @@ fn is_clear(metric: &str, high: &Metric, low: &Metric) -> bool {
     let factor = match metric {
         // One interruption by the scheduler sets this figure.
         "pass_max" => return false,
-        // A load that only reads still writes what earlier puts have left.
+        // During a load that only reads, a member still writes a few bytes for earlier puts.
         "written" if high.value < 512.0 && low.value < 256.0 => return false,
         // A pool may grow once more.
         _ if metric.ends_with("allocations") => return high.value > low.value + 0.01,

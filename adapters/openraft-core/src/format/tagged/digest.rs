@@ -60,9 +60,9 @@ enum Text {
     /// The hash covers each byte and its position.
     #[default]
     Exact,
-    /// The hash covers the bytes, but not their order. This applies to a value whose type is a string.
+    /// For a value whose type is a string. The hash depends on which bytes occur, but not on their order.
     Plain,
-    /// The hash covers only whether the string is empty. This applies if another type computes the string.
+    /// For a string that another type has computed. The hash depends only on whether the string is empty.
     Computed,
     /// Like `Computed`, for each value inside a field with `serialize_with`.
     Wrapped,

@@ -43,7 +43,7 @@ pub(super) struct Reader<'a> {
     pub(super) bytes: &'a [u8],
     /// How many bytes of a run are left.
     pub(super) run: u8,
-    /// For how many more items the lists may let their types reserve memory.
+    /// The number of list items for which memory may still be reserved in advance.
     reservable: usize,
     depth: usize,
     depth_max: usize,

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Returns a site that only gives its folder and its ports to a command line.
+/// Returns a site that is never started. A test uses its folder and its ports in a command line of its own.
 fn host() -> Site {
     Site::new("host")
 }
@@ -49,7 +49,7 @@ fn serve(host: &Site, flags: &[&str]) -> Process {
 fn hashes(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = fs::read_dir(path).into_iter().flatten();
     let mut all: BTreeMap<_, _> = entries.flat_map(|it| hashes(&it.unwrap().path())).collect();
-    // The rest of a new log is zeros. The time shows a write there.
+    // The rest of a new log is zeros. A write there changes the file's modification time.
     let (file, mut begin) = (File::open(path).unwrap(), Vec::new());
     let time = file.metadata().unwrap().modified().unwrap();
     let _ = file.take(128 << 10).read_to_end(&mut begin);

@@ -12,7 +12,7 @@ pub(crate) trait Member {
     fn is_running(&self) -> bool;
     /// Returns what the running member knows, if it answers.
     fn view(&self) -> Option<View>;
-    /// Asks this leader once to let the member with the id `to` lead.
+    /// Sends this leader one request to transfer the leadership to the member with the id `to`.
     fn hand_over(&self, to: u64);
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Local {
     pub(crate) disk: Arc<dyn Disk>,
     /// Passes the requests of peers to the first API that the member serves, if `config` names it.
     pub(crate) handler: PeerHandler,
-    // This is dropped before the directory, because the member writes to it.
+    // This field comes before the directory, so that the member stops before its files are removed.
     running: Mutex<Option<Server>>,
     port: ReservedPort,
     _dir: TempDir,

@@ -39,7 +39,7 @@ pub(crate) struct Site {
     pub(crate) wrapper: Vec<OsString>,
     /// The token that new clients send.
     pub(crate) token: Option<String>,
-    // This is dropped before the directory, because the member writes to it.
+    // This field comes before the directory, so that the member stops before its files are removed.
     running: Mutex<Option<(Program, Arc<Process>)>>,
     log: Arc<Log>,
     _ports: [ReservedPort; 2],
@@ -250,7 +250,7 @@ impl Site {
         })
     }
 
-    /// Calls a method until its change is made. An election can lose the answer to such a change.
+    /// Repeats a call until its change has taken effect. During an election, a successful call may get no answer.
     #[track_caller]
     pub(crate) fn change(&self, method: &str, request: impl Message + Clone + 'static) {
         let is_done = |it: Status| {
@@ -267,7 +267,7 @@ impl Site {
         self.ask::<PutResponse>("KV/Put", &PutRequest { key, value, ..Default::default() });
     }
 
-    /// Reads all keys, once the member has all acknowledged writes.
+    /// Waits until the member has applied each acknowledged write, and reads all keys.
     #[track_caller]
     pub(crate) fn pairs(&self) -> BTreeMap<String, KeyValue> {
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };

@@ -23,7 +23,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let (lease, _) = allow(grant(client).await, |error| Refusal::NoSpace.is(error))?;
     let result = if one_in(2) { lock(client, lease).await } else { campaign(client, lease).await };
     allow(result, |error| match Refusal::of(error) {
-        // Only the end of its lease removes the key of a client. The ledger checks that this end was due.
+        // A client's key disappears only when its lease ends. The ledger checks that the lease has not ended early.
         Some(Refusal::LeaseNotFound | Refusal::NotQueued) => {
             client.cluster.ledger().leases.saw_end(lease, now());
             true

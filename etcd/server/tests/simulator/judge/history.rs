@@ -55,7 +55,7 @@ impl History {
         usize::try_from(revision - 2).map_or(&[], |position| &self.revisions[position])
     }
 
-    /// Fails if a `witness` has all recorded changes of a revision, and more.
+    /// Fails if `witness` shows that the recorded history lacks some changes of a revision.
     pub(super) fn check_is_whole(&self, truth: &[KeyValue], witness: &str) {
         let Some(revision) = truth.first().map(|it| it.mod_revision) else { return };
         let recorded = self.changes(revision);

@@ -206,9 +206,9 @@ impl Ledger {
         keys.map(|it| deletion(it.key, revision)).eq(changes.iter().cloned()).then_some(lease)
     }
 
-    /// Gives a revision an unanswered request of its own. `explained` has the revision of each such request.
+    /// Finds an unanswered request that has caused a revision. A request explains at most one revision, which `explained` records.
     ///
-    /// Several deletions may fit a revision. So this takes the request of an earlier revision, if that finds another one.
+    /// Several deletions may fit a revision. So a request that is in use moves here, if another request can explain its old revision.
     fn assign(
         &self,
         revision: i64,

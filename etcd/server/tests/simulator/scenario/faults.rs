@@ -96,7 +96,7 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
     let (number, drive, plan) = (host.number, &host.drive.0, &cluster.plan);
     let others: Vec<_> =
         cluster.hosts().iter().map(|it| it.number).filter(|it| *it != number).collect();
-    // A fault counts if it has met a running member. One that waits for an event returns early, and counts itself.
+    // A fault counts only if the member was running. Faults that wait for an event return early, and do their own counting.
     let was_running = host.process().is_some();
     match kind {
         Kind::Kill => keep_down(host, Host::kill, span).await,
