@@ -145,6 +145,13 @@ unpack_package() (
         missing "Debian's package $1"
 )
 
+# isolated COMMAND...: runs a command with a network and mounts of its own. Its processes end with it.
+isolated() {
+    local namespaces=(--net --mount --pid --fork --kill-child --mount-proc)
+    [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
+    unshare "${namespaces[@]}" "$@"
+}
+
 # release_member FOLDER: builds the member with optimisation, and copies it to FOLDER/etcd.
 release_member() {
     # With --examples, cargo selects the features of the tests, and reuses what the step sim-build has compiled.
