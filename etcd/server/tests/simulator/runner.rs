@@ -37,7 +37,7 @@ pub(crate) struct Runner {
 
 impl Runner {
     /// Call it first in a test. The process of a run starts the same test, and gets no further than this.
-    pub(crate) fn new(body: fn(Case)) -> Self {
+    pub(crate) fn new(body: impl FnOnce(Case) + Send + 'static) -> Self {
         if let Ok(text) = env::var(CASE) {
             let (seed, skipped, worker) = serde_json::from_str(&text).unwrap();
             system_calls::confine(worker, SECONDS_MAX);

@@ -1,10 +1,10 @@
 //! Attaches many keys or large values to a lease, lists them, and revokes the lease. Large data takes separate code paths.
 
-use super::keys::{any_key, put};
+use super::keys::{any_key, plain_put, put, txn_of};
 use super::leases::{grant, revoke};
 use crate::cluster::Client;
 use crate::machine::{ms, one_in, one_of};
-use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request};
 use tonic::Status;
 
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
@@ -12,19 +12,11 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let (cluster, (lease, _)) = (client.cluster, grant(client).await?);
     let (puts, value_bytes) = one_of(&[(120, 16), (120, 16), (120, 1100), (1, 300_000)]);
     for part in 0..10 {
-        let operation = |number| {
-            let key = format!("many/{part}/{number}").into();
-            let value = format!("{:7}.", cluster.unique()).repeat(value_bytes / 8).into();
-            RequestOp {
-                request: Some(Request::Put(PutRequest { key, value, lease, ..Default::default() })),
-            }
+        let put = |number| {
+            let value = format!("{:7}.", cluster.unique()).repeat(value_bytes / 8);
+            PutRequest { lease, ..plain_put(format!("many/{part}/{number}"), value) }
         };
-        client
-            .send(Request::Txn(TxnRequest {
-                success: (0..puts).map(operation).collect(),
-                ..Default::default()
-            }))
-            .await?;
+        client.send(Request::Txn(txn_of((0..puts).map(put)))).await?;
     }
     list(client).await?;
     // Other clients watch, read and write these keys while the member deletes them.

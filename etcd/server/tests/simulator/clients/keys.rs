@@ -30,12 +30,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 pub(super) async fn delete_once(client: &mut Client) -> Result<(), Status> {
     let (cluster, key) =
         (client.cluster, Bytes::from(format!("{DELETED_ONCE}{}", client.cluster.unique())));
-    let put = || {
-        Request::Put(PutRequest {
-            value: cluster.unique().to_string().into(),
-            ..put(cluster, key.clone())
-        })
-    };
+    let put = || short_put(cluster, key.clone());
     client.send(put()).await?;
     let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
     let deleted = client.send(Request::DeleteRange(delete)).await;
@@ -54,11 +49,8 @@ pub(super) async fn burst(client: &mut Client) -> Result<(), Status> {
 pub(crate) async fn put_many(client: &mut Client, count: u32) -> Result<(), Status> {
     let (cluster, host) = (client.cluster, Some(client.connect().await?.host));
     let send = async |_| {
-        let put = PutRequest {
-            value: cluster.unique().to_string().into(),
-            ..put(cluster, any_key(cluster))
-        };
-        Client { host, ..client.clone() }.send(Request::Put(put)).await
+        let put = short_put(cluster, any_key(cluster));
+        Client { host, ..client.clone() }.send(put).await
     };
     join_all((0..count).map(send)).await.into_iter().try_for_each(|it| it.map(drop))
 }
@@ -95,6 +87,22 @@ pub(crate) fn put(cluster: &Cluster, key: Bytes) -> PutRequest {
         prev_kv: one_in(3),
         ..Default::default()
     }
+}
+
+/// Like [`put`], but the value has only a few bytes.
+fn short_put(cluster: &Cluster, key: Bytes) -> Request {
+    let value = cluster.unique().to_string().into();
+    Request::Put(PutRequest { value, ..put(cluster, key) })
+}
+
+pub(crate) fn plain_put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> PutRequest {
+    PutRequest { key: key.into(), value: value.into(), ..Default::default() }
+}
+
+/// Returns a transaction that always runs these puts.
+pub(crate) fn txn_of(puts: impl IntoIterator<Item = PutRequest>) -> TxnRequest {
+    let operation = |put| RequestOp { request: Some(Request::Put(put)) };
+    TxnRequest { success: puts.into_iter().map(operation).collect(), ..Default::default() }
 }
 
 /// Returns a request for the first `keys` keys. Some of its puts use `lease`.

@@ -100,11 +100,8 @@ pub(crate) async fn try_out(client: &mut Client) -> Option<()> {
     let (id, _) = grant(client).await.ok()?;
     let renewed: LeaseKeepAliveResponse =
         client.call("Lease/LeaseKeepAlive", &LeaseKeepAliveRequest { id }).await.ok()?;
-    client
-        .command("Lease/LeaseRevoke", &LeaseRevokeRequest { id })
-        .await
-        .ok()
-        .filter(|()| renewed.ttl > 0)
+    client.command("Lease/LeaseRevoke", &LeaseRevokeRequest { id }).await.ok()?;
+    (renewed.ttl > 0).then_some(())
 }
 
 /// Returns the id and the time to live of a new lease.
@@ -127,7 +124,7 @@ pub(super) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status
 }
 
 async fn check_keys_are_gone(client: &mut Client, id: i64) -> Result<(), Status> {
-    let revision = client.read("none", "").await?.header.unwrap().revision;
+    let revision = client.revision().await?;
     client.cluster.ledger().check_at(revision, move |history| {
         let pairs = history.pairs(revision, b"\0", b"\0");
         ensure!(

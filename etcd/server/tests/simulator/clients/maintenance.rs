@@ -3,7 +3,7 @@
 use super::allow;
 use super::keys::{any_key, put};
 use crate::cluster::Client;
-use crate::cluster::grpc::Connection;
+use crate::cluster::grpc::{Connection, watch_of_all};
 use crate::judge::files;
 use crate::judge::refusal::Refusal;
 use crate::machine::counts::count;
@@ -14,14 +14,14 @@ use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest,
     HashKvResponse, SnapshotResponse, StatusResponse,
 };
-use raftwire_mvcc::messages::{RangeRequest, Request, WatchCreateRequest, WatchResponse};
+use raftwire_mvcc::messages::{RangeRequest, Request, WatchResponse};
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 pub(super) async fn compact(client: &mut Client) -> Result<(), Status> {
     let cluster = client.cluster;
-    let mut reader = Client::at(cluster, cluster.any_host().number);
+    let mut reader = Client::at_any(cluster);
     let checked = timeout(ms(1000), check_compacted(&mut reader)).await;
     let _ = allow(checked.unwrap_or(Ok(())), |_| false);
     let revision = (cluster.ledger().history.revision() - one_of(&[0, 3, 50])).max(1);
@@ -38,12 +38,7 @@ async fn check_compacted(client: &mut Client) -> Result<(), Status> {
         client.send(Request::Range(RangeRequest { key, revision, ..Default::default() })).await;
     // Check the watch only after a refused read, which proves that this member has applied the compaction.
     if allow(read, |it| Refusal::Compacted.is(it)).is_err_and(|it| Refusal::Compacted.is(&it)) {
-        let all = WatchCreateRequest {
-            key: "\0".into(),
-            range_end: "\0".into(),
-            start_revision: revision,
-            ..Default::default()
-        };
+        let all = watch_of_all(revision);
         let first = client.connect().await?.watch(all).await?.next::<WatchResponse>().await?;
         ensure!(
             Compaction,
@@ -93,8 +88,8 @@ pub(super) async fn back_up(client: &Client) -> Result<(), Status> {
 
 async fn check_backup(client: &Client) -> Result<(), Status> {
     const METHOD: &str = "Maintenance/Snapshot";
-    let mut client = Client::at(client.cluster, client.cluster.any_host().number);
-    let known = client.read("none", "").await?.header.unwrap().revision;
+    let mut client = Client::at_any(client.cluster);
+    let known = client.revision().await?;
     let download = async |connection: &Connection| {
         let (mut parts, mut bytes) = (connection.stream(METHOD, &()).await?, Vec::new());
         // The member commits while a slow client reads.

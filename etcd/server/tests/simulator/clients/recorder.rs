@@ -1,13 +1,13 @@
 //! Records the history with a watch of all keys. Nobody compacts what it has not seen yet.
 
-use crate::cluster::grpc::unavailable;
+use crate::cluster::grpc::{unavailable, watch_of_all};
 use crate::cluster::{Client, Cluster};
 use crate::machine::ms;
 use crate::promise::ensure;
 use prost::Message;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{Event, EventType, WatchCreateRequest, WatchResponse};
+use raftwire_mvcc::messages::{Event, EventType, WatchResponse};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -30,13 +30,7 @@ pub(crate) async fn run(cluster: &'static Cluster) {
 
 async fn follow(cluster: &'static Cluster, silence_max: Duration) -> Result<(), Status> {
     let connection = Client { patience: SILENCE_MAX, ..Client::new(cluster) }.connect().await?;
-    let start_revision = cluster.ledger().history.revision() + 1;
-    let all = WatchCreateRequest {
-        key: "\0".into(),
-        range_end: "\0".into(),
-        start_revision,
-        ..Default::default()
-    };
+    let all = watch_of_all(cluster.ledger().history.revision() + 1);
     let request = WatchRequest { operation: Some(WatchOperation::Create(all)) };
     let mut responses = timeout(SILENCE_MAX, connection.stream("Watch/Watch", &request))
         .await

@@ -1,7 +1,7 @@
 //! Changes the roles of one user at random. Each member must allow and refuse exactly the requests that a plain model does.
 
 use super::keys::{any_request, key, span};
-use super::users::add_user;
+use super::users::{add_user, grant_permission};
 use crate::cluster::Client;
 use crate::cluster::grpc::unavailable;
 use crate::judge::history::is_within;
@@ -105,14 +105,10 @@ impl Role {
                 return root.command("Auth/RoleRevokePermission", &request).await;
             }
         }
-        let perm = Some(KeyPermission {
-            perm_type: one_of(&[Read, Write, ReadWrite]).into(),
-            key,
-            range_end,
-        });
-        self.permissions.extend(perm.clone());
-        root.command("Auth/RoleGrantPermission", &AuthRoleGrantPermissionRequest { name, perm })
-            .await
+        let right = one_of(&[Read, Write, ReadWrite]);
+        let range = (key.clone(), range_end.clone());
+        self.permissions.push(KeyPermission { perm_type: right.into(), key, range_end });
+        grant_permission(root, &name, right, range).await
     }
 }
 

@@ -8,12 +8,7 @@ use crate::machine::{one_in, one_of};
 use crate::promise::ensure;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use raftwire_etcd::messages::{
-    AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
-    AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
-    AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
-    AuthenticateRequest, KeyPermission, PermissionType,
-};
+use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest, Request, RequestOp, TxnRequest};
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -33,11 +28,19 @@ pub(crate) async fn add_user(root: &mut Client, name: &str) -> Result<(), Status
         AuthUserAddRequest { name: name.into(), password: name.into(), ..Default::default() };
     root.command("Auth/UserAdd", &user).await?;
     root.command("Auth/RoleAdd", &AuthRoleAddRequest { name: name.into() }).await?;
-    root.command(
-        "Auth/UserGrantRole",
-        &AuthUserGrantRoleRequest { user: name.into(), role: name.into() },
-    )
-    .await
+    let request = AuthUserGrantRoleRequest { user: name.into(), role: name.into() };
+    root.command("Auth/UserGrantRole", &request).await
+}
+
+pub(crate) async fn grant_permission(
+    root: &mut Client,
+    role: &str,
+    right: PermissionType,
+    (key, range_end): (Bytes, Bytes),
+) -> Result<(), Status> {
+    let perm = Some(KeyPermission { perm_type: right.into(), key, range_end });
+    let request = AuthRoleGrantPermissionRequest { name: role.into(), perm };
+    root.command("Auth/RoleGrantPermission", &request).await
 }
 
 pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
@@ -48,19 +51,10 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     }
     let (key, range_end) = (Bytes::from("k001"), Bytes::from("k003"));
     let right = one_of(&[PermissionType::Read, PermissionType::ReadWrite]);
-    let perm = Some(KeyPermission {
-        perm_type: right.into(),
-        key: key.clone(),
-        range_end: range_end.clone(),
-    });
-    root.command(
-        "Auth/RoleGrantPermission",
-        &AuthRoleGrantPermissionRequest { name: name.clone(), perm },
-    )
-    .await?;
+    grant_permission(root, &name, right, (key.clone(), range_end.clone())).await?;
 
     let login = AuthenticateRequest { name: name.clone(), password: name.clone() };
-    let mut user = Client { login, ..Client::at(cluster, cluster.any_host().number) };
+    let mut user = Client { login, ..Client::at_any(cluster) };
     let read = user.read("k001", "k003").await;
     let is_refusal =
         |it: &Status| it.code() == Code::PermissionDenied || Refusal::WrongPassword.is(it);
@@ -79,11 +73,8 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
     let role = name.clone();
     match fastrand::u8(..6) {
         0 => {
-            root.command(
-                "Auth/RoleRevokePermission",
-                &AuthRoleRevokePermissionRequest { role, key, range_end },
-            )
-            .await
+            let request = AuthRoleRevokePermissionRequest { role, key, range_end };
+            root.command("Auth/RoleRevokePermission", &request).await
         }
         1 => root.command("Auth/UserRevokeRole", &AuthUserRevokeRoleRequest { name, role }).await,
         2 => root.command("Auth/RoleDelete", &AuthRoleDeleteRequest { role }).await,
@@ -116,14 +107,7 @@ async fn grant_unused_rights(root: &Client, role: &str) -> Result<(), Status> {
         let first = fastrand::u8(10..40);
         let [key, range_end] =
             [first, first + fastrand::u8(1..9)].map(|it| format!("p{it}").into());
-        let perm =
-            Some(KeyPermission { perm_type: PermissionType::ReadWrite.into(), key, range_end });
-        root.clone()
-            .command(
-                "Auth/RoleGrantPermission",
-                &AuthRoleGrantPermissionRequest { name: role.into(), perm },
-            )
-            .await
+        grant_permission(&mut root.clone(), role, PermissionType::ReadWrite, (key, range_end)).await
     };
     try_join_all((0..70).map(grant)).await.map(drop)
 }

@@ -1,6 +1,6 @@
 //! Watches that share a stream, and resume at other members. Each response must be the next part of the history.
 
-use super::keys::{any_key, old_revision, span};
+use super::keys::{any_key, old_revision, plain_put, span};
 use super::recorder::change;
 use crate::cluster::grpc::unavailable;
 use crate::cluster::{Client, Cluster};
@@ -14,9 +14,7 @@ use raftwire_etcd::messages::{
     WatchCancelRequest, WatchOperation, WatchProgressRequest, WatchRequest,
 };
 use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{
-    Event, PutRequest, Request, WatchCreateRequest, WatchFilter, WatchResponse,
-};
+use raftwire_mvcc::messages::{Event, Request, WatchCreateRequest, WatchFilter, WatchResponse};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -55,14 +53,8 @@ pub(super) async fn flood(client: &mut Client) -> Result<(), Status> {
         ("k".into(), "l".into(), true);
     let write = async {
         for _ in 0..40 {
-            let value = format!("{:9}.", cluster.unique()).repeat(10_000).into();
-            let _ = writer
-                .send(Request::Put(PutRequest {
-                    key: any_key(cluster),
-                    value,
-                    ..Default::default()
-                }))
-                .await;
+            let value = format!("{:9}.", cluster.unique()).repeat(10_000);
+            let _ = writer.send(Request::Put(plain_put(any_key(cluster), value))).await;
         }
     };
     follow(client, &mut vec![watch], write).await

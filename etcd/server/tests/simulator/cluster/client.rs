@@ -43,6 +43,11 @@ impl Client {
         Self { host: Some(host), patience: ms(3000), ..Self::new(cluster) }
     }
 
+    /// Returns a client that stays with one random member.
+    pub(crate) fn at_any(cluster: &'static Cluster) -> Self {
+        Self::at(cluster, cluster.any_host().number)
+    }
+
     /// Returns the client's connection. Sometimes the client switches to another member first.
     pub(crate) async fn connect(&mut self) -> Result<Connection, Status> {
         if let Some(connection) =
@@ -148,6 +153,11 @@ impl Client {
             Err(status) => self.cluster.ledger().failed(begun, status),
         }
         answer
+    }
+
+    /// Returns the revision of a linearizable read.
+    pub(crate) async fn revision(&mut self) -> Result<i64, Status> {
+        Ok(self.read("none", "").await?.header.unwrap().revision)
     }
 
     /// Reads a range, linearizably.

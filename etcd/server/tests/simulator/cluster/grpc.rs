@@ -23,6 +23,11 @@ pub(crate) fn unavailable(cause: impl Debug) -> Status {
     Status::unavailable(format!("{cause:?}"))
 }
 
+pub(crate) fn watch_of_all(start_revision: i64) -> WatchCreateRequest {
+    let (key, range_end) = ("\0".into(), "\0".into());
+    WatchCreateRequest { key, range_end, start_revision, ..Default::default() }
+}
+
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) host: u8,

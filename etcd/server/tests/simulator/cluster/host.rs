@@ -233,6 +233,12 @@ impl Host {
         }
     }
 
+    /// Kills the member, and keeps it from starting until the result is dropped.
+    pub(crate) fn take_down(&self) -> RwLockReadGuard<'_, ()> {
+        self.kill();
+        self.hold()
+    }
+
     pub(crate) fn lose_power(&self) {
         network::with(|it| it.power_off(self.number));
         self.kill();

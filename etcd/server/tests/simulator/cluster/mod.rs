@@ -113,8 +113,23 @@ pub(crate) async fn retry<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
 }
 
 /// Fails the run unless a condition becomes true in time.
-pub(crate) async fn until(limit: Duration, what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    within(limit, what, retry(async || holds().await.then_some(()))).await;
+#[track_caller]
+pub(crate) fn until(
+    limit: Duration,
+    what: &str,
+    mut holds: impl AsyncFnMut() -> bool,
+) -> impl Future<Output = ()> {
+    retry_within(limit, what, async move || holds().await.then_some(()))
+}
+
+/// Repeats an attempt, and fails the run unless it has a result in time.
+#[track_caller]
+pub(crate) fn retry_within<T>(
+    limit: Duration,
+    what: &str,
+    attempt: impl AsyncFnMut() -> Option<T>,
+) -> impl Future<Output = T> {
+    within(limit, what, retry(attempt))
 }
 
 /// Fails the run unless `work` ends in time.

@@ -29,16 +29,10 @@ pub(super) async fn watch(cluster: &Cluster) {
             check("most MiB of a member", process.peak_bytes() >> 20, cluster.plan.memory_mib_max);
             check("most threads of a member", process.threads(), THREADS_MAX);
             for link in (1..cluster.next_host()).map(|peer| (host.number, peer)) {
-                check(
-                    "most connections with a peer",
-                    network::with(|it| it.connections(link)),
-                    CONNECTIONS_MAX,
-                );
-                check(
-                    "most dials of a peer in a second",
-                    dials.get(&link).copied().unwrap_or(0),
-                    DIALS_PER_SECOND_MAX,
-                );
+                let connections = network::with(|it| it.connections(link));
+                check("most connections with a peer", connections, CONNECTIONS_MAX);
+                let dials = dials.get(&link).copied().unwrap_or(0);
+                check("most dials of a peer in a second", dials, DIALS_PER_SECOND_MAX);
             }
         }
     }

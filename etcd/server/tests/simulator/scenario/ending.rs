@@ -1,17 +1,18 @@
 //! The checks after the last fault: the cluster serves, all leases end, and all members have the same files.
 
 use super::operator::{await_health, list, move_leader, stop_all};
+use crate::clients::keys::plain_put;
 use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::events::PURGED;
-use crate::cluster::{Client, Cluster, DATABASE, Host, peer_url, retry, within};
+use crate::cluster::{Client, Cluster, DATABASE, Host, peer_url, retry, retry_within, within};
 use crate::judge::files::{self, Records};
 use crate::judge::history::brief;
 use crate::machine::ms;
 use crate::promise::{Promise, ensure};
 use crate::timeline::note;
 use raftwire_etcd::messages::LeaseLeasesResponse;
-use raftwire_mvcc::messages::{PutRequest, Request};
+use raftwire_mvcc::messages::Request;
 use raftwire_testkit::FaultDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,35 +26,22 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     within(ms(120_000), "for the clients to end", clients.join_all()).await;
     for host in cluster.hosts() {
         // Each member leads once. That reveals a wrong list of members, or stale state from an earlier term.
-        within(
-            ms(20_000),
-            "to move the leader",
-            retry(async || move_leader(cluster, host.number).await),
-        )
-        .await;
+        let lead = async || move_leader(cluster, host.number).await;
+        retry_within(ms(20_000), "to move the leader", lead).await;
         await_health(cluster).await;
-        within(
-            ms(20_000),
-            "to renew a lease",
-            retry(async || leases::try_out(&mut Client::new(cluster)).await),
-        )
-        .await;
+        let renew = async || leases::try_out(&mut Client::new(cluster)).await;
+        retry_within(ms(20_000), "to renew a lease", renew).await;
     }
-    Promise::LeaseEnds
-        .within(
-            ms(20_000),
-            "for all leases to expire",
-            retry(async || {
-                let listed: LeaseLeasesResponse =
-                    Client::new(cluster).call("Lease/LeaseLeases", &()).await.ok()?;
-                listed.leases.is_empty().then_some(())
-            }),
-        )
-        .await;
+    let no_leases = retry(async || {
+        let listed: LeaseLeasesResponse =
+            Client::new(cluster).call("Lease/LeaseLeases", &()).await.ok()?;
+        listed.leases.is_empty().then_some(())
+    });
+    Promise::LeaseEnds.within(ms(20_000), "for all leases to expire", no_leases).await;
     for host in cluster.hosts() {
-        within(ms(60_000), "to read all keys", retry(async || check_member(cluster, host).await))
+        retry_within(ms(60_000), "to read all keys", async || check_member(cluster, host).await)
             .await;
-        within(ms(120_000), "to compact", retry(async || compact_all(cluster, host).await)).await;
+        retry_within(ms(120_000), "to compact", async || compact_all(cluster, host).await).await;
     }
     cluster.ledger().close();
     let pairs = cluster.ledger().history.pairs(i64::MAX, b"\0", b"\0");
@@ -137,11 +125,7 @@ async fn check_member(cluster: &'static Cluster, host: &Host) -> Option<()> {
 async fn compact_all(cluster: &'static Cluster, host: &Host) -> Option<()> {
     let mut client = Client { patience: ms(8000), ..Client::at(cluster, host.number) };
     disarm(&mut client).await.ok()?;
-    let put = PutRequest {
-        key: "last".into(),
-        value: cluster.unique().to_string().into(),
-        ..Default::default()
-    };
+    let put = plain_put("last", cluster.unique().to_string());
     client.send(Request::Put(put)).await.ok()?;
     let last = cluster.ledger().seen;
     let recorded = retry(async || (cluster.ledger().history.revision() >= last).then_some(()));

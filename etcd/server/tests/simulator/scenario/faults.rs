@@ -32,12 +32,8 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
         match kind {
             Kind::Lose(loss, is_needed) => {
                 let _alone = alone.write().await;
-                within(
-                    CHANGE_TIME_MAX,
-                    "to replace a member",
-                    losses::run(cluster, targets(cluster, aim).await[0], loss, is_needed),
-                )
-                .await;
+                let replace = losses::run(cluster, targets(cluster, aim).await[0], loss, is_needed);
+                within(CHANGE_TIME_MAX, "to replace a member", replace).await;
                 count(kind);
             }
             Kind::AddMember | Kind::RemoveMember => {
@@ -49,12 +45,8 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
                         count(Kind::AddMember);
                     }
                     _ => {
-                        within(
-                            CHANGE_TIME_MAX,
-                            "to remove a member",
-                            operator::remove(cluster, host),
-                        )
-                        .await;
+                        let remove = operator::remove(cluster, host);
+                        within(CHANGE_TIME_MAX, "to remove a member", remove).await;
                         count(Kind::RemoveMember);
                     }
                 }
@@ -64,13 +56,8 @@ pub(super) async fn run(cluster: &'static Cluster, faults: Vec<Fault>, skipped: 
                     matches!(kind, Kind::Depose | Kind::Lag | Kind::LateAnswers | Kind::LongWrite);
                 let _turn = if is_sequence { Some(sequence.lock().await) } else { None };
                 let _together = alone.read().await;
-                join_all(
-                    targets(cluster, aim)
-                        .await
-                        .into_iter()
-                        .map(|host| strike(cluster, host, kind, span)),
-                )
-                .await;
+                let hosts = targets(cluster, aim).await;
+                join_all(hosts.into_iter().map(|host| strike(cluster, host, kind, span))).await;
             }
         }
     };
@@ -162,26 +149,16 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
             swap(span, set, ms(one_of(&[100, 1500])), Duration::ZERO).await;
         }
         Kind::SlowDisk => {
-            swap(
-                span,
-                |time| drive.with(|it| it.sync_time = time),
-                ms(one_of(&[50, 300])),
-                plan.sync_time,
-            )
-            .await
+            let set = |time| drive.with(|it| it.sync_time = time);
+            swap(span, set, ms(one_of(&[50, 300])), plan.sync_time).await;
         }
         Kind::HungDisk(area) => {
             swap(span, |hang| drive.with(|it| it.hang = hang), Some((area, now() + span)), None)
                 .await
         }
         Kind::DiskError(area, operations) => {
-            swap(
-                span,
-                |trap| drive.with(|it| it.trap = trap),
-                Some((area, operations, Trap::Error)),
-                None,
-            )
-            .await;
+            let set = |trap| drive.with(|it| it.trap = trap);
+            swap(span, set, Some((area, operations, Trap::Error)), None).await;
         }
         Kind::FullDisk(area) => {
             swap(span, |full| drive.with(|it| it.full = full), Some(area), None).await
@@ -197,10 +174,8 @@ async fn strike(cluster: &'static Cluster, host: &Host, kind: Kind, span: Durati
         Kind::LateAnswers => return sequences::answer_late(cluster, host, &others, span).await,
         Kind::MoveLeader => {
             let (from, to) = (LEADER.with(|it| *it), cluster.any_host().number);
-            return count_if(
-                operator::move_leader(cluster, to).await.is_some() && from != to,
-                kind,
-            );
+            let has_moved = operator::move_leader(cluster, to).await.is_some();
+            return count_if(has_moved && from != to, kind);
         }
         Kind::AddMember | Kind::RemoveMember | Kind::Lose(..) => {
             unreachable!("`run` handles these")

@@ -49,8 +49,7 @@ pub(super) async fn run(cluster: &'static Cluster, host: &Host, loss: Loss, is_n
 
 fn take_down(host: &Host) -> impl Sized {
     note(host.number, "FAULT", "is killed, and stays down");
-    host.kill();
-    host.hold()
+    host.take_down()
 }
 
 fn harm(host: &Host, loss: Loss, copy: FaultDisk) {

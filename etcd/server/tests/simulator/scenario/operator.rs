@@ -20,12 +20,8 @@ const RECOVERY_TIME_MAX: Duration = ms(45_000);
 
 pub(crate) async fn await_health(cluster: &'static Cluster) {
     let serves = async |host: &Host| {
-        within(
-            RECOVERY_TIME_MAX,
-            &format!("for m{} to serve", host.number),
-            await_service(cluster, host),
-        )
-        .await;
+        let what = format!("for m{} to serve", host.number);
+        within(RECOVERY_TIME_MAX, &what, await_service(cluster, host)).await;
     };
     join_all(cluster.hosts().into_iter().map(serves)).await;
 }
@@ -63,11 +59,8 @@ pub(super) async fn add(cluster: &'static Cluster) {
     // Until a second voter runs, a restarted first one could not tell whether it was added.
     let is_learner = one_in(2) || !cluster.begin.get().is_zero() && cluster.hosts().len() == 1;
     let number = cluster.next_host();
-    note(
-        number,
-        "ADMIN",
-        format_args!("adds the member as a {}", if is_learner { "learner" } else { "voter" }),
-    );
+    let role = if is_learner { "learner" } else { "voter" };
+    note(number, "ADMIN", format_args!("adds the member as a {role}"));
     let request = MemberAddRequest { peer_urls: vec![peer_url(number)], is_learner };
     let ClusterMember { id, .. } = retry(async || {
         let mut client = Client::new(cluster);

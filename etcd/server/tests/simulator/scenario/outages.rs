@@ -5,6 +5,7 @@ use crate::machine::counts::count;
 use crate::machine::drive::{Area, Trap};
 use crate::machine::ms;
 use crate::machine::network::{self, Network};
+use crate::machine::scheduler::now;
 use crate::plan::Kind;
 use crate::timeline::note;
 use std::time::Duration;
@@ -38,6 +39,11 @@ pub(crate) async fn crash_at(
         );
         keep_down(host, if keeps_power { Host::kill } else { Host::lose_power }, span).await;
     }
+}
+
+/// Lets all changes in an area of the disk wait until `span` is over.
+pub(crate) fn hang(host: &Host, area: Area, span: Duration) {
+    host.drive.0.with(|it| it.hang = Some((area, now() + span)));
 }
 
 /// Gives a setting a faulty value for a while.

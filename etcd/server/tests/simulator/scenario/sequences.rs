@@ -2,7 +2,7 @@
 
 use super::operator::{await_service, move_leader};
 use super::outages::{crash_at, cut, keep_down, split, swap};
-use crate::clients::keys::put_many;
+use crate::clients::keys::{plain_put, put_many, txn_of};
 use crate::clients::rights::Subject;
 use crate::cluster::events::{ELECTED, LEADER, SENDING, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host};
@@ -14,7 +14,7 @@ use crate::plan::Kind;
 use crate::promise::ensure;
 use crate::reach::Seen;
 use crate::timeline::note;
-use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
+use raftwire_mvcc::messages::{DeleteRangeRequest, Request};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -22,17 +22,9 @@ use tokio::time::{sleep, timeout};
 const STEP_TIME_MAX: Duration = ms(3000);
 
 pub(super) async fn write_for_long(cluster: &'static Cluster, host: &Host, span: Duration) {
-    let put = |number| {
-        let (key, value) = (format!("big{number}").into(), cluster.unique().to_string().into());
-        RequestOp { request: Some(Request::Put(PutRequest { key, value, ..Default::default() })) }
-    };
+    let put = |number| plain_put(format!("big{number}"), cluster.unique().to_string());
     let mut client = Client::at(cluster, host.number);
-    let _ = client
-        .send(Request::Txn(TxnRequest {
-            success: (0..100).map(put).collect(),
-            ..Default::default()
-        }))
-        .await;
+    let _ = client.send(Request::Txn(txn_of((0..100).map(put)))).await;
     let write = async {
         let (begin, all) =
             (now(), DeleteRangeRequest { key: "b".into(), range_end: "c".into(), prev_kv: false });

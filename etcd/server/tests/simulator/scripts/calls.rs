@@ -2,9 +2,10 @@
 
 use crate::clients::keys::{self, any_key};
 use crate::cluster::{Client, Cluster, Host, peer_url};
+use bytes::Bytes;
 use prost::Message;
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request};
+use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest, Request};
 use std::fmt::Debug;
 use tonic::{Code, Status};
 
@@ -22,21 +23,32 @@ pub(super) async fn put(client: &mut Client, key: &str, lease: i64) -> Result<()
     client.send(Request::Put(put)).await.map(drop)
 }
 
+pub(super) async fn delete(client: &mut Client, key: Bytes) {
+    must_succeed(client, "KV/DeleteRange", DeleteRangeRequest { key, ..Default::default() }).await;
+}
+
 pub(super) async fn exists(client: &mut Client, key: &str) -> bool {
     client.read(key, "").await.unwrap().count == 1
 }
 
 pub(super) async fn is_compacted(client: &mut Client, revision: i64) -> bool {
     let range = RangeRequest { key: "none".into(), revision, ..Default::default() };
-    client
-        .command("KV/Range", &range)
-        .await
-        .inspect_err(|it| assert_eq!(it.code(), Code::OutOfRange))
-        .is_err()
+    let read = client.command("KV/Range", &range).await;
+    read.inspect_err(|it| assert_eq!(it.code(), Code::OutOfRange)).is_err()
 }
 
 pub(super) async fn must_succeed(client: &mut Client, method: &str, request: impl Message) {
     client.command(method, &request).await.expect(method);
+}
+
+/// Fails the run unless the call gets an error that contains `text`.
+pub(super) async fn must_fail(
+    client: &mut Client,
+    method: &str,
+    request: impl Message,
+    text: &str,
+) {
+    assert_refused(client.command(method, &request).await.map_err(|it| (method, it)), text);
 }
 
 /// Fails the run unless `answer` is an error that contains `text`.
@@ -48,6 +60,10 @@ pub(super) fn assert_refused<T>(answer: Result<T, impl Debug>, text: &str) {
 
 pub(super) async fn grant(client: &mut Client, id: i64, ttl: i64) {
     must_succeed(client, "Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await;
+}
+
+pub(super) async fn revoke(client: &mut Client, id: i64) {
+    must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
 }
 
 /// Returns the new time to live, in seconds.
@@ -73,6 +89,12 @@ pub(super) async fn alarm(
 
 pub(super) async fn alarms(client: &mut Client) -> Vec<AlarmMember> {
     alarm(client, AlarmAction::Get, AlarmMember::default()).await
+}
+
+/// Deletes a user, and the role that has the same name.
+pub(super) async fn delete_user(root: &mut Client, name: &str) {
+    must_succeed(root, "Auth/UserDelete", AuthUserDeleteRequest { name: name.into() }).await;
+    must_succeed(root, "Auth/RoleDelete", AuthRoleDeleteRequest { role: name.into() }).await;
 }
 
 pub(super) async fn add_member(

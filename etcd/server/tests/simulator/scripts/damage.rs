@@ -2,6 +2,7 @@
 
 use super::calls::{exists, put, status};
 use super::{await_words, roles, run_seeds};
+use crate::clients::keys::plain_put;
 use crate::cluster::events::{HARMED, await_incident};
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
 use crate::machine::ms;
@@ -12,7 +13,7 @@ use crate::scenario::with_cluster;
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::{AlarmRequest, AlarmResponse, CompactionRequest};
 use raftwire_etcd::world::Incident;
-use raftwire_mvcc::messages::{PutRequest, Request};
+use raftwire_mvcc::messages::Request;
 use raftwire_testkit::{Disk, SECTOR_BYTES};
 use std::path::Path;
 use tokio::time::sleep;
@@ -26,11 +27,7 @@ fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cluster)) {
     let plan = Plan::quiet(members).with_flags("--backend-batch-interval=100ms").with_flags(flags);
     with_cluster(plan, async |cluster| {
         for (key, text) in [("account", RIGHT), ("a", "second"), ("b", "third")] {
-            let put = PutRequest {
-                key: key.into(),
-                value: format!("{text:5000}").into(),
-                ..Default::default()
-            };
+            let put = plain_put(key, format!("{text:5000}"));
             Client::new(cluster).send(Request::Put(put)).await.unwrap();
             sleep(ms(500)).await;
         }
@@ -85,10 +82,8 @@ fn a_leader_finds_a_flipped_byte_that_nobody_reads_and_hands_over() {
             let (leader, followers) = roles(cluster);
             HARMED.with(|hosts| hosts.insert(leader.number));
             let (disk, path) = (leader.drive.disk(), Path::new(DATABASE));
-            disk.open(path)
-                .unwrap()
-                .write_durably_at(&falsify(disk.contents(path).unwrap()), 0)
-                .unwrap();
+            let wrong = falsify(disk.contents(path).unwrap());
+            disk.open(path).unwrap().write_durably_at(&wrong, 0).unwrap();
             check_containment(cluster, leader, followers[0]).await;
         });
     });
@@ -157,12 +152,8 @@ fn the_checks_of_a_leader_raise_an_alarm_about_the_member_that_differs() {
             let alarm = async || {
                 // Any error is allowed: the revision may be compacted already, or the alarm may be raised.
                 let request = CompactionRequest { revision: 3, physical: false };
-                let _ = Client::new(cluster)
-                    .connect()
-                    .await
-                    .ok()?
-                    .call::<()>("KV/Compact", &request)
-                    .await;
+                let connection = Client::new(cluster).connect().await.ok()?;
+                let _ = connection.call::<()>("KV/Compact", &request).await;
                 Some(alarmed(cluster).await).filter(|ids| !ids.is_empty())
             };
             assert_eq!(retry(alarm).await, [id]);
@@ -178,15 +169,8 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
             let (host, client) = (cluster.any_host(), &mut Client::new(cluster));
             // The database commits once after the start. The writes after that are only in the log.
             sleep(ms(2000)).await;
-            for key in [
-                "early",
-                &"-".repeat(2 * SECTOR_BYTES),
-                &"#".repeat(2 * SECTOR_BYTES),
-                &"-".repeat(2 * SECTOR_BYTES),
-                "a",
-                "b",
-                "c",
-            ] {
+            let [filler, marked] = ["-", "#"].map(|it| it.repeat(2 * SECTOR_BYTES));
+            for key in ["early", &filler, &marked, &filler, "a", "b", "c"] {
                 put(client, key, 0).await.unwrap();
             }
             host.kill();
@@ -196,11 +180,8 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
                 disk.files().into_iter().find(|it| it.to_string_lossy().ends_with(end)).unwrap()
             };
             disk.remove(&file("durable.tmp")).unwrap();
-            let sector = disk
-                .contents(&file(".wal"))
-                .unwrap()
-                .chunks(SECTOR_BYTES)
-                .position(|it| it == [b'#'; SECTOR_BYTES]);
+            let log = disk.contents(&file(".wal")).unwrap();
+            let sector = log.chunks(SECTOR_BYTES).position(|it| it == [b'#'; SECTOR_BYTES]);
             let offset = (sector.unwrap() * SECTOR_BYTES) as u64;
             disk.open(&file(".wal")).unwrap().write_durably_at(&[0; SECTOR_BYTES], offset).unwrap();
             await_words(1, "The log has lost entries").await;

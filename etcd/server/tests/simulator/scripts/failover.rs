@@ -1,7 +1,7 @@
 //! Tests that failover is fast, that no election happens without a reason, and that no write is applied twice.
 
 use super::calls::{status, write};
-use super::{roles, run_seeds};
+use super::{roles, run_on_three, run_seeds};
 use crate::cluster::events::{ELECTED, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host, until, within};
 use crate::machine::counts::Counted;
@@ -13,7 +13,7 @@ use crate::promise::Promise;
 use crate::reach::Seen;
 use crate::runner::variable;
 use crate::scenario::operator::{await_health, move_leader};
-use crate::scenario::outages::{cut, keep_down, reject};
+use crate::scenario::outages::{cut, hang, keep_down, reject};
 use crate::scenario::{with_cluster, with_judges};
 use futures_util::future::join_all;
 use std::cell::Cell;
@@ -63,19 +63,29 @@ pub(super) async fn under_load(
     }
 }
 
+/// Runs a script with the hosts of the leader and of its two followers. Checks all responses and files.
+fn run(
+    script: impl AsyncFnOnce(&'static Cluster, &'static Host, Vec<&'static Host>) + Send + 'static,
+) {
+    run_seeds(SEEDS, |_| {
+        with_judges(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            script(cluster, leader, followers).await;
+        });
+    });
+}
+
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn one_election_replaces_a_killed_leader_before_any_timeout() {
     let runs = run_seeds(2 * SEEDS, |_| {
-        with_judges(
-            Plan { has_proxies: one_in(2), ..Plan::quiet(one_of(&[3, 3, 5])) },
-            async |cluster| {
-                let (leader, followers) = roles(cluster);
-                let effect =
-                    under_load(cluster, &followers, keep_down(leader, Host::kill, ms(300))).await;
-                assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
-            },
-        );
+        let plan = Plan { has_proxies: one_in(2), ..Plan::quiet(one_of(&[3, 3, 5])) };
+        with_judges(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let effect =
+                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(300))).await;
+            assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
+        });
     });
     assert!(runs.iter().all(|counts| counts.contains_key(Promise::OnDisk.name())));
 }
@@ -102,54 +112,41 @@ fn one_election_replaces_a_silent_leader_after_14_ticks() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_leader_whose_log_hangs_is_replaced_and_fails_only_its_own_clients() {
-    run_seeds(SEEDS, |_| {
-        with_judges(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            leader.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(12_000))));
-            let mut client = Client { patience: ms(11_000), ..Client::at(cluster, leader.number) };
-            let (written, effect) =
-                tokio::join!(write(&mut client), under_load(cluster, &followers, sleep(ms(100))));
-            assert_eq!(written.unwrap_err().message(), "etcdserver: request timed out");
-            assert!(effect.new_terms == 1 && effect.slowest_request < ms(1700), "{effect:?}");
-        });
+    run(async |cluster, leader, followers| {
+        hang(leader, Area::Log, ms(12_000));
+        let mut client = Client { patience: ms(11_000), ..Client::at(cluster, leader.number) };
+        let (written, effect) =
+            tokio::join!(write(&mut client), under_load(cluster, &followers, sleep(ms(100))));
+        assert_eq!(written.unwrap_err().message(), "etcdserver: request timed out");
+        assert!(effect.new_terms == 1 && effect.slowest_request < ms(1700), "{effect:?}");
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_leader_does_not_hand_over_to_a_silent_member() {
-    run_seeds(SEEDS, |_| {
-        with_judges(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            followers[0].process().unwrap().pause(ms(3000));
-            // Without a write, the leader notices the silence only at its next check of the quorum.
-            under_load(cluster, &[leader], sleep(ms(300))).await;
-            tokio::join!(
-                within(ms(250), "to hand over", ELECTED.notified()),
-                leader.stop(ms(10_000))
-            );
-        });
+    run(async |cluster, leader, followers| {
+        followers[0].process().unwrap().pause(ms(3000));
+        // Without a write, the leader notices the silence only at its next check of the quorum.
+        under_load(cluster, &[leader], sleep(ms(300))).await;
+        tokio::join!(within(ms(250), "to hand over", ELECTED.notified()), leader.stop(ms(10_000)));
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_handover_that_is_given_up_fails_no_request() {
-    run_seeds(SEEDS, |_| {
-        with_judges(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let _held = followers[0].hold();
-            followers[0].kill();
-            let handover = async {
-                tokio::task::spawn_local(move_leader(cluster, followers[0].number));
-                sleep(ms(500)).await;
-            };
-            let effect = under_load(cluster, &[leader, followers[1]], handover).await;
-            assert!(
-                effect.new_terms == 0 && (ms(800)..ms(1300)).contains(&effect.slowest_request),
-                "{effect:?}"
-            );
-        });
+    run(async |cluster, leader, followers| {
+        let _held = followers[0].take_down();
+        let handover = async {
+            tokio::task::spawn_local(move_leader(cluster, followers[0].number));
+            sleep(ms(500)).await;
+        };
+        let effect = under_load(cluster, &[leader, followers[1]], handover).await;
+        assert!(
+            effect.new_terms == 0 && (ms(800)..ms(1300)).contains(&effect.slowest_request),
+            "{effect:?}"
+        );
     });
 }
 
@@ -177,35 +174,29 @@ fn a_firewall_that_rejects_one_follower_causes_no_election() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_member_without_a_quorum_admits_that_it_has_no_leader() {
-    run_seeds(SEEDS, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let _held = [leader, followers[0]].map(Host::hold);
-            [leader, followers[0]].into_iter().for_each(Host::kill);
-            sleep(ms(2000)).await;
-            assert_eq!(status(cluster, followers[1]).await.leader, 0);
-        });
+    run_on_three(SEEDS, "", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let _held = [leader, followers[0]].map(Host::take_down);
+        sleep(ms(2000)).await;
+        assert_eq!(status(cluster, followers[1]).await.leader, 0);
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_proposal_that_reaches_an_old_leader_late_does_not_run_twice() {
-    run_seeds(SEEDS, |_| {
-        with_judges(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            // The broken link delays the proposal to the old leader. Meanwhile the follower sends it again, to the new leader.
-            let (near, far) = ([followers[0].number], [leader.number]);
-            let delay = cut(&near, &far, async {
-                sleep(ms(100)).await;
-                move_leader(cluster, followers[1].number).await.unwrap();
-                sleep(ms(100)).await;
-            });
-            let mut client = Client::at(cluster, near[0]);
-            let answer = within(ms(200), "to answer during the cut", write(&mut client));
-            tokio::join!(delay, answer).1.unwrap();
-            sleep(ms(500)).await;
+    run(async |cluster, leader, followers| {
+        // The broken link delays the proposal to the old leader. Meanwhile the follower sends it again, to the new leader.
+        let (near, far) = ([followers[0].number], [leader.number]);
+        let delay = cut(&near, &far, async {
+            sleep(ms(100)).await;
+            move_leader(cluster, followers[1].number).await.unwrap();
+            sleep(ms(100)).await;
         });
+        let mut client = Client::at(cluster, near[0]);
+        let answer = within(ms(200), "to answer during the cut", write(&mut client));
+        tokio::join!(delay, answer).1.unwrap();
+        sleep(ms(500)).await;
     });
 }
 

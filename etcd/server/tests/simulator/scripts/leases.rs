@@ -1,14 +1,12 @@
 //! Tests the expiry times of leases, and the order in which candidates win an election.
 
 use super::calls::*;
-use super::{roles, run_seeds};
+use super::{roles, run_on_three};
 use crate::cluster::{Client, Host, until, within};
 use crate::machine::drive::Area;
-use crate::machine::scheduler::now;
 use crate::machine::{ms, up_to};
-use crate::plan::Plan;
 use crate::scenario::operator::{await_health, move_leader, stop_all};
-use crate::scenario::with_cluster;
+use crate::scenario::outages::hang;
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_etcd::messages::*;
@@ -19,162 +17,143 @@ use tokio::time::sleep;
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn each_of_many_leases_ends_within_a_second_of_its_time() {
-    run_seeds(2, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let live = async |id: i64| {
-                let (client, key) = (&mut Client::new(cluster), id.to_string());
-                if id % 3 == 0 {
-                    // Reuse the id of a revoked lease. The new lease must not inherit its expiry time.
-                    grant(client, id, 2).await;
-                    must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
-                }
-                grant(client, id, 4).await;
-                put(client, &key, id).await.unwrap();
-                if id % 4 == 0 {
-                    sleep(up_to(ms(3000))).await;
-                    assert_eq!(renew(client, id).await.unwrap(), 4);
-                }
-                sleep(ms(2500)).await;
-                assert_eq!(lease(client, id).await.ttl, 1);
-                sleep(ms(1000)).await;
-                assert!(exists(client, &key).await, "lease {id} has ended too early");
-                sleep(ms(1500)).await;
-                assert!(!exists(client, &key).await, "lease {id} ends too late");
-                assert_eq!(
-                    (renew(client, id).await.unwrap(), lease(client, id).await.ttl),
-                    (0, -1)
-                );
-            };
-            // Add a long lease, which must not delay the short ones. Renewing it waits until the leader has started lease timers.
-            grant(&mut Client::new(cluster), 1000, 600).await;
-            renew(&mut Client::new(cluster), 1000).await.unwrap();
-            // Use more leases than the 100 that the leader revokes in one batch.
-            join_all((1..250).map(live)).await;
-        });
+    run_on_three(2, "", async |cluster, _| {
+        let live = async |id: i64| {
+            let (client, key) = (&mut Client::new(cluster), id.to_string());
+            if id % 3 == 0 {
+                // Reuse the id of a revoked lease. The new lease must not inherit its expiry time.
+                grant(client, id, 2).await;
+                revoke(client, id).await;
+            }
+            grant(client, id, 4).await;
+            put(client, &key, id).await.unwrap();
+            if id % 4 == 0 {
+                sleep(up_to(ms(3000))).await;
+                assert_eq!(renew(client, id).await.unwrap(), 4);
+            }
+            sleep(ms(2500)).await;
+            assert_eq!(lease(client, id).await.ttl, 1);
+            sleep(ms(1000)).await;
+            assert!(exists(client, &key).await, "lease {id} has ended too early");
+            sleep(ms(1500)).await;
+            assert!(!exists(client, &key).await, "lease {id} ends too late");
+            assert_eq!((renew(client, id).await.unwrap(), lease(client, id).await.ttl), (0, -1));
+        };
+        // Add a long lease, which must not delay the short ones. Renewing it waits until the leader has started lease timers.
+        grant(&mut Client::new(cluster), 1000, 600).await;
+        renew(&mut Client::new(cluster), 1000).await.unwrap();
+        // Use more leases than the 100 that the leader revokes in one batch.
+        join_all((1..250).map(live)).await;
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_lease_survives_a_leader_whose_log_hangs() {
-    run_seeds(4, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let [old, other] = &mut [leader, followers[0]].map(|it| Client::at(cluster, it.number));
-            grant(old, 1, 3).await;
-            put(old, "leased", 1).await.unwrap();
-            let mut watch =
-                old.connect().await.unwrap().requiring_leader().watch_key("leased").await;
-            leader.drive.0.with(|it| it.hang = Some((Area::Log, now() + ms(12_000))));
-            let keep_alive = async {
-                for _ in 0..30 {
-                    assert_eq!(renew(other, 1).await.unwrap(), 3);
-                    sleep(ms(500)).await;
-                }
-            };
-            tokio::join!(keep_alive, async {
-                write(old).await.unwrap_err();
-                assert_refused(
-                    within(ms(5000), "to end the watch", watch.next::<()>()).await,
-                    "no leader",
-                );
-                // By the clock of the old leader, the lease has expired now.
-                renew(old, 1).await.unwrap_err();
-            });
-            assert_eq!(renew(old, 1).await.unwrap(), 3);
-            // Write first. If the old leader has wrongly proposed to revoke the lease, that entry is then applied too.
-            write(old).await.unwrap();
-            assert!(exists(old, "leased").await);
+    run_on_three(4, "", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let [old, other] = &mut [leader, followers[0]].map(|it| Client::at(cluster, it.number));
+        grant(old, 1, 3).await;
+        put(old, "leased", 1).await.unwrap();
+        let mut watch = old.connect().await.unwrap().requiring_leader().watch_key("leased").await;
+        hang(leader, Area::Log, ms(12_000));
+        let keep_alive = async {
+            for _ in 0..30 {
+                assert_eq!(renew(other, 1).await.unwrap(), 3);
+                sleep(ms(500)).await;
+            }
+        };
+        tokio::join!(keep_alive, async {
+            write(old).await.unwrap_err();
+            assert_refused(
+                within(ms(5000), "to end the watch", watch.next::<()>()).await,
+                "no leader",
+            );
+            // By the clock of the old leader, the lease has expired now.
+            renew(old, 1).await.unwrap_err();
         });
+        assert_eq!(renew(old, 1).await.unwrap(), 3);
+        // Write first. If the old leader has wrongly proposed to revoke the lease, that entry is then applied too.
+        write(old).await.unwrap();
+        assert!(exists(old, "leased").await);
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_checkpoint_survives_a_change_of_the_leader_unless_the_lease_was_renewed() {
-    run_seeds(3, |case| {
-        with_cluster(
-            Plan::quiet(3).with_flags("--feature-gates=LeaseCheckpoint=true"),
-            async |cluster| {
-                let client = &mut Client::new(cluster);
-                for id in [1, 2] {
-                    grant(client, id, 1000).await;
-                }
-                // The first checkpoint is due after 300 s. It is in the database 10 s later.
-                sleep(ms(315_000)).await;
-                renew(client, 2).await.unwrap();
-                match case.seed % 3 {
-                    0 => move_leader(cluster, roles(cluster).1[0].number).await.unwrap(),
-                    1 => stop_all(cluster).await,
-                    _ => cluster.hosts().into_iter().for_each(Host::lose_power),
-                }
-                await_health(cluster).await;
-                let client = &mut Client::new(cluster);
-                let left = [lease(client, 1).await.ttl, lease(client, 2).await.ttl];
-                assert!(matches!(left, [690..710, 995..1005]), "{left:?}");
-            },
-        );
+    run_on_three(3, "--feature-gates=LeaseCheckpoint=true", async |cluster, seed| {
+        let client = &mut Client::new(cluster);
+        for id in [1, 2] {
+            grant(client, id, 1000).await;
+        }
+        // The first checkpoint is due after 300 s. It is in the database 10 s later.
+        sleep(ms(315_000)).await;
+        renew(client, 2).await.unwrap();
+        match seed % 3 {
+            0 => move_leader(cluster, roles(cluster).1[0].number).await.unwrap(),
+            1 => stop_all(cluster).await,
+            _ => cluster.hosts().into_iter().for_each(Host::lose_power),
+        }
+        await_health(cluster).await;
+        let client = &mut Client::new(cluster);
+        let left = [lease(client, 1).await.ttl, lease(client, 2).await.ttl];
+        assert!(matches!(left, [690..710, 995..1005]), "{left:?}");
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn an_election_passes_over_candidates_that_have_left() {
-    run_seeds(6, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let (client, mut calls) = (&mut Client::new(cluster), Vec::new());
-            let connection = client.connect().await.unwrap();
-            let queue_has = async |count| {
-                let has_count =
-                    async || Client::new(cluster).read("e/", "e0").await.unwrap().count == count;
-                until(ms(1000), "for the queue to change", has_count).await;
-            };
-            // A candidate's key contains its lease id. Descending ids check that the queue is ordered by age, not by key.
-            for lease in (1..=5).rev() {
-                grant(client, lease, 60).await;
-                let request =
-                    CampaignRequest { name: "e".into(), lease, value: lease.to_string().into() };
-                calls.push(spawn_local(async move {
-                    let mut client = Client { patience: ms(10_000), ..Client::new(cluster) };
-                    client
-                        .call("v3electionpb.Election/Campaign", &request)
-                        .await
-                        .map(|it: CampaignResponse| it.leader)
-                }));
-                queue_has(6 - lease).await;
-            }
-            let mut leaders = connection
-                .stream("v3electionpb.Election/Observe", &LeaderRequest { name: "e".into() })
-                .await
-                .unwrap();
-            let mut observed = async || {
-                let next = within(ms(500), "to observe", leaders.next::<LeaderResponse>()).await;
-                KeyValue::decode(next.unwrap().unwrap().kv).unwrap().value
-            };
-            assert_eq!(observed().await, "5");
+    run_on_three(6, "", async |cluster, _| {
+        let (client, mut calls) = (&mut Client::new(cluster), Vec::new());
+        let connection = client.connect().await.unwrap();
+        let queue_has = async |count| {
+            let has_count =
+                async || Client::new(cluster).read("e/", "e0").await.unwrap().count == count;
+            until(ms(1000), "for the queue to change", has_count).await;
+        };
+        // A candidate's key contains its lease id. Descending ids check that the queue is ordered by age, not by key.
+        for lease in (1..=5).rev() {
+            grant(client, lease, 60).await;
+            let request =
+                CampaignRequest { name: "e".into(), lease, value: lease.to_string().into() };
+            calls.push(spawn_local(async move {
+                let mut client = Client { patience: ms(10_000), ..Client::new(cluster) };
+                client
+                    .call("v3electionpb.Election/Campaign", &request)
+                    .await
+                    .map(|it: CampaignResponse| it.leader)
+            }));
+            queue_has(6 - lease).await;
+        }
+        let mut leaders = connection
+            .stream("v3electionpb.Election/Observe", &LeaderRequest { name: "e".into() })
+            .await
+            .unwrap();
+        let mut observed = async || {
+            let next = within(ms(500), "to observe", leaders.next::<LeaderResponse>()).await;
+            KeyValue::decode(next.unwrap().unwrap().kv).unwrap().value
+        };
+        assert_eq!(observed().await, "5");
 
-            let [first, canceled, expired, second, third] = calls.try_into().unwrap();
-            canceled.abort();
-            must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id: 3 }).await;
-            queue_has(3).await;
-            let leader = first.await.unwrap().unwrap();
-            must_succeed(
-                client,
-                "v3electionpb.Election/Proclaim",
-                ProclaimRequest { leader: leader.clone(), value: "new".into() },
-            )
-            .await;
-            assert_eq!(observed().await, "new");
-            move_leader(cluster, roles(cluster).1[0].number).await.unwrap();
-            assert!(!second.is_finished());
+        let [first, canceled, expired, second, third] = calls.try_into().unwrap();
+        canceled.abort();
+        revoke(client, 3).await;
+        queue_has(3).await;
+        let leader = first.await.unwrap().unwrap();
+        let proclaim = ProclaimRequest { leader: leader.clone(), value: "new".into() };
+        must_succeed(client, "v3electionpb.Election/Proclaim", proclaim).await;
+        assert_eq!(observed().await, "new");
+        move_leader(cluster, roles(cluster).1[0].number).await.unwrap();
+        assert!(!second.is_finished());
 
-            must_succeed(client, "v3electionpb.Election/Resign", ResignRequest { leader }).await;
-            second.await.unwrap().unwrap();
-            assert_refused(expired.await.unwrap(), "not leader");
-            assert!(observed().await == "2" && !third.is_finished());
-            must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id: 2 }).await;
-            third.await.unwrap().unwrap();
-            assert_eq!(observed().await, "1");
-        });
+        must_succeed(client, "v3electionpb.Election/Resign", ResignRequest { leader }).await;
+        second.await.unwrap().unwrap();
+        assert_refused(expired.await.unwrap(), "not leader");
+        assert!(observed().await == "2" && !third.is_finished());
+        revoke(client, 2).await;
+        third.await.unwrap().unwrap();
+        assert_eq!(observed().await, "1");
     });
 }

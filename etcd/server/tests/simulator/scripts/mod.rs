@@ -30,12 +30,14 @@ mod users;
 use crate::cluster::events::LEADER;
 use crate::cluster::{Client, Cluster, Host, retry};
 use crate::machine::ms;
+use crate::plan::Plan;
 use crate::promise::{FAILED, Promise};
 use crate::runner::{Case, Runner, variable};
+use crate::scenario::with_cluster;
 use crate::timeline::{Counts, has_told};
 
 /// Runs `count` seeds, and returns the counters of each. `RAFTWIRE_TIMES` multiplies the count.
-fn run_seeds(count: u64, body: fn(Case)) -> Vec<Counts> {
+fn run_seeds(count: u64, body: impl FnOnce(Case) + Send + 'static) -> Vec<Counts> {
     let runner = Runner::new(body);
     let run = |seed| {
         let outcome = runner.run(Case::of(seed), fastrand::usize(..1024));
@@ -50,6 +52,18 @@ fn run_seeds(count: u64, body: fn(Case)) -> Vec<Counts> {
     let times = variable("RAFTWIRE_TIMES").unwrap_or(1);
     assert!(times > 0, "RAFTWIRE_TIMES must be at least 1");
     (0..count * times).map(run).collect()
+}
+
+/// Runs a script on three members that have no other clients. The script also gets the seed.
+fn run_on_three(
+    count: u64,
+    flags: &'static str,
+    script: impl AsyncFnOnce(&'static Cluster, u64) + Send + 'static,
+) {
+    run_seeds(count, move |case| {
+        let plan = Plan::quiet(3).with_flags(flags);
+        with_cluster(plan, async |cluster| script(cluster, case.seed).await);
+    });
 }
 
 /// Waits until a member has told its operator a text. It tests the words of a message, and fails if they change.

@@ -1,8 +1,9 @@
 //! What a member may do without a quorum, and which members count towards a quorum.
 
 use super::calls::*;
-use super::{clients, roles, run_seeds};
-use crate::cluster::{Client, Cluster, Host, retry, until, within};
+use super::{clients, roles, run_on_three, run_seeds};
+use crate::clients::keys::plain_put;
+use crate::cluster::{Client, Cluster, Host, retry_within, until, within};
 use crate::machine::ms;
 use crate::plan::Plan;
 use crate::scenario::ending::stop_and_compare;
@@ -10,7 +11,7 @@ use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::{cut, split};
 use crate::scenario::{with_cluster, with_judges};
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::{PutRequest, RangeRequest, RangeResponse, WatchResponse};
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse, WatchResponse};
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
@@ -19,17 +20,11 @@ const SEEDS: u64 = 4;
 /// Adds and starts a learner. The cluster refuses that until its members have been connected for 5 s.
 async fn start_learner(cluster: &'static Cluster) -> (&'static Host, MemberIdRequest) {
     let client = &mut Client::at(cluster, 1);
-    let id = within(
-        ms(10_000),
-        "to add a learner",
-        retry(async || add_member(client, 4, true).await.ok()),
-    )
-    .await;
+    let add = async || add_member(client, 4, true).await.ok();
+    let id = retry_within(ms(10_000), "to add a learner", add).await;
     let learner = cluster.add_host(&[1, 2, 3, 4], "existing");
-    until(ms(10_000), "for the learner to serve", async || {
-        read_locally(cluster, learner).await.is_ok()
-    })
-    .await;
+    let serves = async || read_locally(cluster, learner).await.is_ok();
+    until(ms(10_000), "for the learner to serve", serves).await;
     (learner, id)
 }
 
@@ -43,23 +38,21 @@ async fn read_locally(cluster: &'static Cluster, host: &Host) -> Result<RangeRes
 fn an_isolated_follower_raises_the_term_only_without_pre_vote() {
     run_seeds(SEEDS, |case| {
         let has_pre_vote = case.seed % 2 == 0;
-        with_judges(
-            Plan::quiet(3).with_flags(&format!("--pre-vote={has_pre_vote}")),
-            async |cluster| {
-                let (leader, followers) = roles(cluster);
-                let term = status(cluster, leader).await.raft_term;
-                split(&[followers[0].number], &[1, 2, 3], async {
-                    // In half of the runs, the log of the follower falls behind, so that it cannot win.
-                    if case.seed % 4 < 2 {
-                        write(&mut Client::at(cluster, leader.number)).await.unwrap();
-                    }
-                    sleep(ms(6000)).await;
-                })
-                .await;
-                await_health(cluster).await;
-                assert_eq!(status(cluster, leader).await.raft_term == term, has_pre_vote);
-            },
-        );
+        let plan = Plan::quiet(3).with_flags(&format!("--pre-vote={has_pre_vote}"));
+        with_judges(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let term = status(cluster, leader).await.raft_term;
+            split(&[followers[0].number], &[1, 2, 3], async {
+                // In half of the runs, the log of the follower falls behind, so that it cannot win.
+                if case.seed % 4 < 2 {
+                    write(&mut Client::at(cluster, leader.number)).await.unwrap();
+                }
+                sleep(ms(6000)).await;
+            })
+            .await;
+            await_health(cluster).await;
+            assert_eq!(status(cluster, leader).await.raft_term == term, has_pre_vote);
+        });
     });
 }
 
@@ -73,22 +66,19 @@ fn a_leader_that_reaches_only_a_learner_acknowledges_nothing() {
             let (learner, _) = start_learner(cluster).await;
             let mut old = Client::at(cluster, leader.number);
             grant(&mut old, 1, 600).await;
-            split(
-                &[leader.number, learner.number],
-                &[followers[0].number, followers[1].number],
-                async {
-                    for _ in 0..2 {
-                        let [writer, reader] = &mut [old.clone(), old.clone()];
-                        let answers =
-                            tokio::join!(put(writer, "unanswered", 0), reader.read("key", ""));
-                        assert!(matches!(answers, (Err(_), Err(_))), "{answers:?}");
-                        put(&mut Client::at(cluster, followers[0].number), "key", 0).await.unwrap();
-                    }
-                    renew(&mut old, 1).await.unwrap_err();
-                    assert_eq!(read_locally(cluster, leader).await.unwrap().count, 0);
-                    assert_eq!(status(cluster, leader).await.leader == 0, checks_quorum);
-                },
-            )
+            let others = [followers[0].number, followers[1].number];
+            split(&[leader.number, learner.number], &others, async {
+                for _ in 0..2 {
+                    let [writer, reader] = &mut [old.clone(), old.clone()];
+                    let answers =
+                        tokio::join!(put(writer, "unanswered", 0), reader.read("key", ""));
+                    assert!(matches!(answers, (Err(_), Err(_))), "{answers:?}");
+                    put(&mut Client::at(cluster, followers[0].number), "key", 0).await.unwrap();
+                }
+                renew(&mut old, 1).await.unwrap_err();
+                assert_eq!(read_locally(cluster, leader).await.unwrap().count, 0);
+                assert_eq!(status(cluster, leader).await.leader == 0, checks_quorum);
+            })
             .await;
             within(ms(20_000), "to follow", await_service(cluster, leader)).await;
             assert!(exists(&mut old, "key").await);
@@ -100,110 +90,89 @@ fn a_leader_that_reaches_only_a_learner_acknowledges_nothing() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_client_that_requires_a_leader_learns_that_there_is_none() {
-    run_seeds(SEEDS, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let host = cluster.any_host();
-            let strict =
-                Client::at(cluster, host.number).connect().await.unwrap().requiring_leader();
-            let mut watch = strict.watch_key("key").await;
-            // The member checks for a leader once a second. The watch must stay open while there is one.
-            sleep(ms(5000)).await;
-            strict
-                .call::<()>("KV/Put", &PutRequest { key: "key".into(), ..Default::default() })
-                .await
-                .unwrap();
-            assert_eq!(watch.next::<WatchResponse>().await.unwrap().unwrap().events.len(), 1);
-            cut(&[1, 2, 3], &[host.number], async {
-                let range =
-                    RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
-                for error in [
-                    within(ms(8000), "to end the watch", watch.next::<()>()).await.unwrap_err(),
-                    strict.call::<()>("KV/Range", &range).await.unwrap_err(),
-                    strict.call::<()>("Lease/LeaseKeepAlive", &()).await.unwrap_err(),
-                ] {
-                    assert_eq!(
-                        (error.code(), error.message()),
-                        (Code::Unavailable, "etcdserver: no leader")
-                    );
-                }
-                assert_eq!(read_locally(cluster, host).await.unwrap().count, 1);
-            })
-            .await;
-        });
+    run_on_three(SEEDS, "", async |cluster, _| {
+        let host = cluster.any_host();
+        let strict = Client::at(cluster, host.number).connect().await.unwrap().requiring_leader();
+        let mut watch = strict.watch_key("key").await;
+        // The member checks for a leader once a second. The watch must stay open while there is one.
+        sleep(ms(5000)).await;
+        strict.call::<()>("KV/Put", &plain_put("key", "")).await.unwrap();
+        assert_eq!(watch.next::<WatchResponse>().await.unwrap().unwrap().events.len(), 1);
+        cut(&[1, 2, 3], &[host.number], async {
+            let range =
+                RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
+            for error in [
+                within(ms(8000), "to end the watch", watch.next::<()>()).await.unwrap_err(),
+                strict.call::<()>("KV/Range", &range).await.unwrap_err(),
+                strict.call::<()>("Lease/LeaseKeepAlive", &()).await.unwrap_err(),
+            ] {
+                assert_eq!(
+                    (error.code(), error.message()),
+                    (Code::Unavailable, "etcdserver: no leader")
+                );
+            }
+            assert_eq!(read_locally(cluster, host).await.unwrap().count, 1);
+        })
+        .await;
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn only_a_learner_that_has_caught_up_is_promoted() {
-    run_seeds(2, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            const PROMOTE: &str = "Cluster/MemberPromote";
-            let (client, (_, voter)) = (&mut Client::at(cluster, 1), start_learner(cluster).await);
-            sleep(ms(6000)).await;
-            assert_refused(
-                add_member(client, 5, true).await,
-                "etcdserver: too many learner members in cluster",
-            );
-            let promoted: MembersResponse = client.call(PROMOTE, &voter).await.unwrap();
-            assert!(promoted.members.iter().all(|member| !member.is_learner));
-            let absent = add_member(client, 5, true).await.unwrap();
-            await_health(cluster).await;
-            for client in &mut clients(cluster) {
-                for (id, text) in [
-                    (
-                        absent.id,
-                        "etcdserver: can only promote a learner member which is in sync with leader",
-                    ),
-                    (voter.id, "etcdserver: can only promote a learner member"),
-                    (9, "etcdserver: member not found"),
-                ] {
-                    assert_eq!(
-                        client
-                            .command(PROMOTE, &MemberIdRequest { id })
-                            .await
-                            .unwrap_err()
-                            .message(),
-                        text
-                    );
-                }
+    run_on_three(2, "", async |cluster, _| {
+        const PROMOTE: &str = "Cluster/MemberPromote";
+        let (client, (_, voter)) = (&mut Client::at(cluster, 1), start_learner(cluster).await);
+        sleep(ms(6000)).await;
+        assert_refused(
+            add_member(client, 5, true).await,
+            "etcdserver: too many learner members in cluster",
+        );
+        let promoted: MembersResponse = client.call(PROMOTE, &voter).await.unwrap();
+        assert!(promoted.members.iter().all(|member| !member.is_learner));
+        let absent = add_member(client, 5, true).await.unwrap();
+        await_health(cluster).await;
+        for client in &mut clients(cluster) {
+            for (id, text) in [
+                (
+                    absent.id,
+                    "etcdserver: can only promote a learner member which is in sync with leader",
+                ),
+                (voter.id, "etcdserver: can only promote a learner member"),
+                (9, "etcdserver: member not found"),
+            ] {
+                let error = client.command(PROMOTE, &MemberIdRequest { id }).await.unwrap_err();
+                assert_eq!(error.message(), text);
             }
-        });
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_change_of_members_that_would_end_the_quorum_is_refused() {
-    run_seeds(2, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let (client, _held) = (&mut Client::at(cluster, leader.number), followers[0].hold());
-            followers[0].kill();
-            sleep(ms(6000)).await;
-            let id = status(cluster, followers[1]).await.header.unwrap().member_id;
-            assert_refused(
-                client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await,
-                "unhealthy",
-            );
-            assert_refused(add_member(client, 4, false).await, "unhealthy");
-            write(client).await.unwrap();
-        });
+    run_on_three(2, "", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let client = &mut Client::at(cluster, leader.number);
+        let _held = followers[0].take_down();
+        sleep(ms(6000)).await;
+        let id = status(cluster, followers[1]).await.header.unwrap().member_id;
+        must_fail(client, "Cluster/MemberRemove", MemberIdRequest { id }, "unhealthy").await;
+        assert_refused(add_member(client, 4, false).await, "unhealthy");
+        write(client).await.unwrap();
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_new_voter_is_not_proposed_again_without_the_old_leader() {
-    run_seeds(SEEDS, |_| {
-        with_cluster(Plan::quiet(3).with_flags("--strict-reconfig-check=false"), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let client =
-                &mut Client { patience: ms(10_000), ..Client::at(cluster, followers[0].number) };
-            leader.process().unwrap().pause(ms(60_000));
-            assert_refused(add_member(client, 4, false).await, "previous leader failure");
-            // With a fourth voter, two members would be no quorum.
-            write(client).await.unwrap();
-        });
+    run_on_three(SEEDS, "--strict-reconfig-check=false", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let client =
+            &mut Client { patience: ms(10_000), ..Client::at(cluster, followers[0].number) };
+        leader.process().unwrap().pause(ms(60_000));
+        assert_refused(add_member(client, 4, false).await, "previous leader failure");
+        // With a fourth voter, two members would be no quorum.
+        write(client).await.unwrap();
     });
 }

@@ -1,8 +1,9 @@
 //! The quota of the database, its alarm, and backups that keep pages in use.
 
 use super::await_words;
-use super::calls::{alarms, assert_refused, must_succeed, status};
+use super::calls::{alarms, assert_refused, delete, must_fail, must_succeed, status};
 use super::{clients, run_seeds};
+use crate::clients::keys::{plain_put, txn_of};
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::grpc::Responses;
 use crate::cluster::{Client, Cluster, http, retry, until, within};
@@ -12,7 +13,7 @@ use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::await_health;
 use crate::scenario::with_cluster;
 use raftwire_etcd::messages::{LeaseGrantRequest, StatusResponse};
-use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
+use raftwire_mvcc::messages::PutRequest;
 use std::ops::Range;
 use tonic::{Code, Status};
 
@@ -21,22 +22,20 @@ const FULL: &str = "etcdserver: mvcc: database space exceeded";
 
 fn run(members: u8, quota_mib: usize, script: impl AsyncFnOnce(&'static Cluster, &mut Client)) {
     let plan = Plan { value_bytes_max: MIB, segment_bytes: 8 << 20, ..Plan::quiet(members) };
-    with_cluster(
-        plan.with_flags(&format!("--quota-backend-bytes={}", quota_mib * MIB)),
-        async |cluster| {
-            let mut client = Client { patience: ms(30_000), ..Client::at(cluster, 1) };
-            within(ms(120_000), "for the script", script(cluster, &mut client)).await;
-        },
-    );
+    let plan = plan.with_flags(&format!("--quota-backend-bytes={}", quota_mib * MIB));
+    with_cluster(plan, async |cluster| {
+        let mut client = Client { patience: ms(30_000), ..Client::at(cluster, 1) };
+        within(ms(120_000), "for the script", script(cluster, &mut client)).await;
+    });
 }
 
 fn pair(key: usize, bytes: usize) -> PutRequest {
-    PutRequest { key: format!("k{key}").into(), value: vec![7; bytes].into(), ..Default::default() }
+    plain_put(format!("k{key}"), vec![7; bytes])
 }
 
 /// Compacts all old revisions, and waits until they are removed from the database file.
 async fn compact(client: &mut Client) {
-    let revision = client.read("none", "").await.unwrap().header.unwrap().revision;
+    let revision = client.revision().await.unwrap();
     compact_at(client, revision, true).await.unwrap();
 }
 
@@ -52,12 +51,7 @@ async fn fill(client: &mut Client, keys: Range<usize>, bytes: usize) {
 
 async fn free(client: &mut Client, keys: impl Iterator<Item = usize>) {
     for key in keys {
-        must_succeed(
-            client,
-            "KV/DeleteRange",
-            DeleteRangeRequest { key: pair(key, 0).key, ..Default::default() },
-        )
-        .await;
+        delete(client, pair(key, 0).key).await;
     }
     compact(client).await;
 }
@@ -84,16 +78,9 @@ async fn finish(mut parts: Responses) -> Result<(), Status> {
 fn a_full_database_stops_all_members_until_there_is_room_and_the_alarm_is_disarmed() {
     run_seeds(4, |case| {
         run(3, 1, async |cluster, client| {
-            let write = async |client: &mut Client, bytes| {
-                let success = vec![RequestOp { request: Some(Request::Put(pair(0, bytes))) }];
-                match case.seed % 2 {
-                    0 => client.command("KV/Put", &pair(0, bytes)).await,
-                    _ => {
-                        client
-                            .command("KV/Txn", &TxnRequest { success, ..Default::default() })
-                            .await
-                    }
-                }
+            let write = async |client: &mut Client, bytes| match case.seed % 2 {
+                0 => client.command("KV/Put", &pair(0, bytes)).await,
+                _ => client.command("KV/Txn", &txn_of([pair(0, bytes)])).await,
             };
             let mut written = 0;
             while write(client, 200_000)
@@ -111,10 +98,8 @@ fn a_full_database_stops_all_members_until_there_is_room_and_the_alarm_is_disarm
             free(client, 0..1).await;
             for client in &mut clients(cluster) {
                 assert_refused(write(client, 1).await, FULL);
-                assert_refused(
-                    client.command("Lease/LeaseGrant", &LeaseGrantRequest { id: 1, ttl: 5 }).await,
-                    FULL,
-                );
+                must_fail(client, "Lease/LeaseGrant", LeaseGrantRequest { id: 1, ttl: 5 }, FULL)
+                    .await;
                 must_succeed(client, "Maintenance/Defragment", ()).await;
             }
             for (path, text) in [
@@ -140,10 +125,13 @@ fn defragmenting_names_a_stalled_backup_and_succeeds_after_it() {
             fill(client, 0..8, MIB).await;
             let backup = begin_backup(cluster).await;
             free(client, 0..8).await;
-            assert_refused(
-                client.command("Maintenance/Defragment", &()).await,
+            must_fail(
+                client,
+                "Maintenance/Defragment",
+                (),
                 "cannot shrink, because a backup for 127.0.1.0:",
-            );
+            )
+            .await;
             finish(backup).await.unwrap();
             must_succeed(client, "Maintenance/Defragment", ()).await;
             assert!(file_mib(cluster).await < 2);
@@ -200,10 +188,8 @@ fn a_file_that_grows_past_the_quota_raises_the_alarm_although_the_data_fits() {
             // Delete every sixth key. The file does not shrink, and the larger values below do not fit into the freed pages.
             free(client, (0..75).step_by(6)).await;
             fill(client, 100..103, 1_200_000).await;
-            assert_eq!(
-                retry(async || client.command("KV/Put", &pair(0, 0)).await.err()).await.message(),
-                FULL
-            );
+            let error = retry(async || client.command("KV/Put", &pair(0, 0)).await.err()).await;
+            assert_eq!(error.message(), FULL);
             let StatusResponse { db_size, db_size_in_use, .. } =
                 status(cluster, cluster.any_host()).await;
             assert!(

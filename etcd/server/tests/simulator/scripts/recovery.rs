@@ -5,20 +5,17 @@ use super::{clients, roles, run_seeds};
 use crate::clients::maintenance::compact_at;
 use crate::clients::users::add_user;
 use crate::cluster::events::SENDING;
-use crate::cluster::{Client, Cluster, Host, ROOT, http, peer_url, retry, within};
+use crate::cluster::{Client, Cluster, Host, ROOT, http, peer_url, retry_within, within};
 use crate::machine::counts::Counted;
 use crate::machine::drive::Area;
 use crate::machine::{ms, network};
-use crate::plan::Kind;
-use crate::plan::Plan;
-use crate::runner::Case;
+use crate::plan::{Kind, Plan};
 use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service, list, move_leader, stop_all};
 use crate::scenario::outages::{crash_at, split};
 use crate::scenario::{with_cluster, with_judges};
 use crate::timeline::Counts;
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::DeleteRangeRequest;
 use tokio::time::sleep;
 
 /// The source from which a member must restore its state.
@@ -36,16 +33,18 @@ const SOURCES: [Source; 5] =
 const MANY_SNAPSHOTS: &str = "--snapshot-count=10 --snapshot-catchup-entries=5";
 const SEEDS: u64 = SOURCES.len() as u64;
 
-fn run(case: Case, flags: &str, script: impl AsyncFnOnce(&'static Cluster, Source)) {
-    let source = SOURCES[(case.seed % SEEDS) as usize];
-    let plan = Plan::quiet(3).with_flags(flags).with_flags(match source {
-        Source::Log | Source::CleanStop => "",
-        Source::Database => "--backend-batch-interval=100ms",
-        Source::Snapshot | Source::SnapshotOnDisk => MANY_SNAPSHOTS,
-    });
-    with_cluster(plan, async |cluster| {
-        script(cluster, source).await;
-        stop_and_compare(cluster).await;
+fn run(flags: &'static str, script: impl AsyncFnOnce(&'static Cluster, Source) + Send + 'static) {
+    run_seeds(SEEDS, move |case| {
+        let source = SOURCES[(case.seed % SEEDS) as usize];
+        let plan = Plan::quiet(3).with_flags(flags).with_flags(match source {
+            Source::Log | Source::CleanStop => "",
+            Source::Database => "--backend-batch-interval=100ms",
+            Source::Snapshot | Source::SnapshotOnDisk => MANY_SNAPSHOTS,
+        });
+        with_cluster(plan, async |cluster| {
+            script(cluster, source).await;
+            stop_and_compare(cluster).await;
+        });
     });
 }
 
@@ -79,7 +78,7 @@ impl Source {
             await_health(cluster).await;
             behind
         } else {
-            change(&mut Client::at(cluster, cluster.any_host().number)).await;
+            change(&mut Client::at_any(cluster)).await;
             cluster.any_host()
         };
         match self {
@@ -94,12 +93,8 @@ impl Source {
             Self::Snapshot => {}
         }
         await_health(cluster).await;
-        within(
-            ms(10_000),
-            "to move the leader",
-            retry(async || move_leader(cluster, next_leader.number).await),
-        )
-        .await;
+        let lead = async || move_leader(cluster, next_leader.number).await;
+        retry_within(ms(10_000), "to move the leader", lead).await;
         await_health(cluster).await;
     }
 }
@@ -107,211 +102,167 @@ impl Source {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn alarms_and_compactions_are_recovered() {
-    run_seeds(SEEDS, |case| {
-        run(case, "", async |cluster, source| {
-            let [one, two] =
-                [1, 2].map(|member_id| AlarmMember { member_id, alarm: AlarmType::NoSpace.into() });
-            let raise = async |client: &mut Client| {
-                put(client, "key", 0).await.unwrap();
-                // Delete the only key, so that the member must restore its revision without any live key.
-                must_succeed(
-                    client,
-                    "KV/DeleteRange",
-                    DeleteRangeRequest { key: "key".into(), ..Default::default() },
-                )
-                .await;
-                // To test log replay, avoid a physical compaction, because that would commit the database.
-                compact_at(client, 3, !matches!(source, Source::Log)).await.unwrap();
-                alarm(client, AlarmAction::Activate, one).await;
-                alarm(client, AlarmAction::Activate, two).await;
-                alarm(client, AlarmAction::Deactivate, one).await;
-            };
-            source.recover(cluster, raise).await;
-            for client in &mut clients(cluster) {
-                assert_eq!(alarms(client).await, [two]);
-                assert_refused(write(client).await, "space exceeded");
-                assert!(is_compacted(client, 2).await && !is_compacted(client, 3).await);
-                assert_refused(compact_at(client, 3, false).await, "has been compacted");
-                assert_refused(compact_at(client, 4, false).await, "future revision");
-            }
-            source
-                .recover(cluster, async |it| drop(alarm(it, AlarmAction::Deactivate, two).await))
-                .await;
-            for client in &mut clients(cluster) {
-                assert_eq!(alarms(client).await, []);
-                write(client).await.unwrap();
-            }
-        });
+    run("", async |cluster, source| {
+        let [one, two] =
+            [1, 2].map(|member_id| AlarmMember { member_id, alarm: AlarmType::NoSpace.into() });
+        let raise = async |client: &mut Client| {
+            put(client, "key", 0).await.unwrap();
+            // Delete the only key, so that the member must restore its revision without any live key.
+            delete(client, "key".into()).await;
+            // To test log replay, avoid a physical compaction, because that would commit the database.
+            compact_at(client, 3, !matches!(source, Source::Log)).await.unwrap();
+            alarm(client, AlarmAction::Activate, one).await;
+            alarm(client, AlarmAction::Activate, two).await;
+            alarm(client, AlarmAction::Deactivate, one).await;
+        };
+        source.recover(cluster, raise).await;
+        for client in &mut clients(cluster) {
+            assert_eq!(alarms(client).await, [two]);
+            assert_refused(write(client).await, "space exceeded");
+            assert!(is_compacted(client, 2).await && !is_compacted(client, 3).await);
+            assert_refused(compact_at(client, 3, false).await, "has been compacted");
+            assert_refused(compact_at(client, 4, false).await, "future revision");
+        }
+        source
+            .recover(cluster, async |it| drop(alarm(it, AlarmAction::Deactivate, two).await))
+            .await;
+        for client in &mut clients(cluster) {
+            assert_eq!(alarms(client).await, []);
+            write(client).await.unwrap();
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn leases_and_their_keys_are_recovered() {
-    run_seeds(SEEDS, |case| {
-        run(case, "", async |cluster, source| {
-            let create = async |client: &mut Client| {
-                for id in 1..=3 {
-                    grant(client, id, 100 * id).await;
-                }
-                for (key, id) in [("kept", 1), ("moved", 1), ("freed", 1), ("revoked", 2)] {
-                    put(client, key, id).await.unwrap();
-                }
-            };
-            source.recover(cluster, create).await;
-            let change = async |client: &mut Client| {
-                for id in [2, 3] {
-                    must_succeed(client, "Lease/LeaseRevoke", LeaseRevokeRequest { id }).await;
-                }
-                grant(client, 2, 15).await;
-                put(client, "moved", 2).await.unwrap();
-                put(client, "freed", 0).await.unwrap();
-            };
-            source.recover(cluster, change).await;
-            for client in &mut clients(cluster) {
-                let listed: LeaseLeasesResponse =
-                    client.call("Lease/LeaseLeases", &()).await.unwrap();
-                assert_eq!(listed.leases.len(), 2, "{listed:?}");
-                for (id, ttl, key) in [(1, 100, "kept"), (2, 15, "moved")] {
-                    let found = lease(client, id).await;
-                    assert!(
-                        found.granted_ttl == ttl
-                            && found.keys == [key]
-                            && found.ttl.abs_diff(ttl) < 3,
-                        "{found:?}"
-                    );
-                }
-                assert_refused(put(client, "late", 3).await, "lease not found");
-                assert_refused(
-                    client.command("Lease/LeaseGrant", &LeaseGrantRequest { id: 1, ttl: 5 }).await,
-                    "exists",
-                );
+    run("", async |cluster, source| {
+        let create = async |client: &mut Client| {
+            for id in 1..=3 {
+                grant(client, id, 100 * id).await;
             }
-            must_succeed(
-                &mut Client::new(cluster),
-                "Lease/LeaseRevoke",
-                LeaseRevokeRequest { id: 1 },
-            )
-            .await;
-            // A new leader adds one election timeout to the 15 s of the second lease.
-            sleep(ms(17_000)).await;
-            for client in &mut clients(cluster) {
+            for (key, id) in [("kept", 1), ("moved", 1), ("freed", 1), ("revoked", 2)] {
+                put(client, key, id).await.unwrap();
+            }
+        };
+        source.recover(cluster, create).await;
+        let change = async |client: &mut Client| {
+            for id in [2, 3] {
+                revoke(client, id).await;
+            }
+            grant(client, 2, 15).await;
+            put(client, "moved", 2).await.unwrap();
+            put(client, "freed", 0).await.unwrap();
+        };
+        source.recover(cluster, change).await;
+        for client in &mut clients(cluster) {
+            let listed: LeaseLeasesResponse = client.call("Lease/LeaseLeases", &()).await.unwrap();
+            assert_eq!(listed.leases.len(), 2, "{listed:?}");
+            for (id, ttl, key) in [(1, 100, "kept"), (2, 15, "moved")] {
+                let found = lease(client, id).await;
                 assert!(
-                    exists(client, "freed").await
-                        && client.read("a", "z").await.unwrap().count == 1
+                    found.granted_ttl == ttl && found.keys == [key] && found.ttl.abs_diff(ttl) < 3,
+                    "{found:?}"
                 );
             }
-        });
+            assert_refused(put(client, "late", 3).await, "lease not found");
+            must_fail(client, "Lease/LeaseGrant", LeaseGrantRequest { id: 1, ttl: 5 }, "exists")
+                .await;
+        }
+        revoke(&mut Client::new(cluster), 1).await;
+        // A new leader adds one election timeout to the 15 s of the second lease.
+        sleep(ms(17_000)).await;
+        for client in &mut clients(cluster) {
+            assert!(exists(client, "freed").await);
+            assert_eq!(client.read("a", "z").await.unwrap().count, 1);
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn users_and_the_switch_of_the_authentication_are_recovered() {
-    run_seeds(SEEDS, |case| {
-        run(case, "", async |cluster, source| {
-            let enable = async |client: &mut Client| {
-                for name in [ROOT, "old"] {
-                    add_user(client, name).await.unwrap();
-                }
-                must_succeed(client, "Auth/AuthEnable", ()).await;
-                cluster.needs_login.set(true);
-            };
-            source.recover(cluster, enable).await;
-            for client in &mut clients(cluster) {
-                write(client).await.unwrap();
-                client.connection.as_mut().unwrap().token = None;
-                assert_refused(client.read("none", "").await, "user name is empty");
+    run("", async |cluster, source| {
+        let enable = async |client: &mut Client| {
+            for name in [ROOT, "old"] {
+                add_user(client, name).await.unwrap();
             }
-            let disable = async |client: &mut Client| {
-                must_succeed(
-                    client,
-                    "Auth/UserDelete",
-                    AuthUserDeleteRequest { name: "old".into() },
-                )
-                .await;
-                must_succeed(
-                    client,
-                    "Auth/RoleDelete",
-                    AuthRoleDeleteRequest { role: "old".into() },
-                )
-                .await;
-                must_succeed(client, "Auth/AuthDisable", ()).await;
-                cluster.needs_login.set(false);
-            };
-            source.recover(cluster, disable).await;
-            for client in &mut clients(cluster) {
-                let AuthUserListResponse { users, .. } =
-                    client.call("Auth/UserList", &()).await.unwrap();
-                let AuthRoleListResponse { roles, .. } =
-                    client.call("Auth/RoleList", &()).await.unwrap();
-                let AuthStatusResponse { auth_revision, .. } =
-                    client.call("Auth/AuthStatus", &()).await.unwrap();
-                assert_eq!([users, roles], [[ROOT]; 2]);
-                assert_eq!(
-                    auth_revision, 10,
-                    "it begins at 1, and each change but `AuthEnable` adds 1"
-                );
-            }
-        });
+            must_succeed(client, "Auth/AuthEnable", ()).await;
+            cluster.needs_login.set(true);
+        };
+        source.recover(cluster, enable).await;
+        for client in &mut clients(cluster) {
+            write(client).await.unwrap();
+            client.connection.as_mut().unwrap().token = None;
+            assert_refused(client.read("none", "").await, "user name is empty");
+        }
+        let disable = async |client: &mut Client| {
+            delete_user(client, "old").await;
+            must_succeed(client, "Auth/AuthDisable", ()).await;
+            cluster.needs_login.set(false);
+        };
+        source.recover(cluster, disable).await;
+        for client in &mut clients(cluster) {
+            let AuthUserListResponse { users, .. } =
+                client.call("Auth/UserList", &()).await.unwrap();
+            let AuthRoleListResponse { roles, .. } =
+                client.call("Auth/RoleList", &()).await.unwrap();
+            let AuthStatusResponse { auth_revision, .. } =
+                client.call("Auth/AuthStatus", &()).await.unwrap();
+            assert_eq!([users, roles], [[ROOT]; 2]);
+            assert_eq!(
+                auth_revision, 10,
+                "it begins at 1, and each change but `AuthEnable` adds 1"
+            );
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_learner_its_new_address_and_its_removal_are_recovered() {
-    run_seeds(SEEDS, |case| {
-        run(case, "--strict-reconfig-check=false", async |cluster, source| {
-            let mut id = 0;
-            let add = async |client: &mut Client| {
-                id = add_member(client, 8, true).await.unwrap().id;
-                must_succeed(
-                    client,
-                    "Cluster/MemberUpdate",
-                    MemberUpdateRequest { id, peer_urls: vec![peer_url(9)] },
-                )
-                .await;
-            };
-            source.recover(cluster, add).await;
-            for client in &mut clients(cluster) {
-                let added =
-                    list(client, true).await.unwrap().into_iter().find(|it| it.id == id).unwrap();
-                assert!(added.is_learner && added.peer_urls == [peer_url(9)], "{added:?}");
-            }
-            source
-                .recover(cluster, async |it| {
-                    must_succeed(it, "Cluster/MemberRemove", MemberIdRequest { id }).await
-                })
-                .await;
-            for client in &mut clients(cluster) {
-                assert_eq!(list(client, true).await.unwrap().len(), 3);
-            }
-        });
+    run("--strict-reconfig-check=false", async |cluster, source| {
+        let mut id = 0;
+        let add = async |client: &mut Client| {
+            id = add_member(client, 8, true).await.unwrap().id;
+            let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(9)] };
+            must_succeed(client, "Cluster/MemberUpdate", update).await;
+        };
+        source.recover(cluster, add).await;
+        for client in &mut clients(cluster) {
+            let added =
+                list(client, true).await.unwrap().into_iter().find(|it| it.id == id).unwrap();
+            assert!(added.is_learner && added.peer_urls == [peer_url(9)], "{added:?}");
+        }
+        source
+            .recover(cluster, async |it| {
+                must_succeed(it, "Cluster/MemberRemove", MemberIdRequest { id }).await
+            })
+            .await;
+        for client in &mut clients(cluster) {
+            assert_eq!(list(client, true).await.unwrap().len(), 3);
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_key_of_v2_is_recovered_and_expires() {
-    run_seeds(SEEDS, |case| {
-        run(case, "--enable-v2", async |cluster, source| {
-            let ask = async |client: &Client, method: &str, query: &str, expected: &str| {
-                let response =
-                    http::exchange(client.host.unwrap(), method, &format!("/v2/keys/key?{query}"))
-                        .await
-                        .unwrap();
-                assert!(response.contains(expected), "{response}");
-            };
-            source
-                .recover(cluster, async |it| ask(it, "PUT", "value=alive&ttl=20", "alive").await)
-                .await;
-            for (seconds, expected) in [(0, "alive"), (22, "Key not found")] {
-                sleep(ms(1000 * seconds)).await;
-                for client in &clients(cluster) {
-                    ask(client, "GET", "quorum=true", expected).await;
-                }
+    run("--enable-v2", async |cluster, source| {
+        let ask = async |client: &Client, method: &str, query: &str, expected: &str| {
+            let path = format!("/v2/keys/key?{query}");
+            let response = http::exchange(client.host.unwrap(), method, &path).await.unwrap();
+            assert!(response.contains(expected), "{response}");
+        };
+        source
+            .recover(cluster, async |it| ask(it, "PUT", "value=alive&ttl=20", "alive").await)
+            .await;
+        for (seconds, expected) in [(0, "alive"), (22, "Key not found")] {
+            sleep(ms(1000 * seconds)).await;
+            for client in &clients(cluster) {
+                ask(client, "GET", "quorum=true", expected).await;
             }
-        });
+        }
     });
 }
 

@@ -2,7 +2,7 @@
 
 use super::calls::{exists, grant, put, status};
 use super::failover::{SEEDS, under_load};
-use super::{roles, run_seeds};
+use super::{roles, run_on_three, run_seeds};
 use crate::clients::leases::renew;
 use crate::cluster::events::ELECTED;
 use crate::cluster::{Client, Cluster, Host, until, within};
@@ -128,8 +128,7 @@ fn the_wait_for_a_leader_that_seems_gone_grows_with_the_heartbeat_interval() {
             }
             sleep(ms(2 * heartbeat)).await;
             assert_eq!(term(cluster).await, before);
-            let _held = leader.hold();
-            leader.kill();
+            let _held = leader.take_down();
             sleep(ms(heartbeat * 5 / 2)).await;
             assert_eq!(status(cluster, followers[0]).await.raft_term, before + 1);
         });
@@ -180,55 +179,47 @@ fn leaders_that_crash_and_return_at_once_are_no_false_alarm() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_crash_is_noticed_in_a_new_term_after_a_bad_link_and_while_a_proxy_is_down() {
-    run_seeds(2 * SEEDS, |case| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let crash = async || {
-                let (leader, _) = roles(cluster);
-                let _held = leader.hold();
-                leader.kill();
-                within(ms(250), "to elect", ELECTED.notified()).await;
-            };
-            let (leader, followers) = roles(cluster);
-            sleep(ms(500)).await;
-            match case.seed % 3 {
-                0 => {
-                    spawn_local(move_leader(cluster, followers[0].number));
-                    ELECTED.notified().await;
-                    // The first messages of the new leader must have left it.
-                    sleep(ms(4)).await;
-                    crash().await;
-                }
-                1 => {
-                    reject(leader.number, &[followers[0].number], sleep(ms(400))).await;
-                    sleep(ms(1000)).await;
-                    crash().await;
-                }
-                _ => {
-                    let later = async {
-                        sleep(ms(500)).await;
-                        crash().await;
-                    };
-                    restart_proxies(&[leader.number], later).await;
-                }
+    run_on_three(2 * SEEDS, "", async |cluster, seed| {
+        let crash = async || {
+            let _held = roles(cluster).0.take_down();
+            within(ms(250), "to elect", ELECTED.notified()).await;
+        };
+        let (leader, followers) = roles(cluster);
+        sleep(ms(500)).await;
+        match seed % 3 {
+            0 => {
+                spawn_local(move_leader(cluster, followers[0].number));
+                ELECTED.notified().await;
+                // The first messages of the new leader must have left it.
+                sleep(ms(4)).await;
+                crash().await;
             }
-        });
+            1 => {
+                reject(leader.number, &[followers[0].number], sleep(ms(400))).await;
+                sleep(ms(1000)).await;
+                crash().await;
+            }
+            _ => {
+                let later = async {
+                    sleep(ms(500)).await;
+                    crash().await;
+                };
+                restart_proxies(&[leader.number], later).await;
+            }
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_dead_leader_is_still_replaced_after_a_false_alarm() {
-    run_seeds(2, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let ((leader, followers), before) = (roles(cluster), term(cluster).await);
-            let is_replaced = async || status(cluster, followers[0]).await.raft_term > before;
-            reject(leader.number, &numbers(&followers), until(ms(700), "to elect", is_replaced))
-                .await;
-            sleep(ms(2000)).await;
-            let (leader, followers) = roles(cluster);
-            let effect =
-                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(3000))).await;
-            assert!((ms(1000)..ms(1700)).contains(&effect.slowest_request), "{effect:?}");
-        });
+    run_on_three(2, "", async |cluster, _| {
+        let ((leader, followers), before) = (roles(cluster), term(cluster).await);
+        let is_replaced = async || status(cluster, followers[0]).await.raft_term > before;
+        reject(leader.number, &numbers(&followers), until(ms(700), "to elect", is_replaced)).await;
+        sleep(ms(2000)).await;
+        let (leader, followers) = roles(cluster);
+        let effect = under_load(cluster, &followers, keep_down(leader, Host::kill, ms(3000))).await;
+        assert!((ms(1000)..ms(1700)).contains(&effect.slowest_request), "{effect:?}");
     });
 }

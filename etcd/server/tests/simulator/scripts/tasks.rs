@@ -2,7 +2,7 @@
 
 use super::await_words;
 use super::calls::*;
-use super::{clients, roles, run_seeds};
+use super::{clients, roles, run_on_three, run_seeds};
 use crate::cluster::{Client, Host, retry, until, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
@@ -87,52 +87,43 @@ fn the_automatic_compaction_keeps_its_retention_across_a_change_of_the_leader() 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_quiet_watch_gets_its_progress_periodically_and_on_request() {
-    run_seeds(4, |case| {
-        with_cluster(
-            Plan::quiet(3).with_flags("--watch-progress-notify-interval=1s"),
-            async |cluster| {
-                let (client, progress_notify) = (&mut Client::at(cluster, 1), case.seed % 2 == 0);
-                let (requests, responses) = client.connect().await.unwrap().begin("Watch/Watch");
-                let send = |operation| requests.send(&WatchRequest { operation: Some(operation) });
-                send(WatchOperation::Create(WatchCreateRequest {
-                    key: "quiet".into(),
-                    progress_notify,
-                    ..Default::default()
-                }));
-                let mut responses = responses.await.unwrap();
-                let mut next = async || responses.next::<WatchResponse>().await.unwrap().unwrap();
-                assert!(next().await.created);
-                for (revision, key) in (2..).zip(["other", "quiet", "other"]) {
-                    put(client, key, 0).await.unwrap();
-                    if key == "quiet" {
-                        assert_eq!(next().await.events.len(), 1);
-                    }
-                    if !progress_notify {
-                        send(WatchOperation::Progress(WatchProgressRequest {}));
-                    }
-                    assert_eq!(
-                        within(ms(3000), "for the progress", next()).await.header.unwrap().revision,
-                        revision
-                    );
-                }
-            },
-        );
+    run_on_three(4, "--watch-progress-notify-interval=1s", async |cluster, seed| {
+        let (client, progress_notify) = (&mut Client::at(cluster, 1), seed % 2 == 0);
+        let (requests, responses) = client.connect().await.unwrap().begin("Watch/Watch");
+        let send = |operation| requests.send(&WatchRequest { operation: Some(operation) });
+        send(WatchOperation::Create(WatchCreateRequest {
+            key: "quiet".into(),
+            progress_notify,
+            ..Default::default()
+        }));
+        let mut responses = responses.await.unwrap();
+        let mut next = async || responses.next::<WatchResponse>().await.unwrap().unwrap();
+        assert!(next().await.created);
+        for (revision, key) in (2..).zip(["other", "quiet", "other"]) {
+            put(client, key, 0).await.unwrap();
+            if key == "quiet" {
+                assert_eq!(next().await.events.len(), 1);
+            }
+            if !progress_notify {
+                send(WatchOperation::Progress(WatchProgressRequest {}));
+            }
+            let progress = within(ms(3000), "for the progress", next()).await;
+            assert_eq!(progress.header.unwrap().revision, revision);
+        }
     });
 }
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_member_publishes_new_client_addresses_after_a_restart() {
-    run_seeds(2, |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
-            let (host, url) = (cluster.any_host(), "http://127.0.2.1:2379");
-            host.add_flag(&format!("--advertise-client-urls={url}"));
-            host.kill();
-            await_health(cluster).await;
-            for client in &mut clients(cluster) {
-                let members = list(client, true).await.unwrap();
-                assert!(members.iter().any(|it| it.client_urls == [url]), "{members:?}");
-            }
-        });
+    run_on_three(2, "", async |cluster, _| {
+        let (host, url) = (cluster.any_host(), "http://127.0.2.1:2379");
+        host.add_flag(&format!("--advertise-client-urls={url}"));
+        host.kill();
+        await_health(cluster).await;
+        for client in &mut clients(cluster) {
+            let members = list(client, true).await.unwrap();
+            assert!(members.iter().any(|it| it.client_urls == [url]), "{members:?}");
+        }
     });
 }
