@@ -28,7 +28,11 @@ counted! {
         PairOfHashes,
         AllowedRequest,
         RefusedRequest,
+        /// A member has refused a user whose right, password or account was taken away.
+        RefusalAfterRevocation,
         AuditOfFiles,
+        /// An answer to an append was compared with the disk. Votes alone would reach `Promise::OnDisk`.
+        AppendOnDisk,
         Election,
         SuspectedLeader,
         /// A member has missed changes of roles, has installed a snapshot, and was then checked.
@@ -64,6 +68,7 @@ fn fault(kind: Kind, plan: &Plan) -> bool {
     plan.members >= 3
         && count >= if is_change { 1 } else { 3 }
         && (kind != Kind::Lag || plan.saves_snapshots_often())
+        && (kind != Kind::LongWrite || plan.is_calm)
 }
 
 fn loss(loss: Loss, plan: &Plan) -> bool {
@@ -105,7 +110,8 @@ fn seen(seen: Seen, plan: &Plan) -> bool {
         RenewalWithoutQuorum => plan.etcd_host.is_some(),
         Unlock | Resignation => mix.locks > 0,
         Defragmentation | PairOfHashes => mix.maintenance > 1,
-        AllowedRequest | RefusedRequest => plan.has_users,
+        AppendOnDisk => plan.members > 1 && plan.has_small_values(),
+        AllowedRequest | RefusedRequest | RefusalAfterRevocation => plan.has_users,
         SuspectedLeader => fault(Kind::Kill, plan),
         RightsAfterSnapshot => fault(Kind::Lag, plan) && plan.has_users,
         LateAnswerToLeader => answers_late(|aim| matches!(aim, Aim::Leader)),

@@ -54,14 +54,8 @@ impl Runner {
     pub(crate) fn run(&self, Case { seed, skipped }: Case, worker: usize) -> Outcome {
         // Unlike its path, this link still names the program after a new build.
         let mut command = Command::new("/proc/self/exe");
-        command.args([
-            &self.test,
-            "--exact",
-            "--include-ignored",
-            "--nocapture",
-            "--quiet",
-            "--test-threads=1",
-        ]);
+        command.args([&self.test, "--exact", "--include-ignored"]);
+        command.args(["--nocapture", "--quiet", "--test-threads=1"]);
         // Environment variables would change the settings of the members.
         command.env_clear().envs(
             env::vars_os()

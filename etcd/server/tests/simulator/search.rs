@@ -84,10 +84,8 @@ impl Progress {
         for (name, count) in &self.totals {
             let share =
                 |[missed, hit]: &[u64; 2]| format!("{hit} of {} suitable runs", missed + hit);
-            println!(
-                "{count:10} {:25} {name}",
-                self.chances.get(&**name).map(share).unwrap_or_default()
-            );
+            let share = self.chances.get(&**name).map(share).unwrap_or_default();
+            println!("{count:10} {share:25} {name}");
         }
         let Some((name, _)) = self.missing(goals) else { return true };
         let missed = self.chances.get(name).map_or(0, |it| it[0]);
@@ -185,11 +183,8 @@ pub(crate) fn shrink(
 fn print_short_timeline(outcome: &Outcome) {
     let (mut lines, mut warnings) = (Vec::new(), 0..WARNINGS_MAX);
     for line in outcome.output.lines().rev() {
-        let is_shown = match line
-            .split_whitespace()
-            .take(3)
-            .find(|word| word.bytes().all(|it| it.is_ascii_uppercase()))
-        {
+        let mut words = line.split_whitespace().take(3);
+        let is_shown = match words.find(|word| word.bytes().all(|it| it.is_ascii_uppercase())) {
             Some("WARN" | "ERROR") => warnings.next().is_some(),
             Some("INFO" | "CALL") | None => false,
             Some(_) => true,

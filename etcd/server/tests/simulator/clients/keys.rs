@@ -132,14 +132,9 @@ fn request(cluster: &Cluster, keys: u32, lease: i64, numbers: Range<u32>, depth:
                 let width = numbers.end - numbers.start;
                 let count = fastrand::u32(1..=width.min(4));
                 let border = |part| numbers.start + width * part / count;
-                let operation = |part| RequestOp {
-                    request: Some(request(
-                        cluster,
-                        keys,
-                        lease,
-                        border(part)..border(part + 1),
-                        depth + 1,
-                    )),
+                let operation = |part| {
+                    let numbers = border(part)..border(part + 1);
+                    RequestOp { request: Some(request(cluster, keys, lease, numbers, depth + 1)) }
                 };
                 let mut operations: Vec<_> = (0..count).map(operation).collect();
                 fastrand::shuffle(&mut operations);

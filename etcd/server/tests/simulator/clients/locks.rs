@@ -70,10 +70,8 @@ async fn hold(client: &mut Client, lease: i64, asked_at: i64) -> Result<(), Stat
     let revision = found.header.unwrap().revision;
     client.cluster.ledger().check_at(revision, move |history| {
         let holder = |at| {
-            history
-                .pairs(at, begin.as_bytes(), end.as_bytes())
-                .into_iter()
-                .min_by_key(|it| it.create_revision)
+            let queue = history.pairs(at, begin.as_bytes(), end.as_bytes());
+            queue.into_iter().min_by_key(|it| it.create_revision)
         };
         ensure!(
             Lock,

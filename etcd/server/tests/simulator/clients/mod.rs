@@ -33,7 +33,7 @@ pub(crate) fn start(cluster: &'static Cluster) -> JoinSet<()> {
             let mut client = Client::new(cluster);
             tasks.spawn_local(async move {
                 while cluster.pause(pauses).await {
-                    // `Client` and the round have already checked that an error is allowed.
+                    // `Client` has checked for impossible errors. Only the rounds that use `allow` check for more.
                     count_if(round(&mut client).await.is_ok(), work);
                 }
             });

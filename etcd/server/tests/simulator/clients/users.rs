@@ -4,8 +4,10 @@ use super::keys::put;
 use crate::cluster::grpc::{Connection, unavailable};
 use crate::cluster::{Client, Cluster, ROOT, retry};
 use crate::judge::refusal::Refusal;
+use crate::machine::counts::count_if;
 use crate::machine::{one_in, one_of};
 use crate::promise::ensure;
+use crate::reach::Seen;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use raftwire_etcd::messages::*;
@@ -95,7 +97,9 @@ pub(super) async fn round(root: &mut Client) -> Result<(), Status> {
             timeout(user.patience, Connection::open(host)).await.map_err(unavailable)??;
         connection.token.clone_from(&token);
         (user.host, user.connection) = (Some(host), Some(connection).filter(|_| !one_in(3)));
-        check_refused(&mut user, ("k001", "")).await;
+        let error = check_refused(&mut user, ("k001", "")).await;
+        let is_refused = is_refusal(&error) || Refusal::InvalidToken.is(&error);
+        count_if(is_refused, Seen::RefusalAfterRevocation);
         cluster.pause(5).await;
     }
     Ok(())
@@ -112,8 +116,8 @@ async fn grant_unused_rights(root: &Client, role: &str) -> Result<(), Status> {
     try_join_all((0..70).map(grant)).await.map(drop)
 }
 
-/// Sends a request that needs a right for a range, perhaps deep in a transaction.
-async fn check_refused(user: &mut Client, (begin, end): (&'static str, &'static str)) {
+/// Sends a request that needs a right for a range, perhaps deep in a transaction. Returns its error.
+async fn check_refused(user: &mut Client, (begin, end): (&'static str, &'static str)) -> Status {
     let (key, range_end) = (begin.into(), end.into());
     let mut request = match fastrand::u8(..3) {
         0 => Request::Range(RangeRequest { key, range_end, ..Default::default() }),
@@ -128,4 +132,5 @@ async fn check_refused(user: &mut Client, (begin, end): (&'static str, &'static 
     }
     let answer = user.send(request.clone()).await;
     ensure!(Rights, answer.is_err(), "m{:?} has let {} do {request:?}", user.host, user.login.name);
+    answer.unwrap_err()
 }

@@ -85,9 +85,8 @@ async fn follow(
             0..10 => send(WatchOperation::Progress(WatchProgressRequest {})),
             10 => {
                 watches[0].is_canceled = true;
-                send(WatchOperation::Cancel(WatchCancelRequest {
-                    watch_id: watches[0].request.watch_id,
-                }));
+                let watch_id = watches[0].request.watch_id;
+                send(WatchOperation::Cancel(WatchCancelRequest { watch_id }));
             }
             11..20 if is_slow && !cluster.is_ending.get() => sleep(up_to(ms(3000))).await,
             _ => {}
@@ -199,10 +198,8 @@ impl Watch {
         );
         let (request, compacting) = (self.request.clone(), ledger.compacting);
         ledger.check_at(last, move |history| {
-            let (changes, expected): (Vec<_>, Vec<_>) = (
-                events.iter().map(change).collect(),
-                expected(&request, history, last).cloned().collect(),
-            );
+            let changes: Vec<_> = events.iter().map(change).collect();
+            let expected: Vec<_> = expected(&request, history, last).cloned().collect();
             ensure!(
                 WatchOrder,
                 changes == expected,

@@ -148,6 +148,8 @@ impl Client {
             }
             Request::Txn(txn) => self.call("KV/Txn", txn).await.map(Response::Txn),
         };
+        let is_denied = answer.as_ref().is_err_and(|it| it.code() == Code::PermissionDenied);
+        ensure!(RightError, !is_denied || self.login.name != ROOT, "root is denied {begun:?}");
         match &answer {
             Ok(response) => self.cluster.ledger().answered(begun, response.clone()),
             Err(status) => self.cluster.ledger().failed(begun, status),

@@ -127,10 +127,9 @@ impl Connection {
 impl Requests {
     pub(crate) fn send(&self, request: &impl Message) {
         let length = u32::try_from(request.encoded_len()).unwrap().to_be_bytes();
+        let bytes = [&[0], &length[..], &request.encode_to_vec()].concat();
         // Sending fails if the call has ended. The caller sees that error when it reads the responses.
-        let _ = self
-            .0
-            .send(Ok(Frame::data([&[0], &length[..], &request.encode_to_vec()].concat().into())));
+        let _ = self.0.send(Ok(Frame::data(bytes.into())));
     }
 }
 
@@ -151,12 +150,8 @@ impl Responses {
             if let Some(end) = end.filter(|end| *end <= self.received.len()) {
                 return Ok(Some(self.received.split_to(end).freeze().slice(5..)));
             }
-            let frame = self
-                .body
-                .frame()
-                .await
-                .ok_or_else(|| unavailable("no status"))?
-                .map_err(unavailable)?;
+            let frame = self.body.frame().await.ok_or_else(|| unavailable("no status"))?;
+            let frame = frame.map_err(unavailable)?;
             match frame.trailers_ref().and_then(Status::from_header_map) {
                 Some(status) if status.code() == Code::Ok => return Ok(None),
                 Some(status) => return Err(status),

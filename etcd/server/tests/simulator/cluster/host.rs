@@ -113,7 +113,7 @@ impl Observer for Surroundings {
         // The durability check copies the whole disk, which is slow. So it runs for all votes, but only for some append responses.
         let is_checked = match message.message_type {
             MessageType::VOTE | MessageType::VOTE_RESP => true,
-            MessageType::APP_RESP => self.plan.value_bytes_max <= 1000 && one_in(100),
+            MessageType::APP_RESP => self.plan.has_small_values() && one_in(100),
             _ => false,
         };
         if is_checked && !message.reject {

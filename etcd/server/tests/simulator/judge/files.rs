@@ -64,10 +64,8 @@ pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
             "a database has other changes between the revisions {compacting} and {last}"
         );
         let newest: BTreeMap<_, _> = changes.iter().map(|it| (&it.key, it)).collect();
-        let (pairs, expected) = (
-            newest.values().copied().filter(|it| it.version > 0),
-            history.pairs(last, b"\0", b"\0"),
-        );
+        let pairs = newest.values().copied().filter(|it| it.version > 0);
+        let expected = history.pairs(last, b"\0", b"\0");
         ensure!(
             Database,
             pairs.clone().eq(&expected),

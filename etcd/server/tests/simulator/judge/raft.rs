@@ -3,7 +3,7 @@
 //! Clients notice a violation of these rules only after rare combinations of faults. These checks detect it directly.
 
 use crate::machine::Shared;
-use crate::machine::counts::count;
+use crate::machine::counts::{count, count_if};
 use crate::promise::ensure;
 use crate::reach::Seen;
 use bytes::Bytes;
@@ -145,5 +145,6 @@ impl Log {
             is_kept,
             "a crash could leave {state:?} and entries up to {last}, after {message:?}"
         );
+        count_if(message.message_type == MessageType::APP_RESP, Seen::AppendOnDisk);
     }
 }

@@ -118,16 +118,8 @@ pub(super) fn of_any_kinds(span: Duration) -> Vec<Fault> {
     let chosen: Vec<_> =
         (0..one_of(&[2, 4, 8, 30])).map(|_| fastrand::usize(..kinds().len())).collect();
     spread(fastrand::usize(4..24), span, || {
-        let aim = one_of(&[
-            Aim::Leader,
-            Aim::Leader,
-            Aim::Leader,
-            Aim::Winner,
-            any(),
-            any(),
-            any(),
-            Aim::All,
-        ]);
+        use Aim::*;
+        let aim = one_of(&[Leader, Leader, Leader, Winner, any(), any(), any(), All]);
         (kinds()[one_of(&chosen)], aim, one_of(&[300, 3000, 3000, 10_000]))
     })
 }

@@ -75,18 +75,8 @@ fn crashes(plan: &mut Plan) {
         let (area, count) =
             (one_of(&[Area::Log, Area::State, Area::State, Area::Names]), fastrand::u32(..12));
         let crash = CrashAt(area, count);
-        (
-            one_of(&[
-                crash,
-                crash,
-                crash,
-                DiskError(area, count),
-                BrokenDisk(Area::Log),
-                KillThenPowerLoss,
-            ]),
-            any(),
-            500,
-        )
+        let (error, broken) = (DiskError(area, count), BrokenDisk(Area::Log));
+        (one_of(&[crash, crash, crash, error, broken, KillThenPowerLoss]), any(), 500)
     });
 }
 
@@ -136,11 +126,8 @@ fn calm(plan: &mut Plan) {
     plan.flags +=
         &format!(" --backend-batch-interval=100ms --auto-compaction-retention={RETENTION:?}");
     plan.faults = spread(12, plan.span, || {
-        (
-            one_of(&[LongWrite, LongWrite, LongWrite, ClockJump(86_400), ClockJump(-3)]),
-            Aim::Leader,
-            2800,
-        )
+        let kind = one_of(&[LongWrite, LongWrite, LongWrite, ClockJump(86_400), ClockJump(-3)]);
+        (kind, Aim::Leader, 2800)
     });
 }
 

@@ -193,6 +193,11 @@ impl Plan {
         }
     }
 
+    /// Returns whether the files stay small enough for frequent copies.
+    pub(crate) const fn has_small_values(&self) -> bool {
+        self.value_bytes_max <= 1000
+    }
+
     pub(crate) fn saves_snapshots_often(&self) -> bool {
         let last = self.flags.rsplit(' ').find_map(|it| it.strip_prefix("--snapshot-count="));
         last == Some("10")

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 /// Periodically checks the log and the database of each initial member. They must be valid at all times.
 pub(super) async fn read_files(cluster: &Cluster) {
     for host in cluster.hosts().iter().cycle() {
-        sleep(ms(if cluster.plan.value_bytes_max > 1000 { 10_000 } else { 1000 })).await;
+        sleep(ms(if cluster.plan.has_small_values() { 1000 } else { 10_000 })).await;
         if !is_harmed(host.number) && !cluster.is_ending.get() {
             let disk = host.drive.disk();
             host.check_log();

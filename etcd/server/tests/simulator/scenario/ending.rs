@@ -103,8 +103,8 @@ pub(crate) async fn start_alone(cluster: &'static Cluster, host: &Host, disk: Fa
     note(host.number, "ADMIN", "forces a new cluster");
     host.drive.0.with(|it| it.disk = disk);
     host.add_flag("--force-new-cluster");
-    let read_all = retry(async || Client::at(cluster, host.number).read("\0", "\0").await.ok());
-    within(ms(20_000), "to start alone", read_all).await;
+    let read_all = async || Client::at(cluster, host.number).read("\0", "\0").await.ok();
+    retry_within(ms(20_000), "to start alone", read_all).await;
 }
 
 async fn check_member(cluster: &'static Cluster, host: &Host) -> Option<()> {

@@ -6,7 +6,7 @@ use crate::clients::keys::{plain_put, put_many, txn_of};
 use crate::clients::rights::Subject;
 use crate::cluster::events::{ELECTED, LEADER, SENDING, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host};
-use crate::machine::counts::{count, count_if};
+use crate::machine::counts::count_if;
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, network, one_in, up_to};
@@ -28,9 +28,10 @@ pub(super) async fn write_for_long(cluster: &'static Cluster, host: &Host, span:
     let write = async {
         let (begin, all) =
             (now(), DeleteRangeRequest { key: "b".into(), range_end: "c".into(), prev_kv: false });
-        if client.send(Request::DeleteRange(all)).await.is_ok() && now() > begin + ms(1500) {
-            count(Kind::LongWrite);
-        }
+        let is_long =
+            client.send(Request::DeleteRange(all)).await.is_ok() && now() > begin + ms(1500);
+        // In other plans, another fault may have delayed the write.
+        count_if(is_long && cluster.plan.is_calm, Kind::LongWrite);
     };
     let set = |is_slow| host.process().into_iter().for_each(|it| it.apply_slowly(is_slow));
     tokio::join!(swap(span, set, true, false), write);

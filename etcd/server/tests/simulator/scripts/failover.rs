@@ -1,7 +1,7 @@
 //! Tests that failover is fast, that no election happens without a reason, and that no write is applied twice.
 
 use super::calls::{status, write};
-use super::{roles, run_on_three, run_seeds};
+use super::{assert_of_runs, roles, run_on_three, run_seeds};
 use crate::cluster::events::{ELECTED, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host, until, within};
 use crate::machine::counts::Counted;
@@ -87,7 +87,8 @@ fn one_election_replaces_a_killed_leader_before_any_timeout() {
             assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
         });
     });
-    assert!(runs.iter().all(|counts| counts.contains_key(Promise::OnDisk.name())));
+    let is_checked = runs.iter().all(|counts| counts.contains_key(Promise::OnDisk.name()));
+    assert_of_runs(is_checked, "a run has compared no message with the disk");
 }
 
 #[test]
@@ -168,7 +169,8 @@ fn a_firewall_that_rejects_one_follower_causes_no_election() {
             }
         });
     });
-    assert!(runs.iter().any(|counts| counts.get(Seen::SuspectedLeader.name()) >= Some(&2)));
+    let is_suspected = runs.iter().any(|it| it.get(Seen::SuspectedLeader.name()) >= Some(&2));
+    assert_of_runs(is_suspected, "no run has suspected its leader twice");
 }
 
 #[test]
@@ -260,5 +262,6 @@ fn jitter_and_stalls_cause_no_more_elections_than_random_timeouts_do() {
         runs.iter().skip(kind).step_by(2).map(|it| it[Seen::Election.name()] - 1).sum()
     });
     println!("{fixed} elections with fixed timeouts, {random} with random ones");
-    assert!(random > 0 && fixed <= random);
+    assert_of_runs(random > 0, "the stalls have caused no election");
+    assert_of_runs(fixed <= random, "fixed timeouts cause more elections");
 }

@@ -65,10 +65,8 @@ fn a_lease_survives_a_leader_whose_log_hangs() {
         };
         tokio::join!(keep_alive, async {
             write(old).await.unwrap_err();
-            assert_refused(
-                within(ms(5000), "to end the watch", watch.next::<()>()).await,
-                "no leader",
-            );
+            let end = within(ms(5000), "to end the watch", watch.next::<()>()).await;
+            assert_refused(end, "no leader");
             // By the clock of the old leader, the lease has expired now.
             renew(old, 1).await.unwrap_err();
         });
@@ -120,17 +118,14 @@ fn an_election_passes_over_candidates_that_have_left() {
                 CampaignRequest { name: "e".into(), lease, value: lease.to_string().into() };
             calls.push(spawn_local(async move {
                 let mut client = Client { patience: ms(10_000), ..Client::new(cluster) };
-                client
-                    .call("v3electionpb.Election/Campaign", &request)
-                    .await
-                    .map(|it: CampaignResponse| it.leader)
+                let won = client.call("v3electionpb.Election/Campaign", &request).await;
+                won.map(|it: CampaignResponse| it.leader)
             }));
             queue_has(6 - lease).await;
         }
-        let mut leaders = connection
-            .stream("v3electionpb.Election/Observe", &LeaderRequest { name: "e".into() })
-            .await
-            .unwrap();
+        let request = LeaderRequest { name: "e".into() };
+        let mut leaders =
+            connection.stream("v3electionpb.Election/Observe", &request).await.unwrap();
         let mut observed = async || {
             let next = within(ms(500), "to observe", leaders.next::<LeaderResponse>()).await;
             KeyValue::decode(next.unwrap().unwrap().kv).unwrap().value

@@ -29,6 +29,7 @@ mod users;
 
 use crate::cluster::events::LEADER;
 use crate::cluster::{Client, Cluster, Host, retry};
+use crate::machine::counts::Counted;
 use crate::machine::ms;
 use crate::plan::Plan;
 use crate::promise::{FAILED, Promise};
@@ -52,6 +53,12 @@ fn run_seeds(count: u64, body: impl FnOnce(Case) + Send + 'static) -> Vec<Counts
     let times = variable("RAFTWIRE_TIMES").unwrap_or(1);
     assert!(times > 0, "RAFTWIRE_TIMES must be at least 1");
     (0..count * times).map(run).collect()
+}
+
+/// Fails the test unless its runs together have the expected result.
+#[track_caller]
+fn assert_of_runs(holds: bool, detail: &str) {
+    assert!(holds, "{FAILED}{}: {detail}", Promise::Expected.name());
 }
 
 /// Runs a script on three members that have no other clients. The script also gets the seed.

@@ -106,10 +106,8 @@ fn a_client_that_requires_a_leader_learns_that_there_is_none() {
                 strict.call::<()>("KV/Range", &range).await.unwrap_err(),
                 strict.call::<()>("Lease/LeaseKeepAlive", &()).await.unwrap_err(),
             ] {
-                assert_eq!(
-                    (error.code(), error.message()),
-                    (Code::Unavailable, "etcdserver: no leader")
-                );
+                assert_eq!(error.code(), Code::Unavailable, "{error}");
+                assert_eq!(error.message(), "etcdserver: no leader");
             }
             assert_eq!(read_locally(cluster, host).await.unwrap().count, 1);
         })
@@ -124,10 +122,8 @@ fn only_a_learner_that_has_caught_up_is_promoted() {
         const PROMOTE: &str = "Cluster/MemberPromote";
         let (client, (_, voter)) = (&mut Client::at(cluster, 1), start_learner(cluster).await);
         sleep(ms(6000)).await;
-        assert_refused(
-            add_member(client, 5, true).await,
-            "etcdserver: too many learner members in cluster",
-        );
+        let second = add_member(client, 5, true).await;
+        assert_refused(second, "etcdserver: too many learner members in cluster");
         let promoted: MembersResponse = client.call(PROMOTE, &voter).await.unwrap();
         assert!(promoted.members.iter().all(|member| !member.is_learner));
         let absent = add_member(client, 5, true).await.unwrap();

@@ -125,13 +125,8 @@ fn defragmenting_names_a_stalled_backup_and_succeeds_after_it() {
             fill(client, 0..8, MIB).await;
             let backup = begin_backup(cluster).await;
             free(client, 0..8).await;
-            must_fail(
-                client,
-                "Maintenance/Defragment",
-                (),
-                "cannot shrink, because a backup for 127.0.1.0:",
-            )
-            .await;
+            let text = "cannot shrink, because a backup for 127.0.1.0:";
+            must_fail(client, "Maintenance/Defragment", (), text).await;
             finish(backup).await.unwrap();
             must_succeed(client, "Maintenance/Defragment", ()).await;
             assert!(file_mib(cluster).await < 2);
@@ -192,10 +187,8 @@ fn a_file_that_grows_past_the_quota_raises_the_alarm_although_the_data_fits() {
             assert_eq!(error.message(), FULL);
             let StatusResponse { db_size, db_size_in_use, .. } =
                 status(cluster, cluster.any_host()).await;
-            assert!(
-                db_size > 17 << 20 && db_size_in_use < 16 << 20,
-                "{db_size_in_use} of {db_size}"
-            );
+            assert!(db_size > 17 << 20, "the file has {db_size} bytes");
+            assert!(db_size_in_use < 16 << 20, "{db_size_in_use} bytes are in use");
         });
     });
 }

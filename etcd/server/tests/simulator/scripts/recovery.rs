@@ -1,7 +1,7 @@
 //! A member must recover each kind of state from its log, from its database, and from a leader's snapshot.
 
 use super::calls::*;
-use super::{clients, roles, run_seeds};
+use super::{assert_of_runs, clients, roles, run_seeds};
 use crate::clients::maintenance::compact_at;
 use crate::clients::users::add_user;
 use crate::cluster::events::SENDING;
@@ -279,6 +279,6 @@ fn a_member_may_crash_at_each_step_of_installing_a_snapshot() {
         });
     });
     let has_crashed = |counts: &Counts| counts.contains_key(Kind::CrashAt(Area::Names, 0).name());
-    assert!(has_crashed(&runs[0]), "no crash has happened");
-    assert!(!runs.iter().all(has_crashed), "raise STEPS");
+    assert_of_runs(has_crashed(&runs[0]), "no crash has happened");
+    assert_of_runs(!runs.iter().all(has_crashed), "raise STEPS");
 }

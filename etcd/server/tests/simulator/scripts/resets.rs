@@ -2,7 +2,7 @@
 
 use super::calls::{exists, grant, put, status};
 use super::failover::{SEEDS, under_load};
-use super::{roles, run_on_three, run_seeds};
+use super::{assert_of_runs, roles, run_on_three, run_seeds};
 use crate::clients::leases::renew;
 use crate::cluster::events::ELECTED;
 use crate::cluster::{Client, Cluster, Host, until, within};
@@ -82,7 +82,8 @@ fn a_lease_lives_as_long_as_a_leader_of_etcd_has_promised() {
             outlive_leader(cluster, ms(timeouts.1)).await;
         });
     });
-    assert!(runs.iter().all(|counts| counts.contains_key(Seen::RenewalWithoutQuorum.name())));
+    let has_renewed = runs.iter().all(|it| it.contains_key(Seen::RenewalWithoutQuorum.name()));
+    assert_of_runs(has_renewed, "a run has renewed no lease without a quorum");
 }
 
 #[test]

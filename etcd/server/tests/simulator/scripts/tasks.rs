@@ -3,7 +3,7 @@
 use super::await_words;
 use super::calls::*;
 use super::{clients, roles, run_on_three, run_seeds};
-use crate::cluster::{Client, Host, retry, until, within};
+use crate::cluster::{Client, Host, retry_within, until, within};
 use crate::machine::{ms, up_to};
 use crate::plan::{Mix, Plan};
 use crate::scenario::operator::{await_health, list, move_leader};
@@ -28,7 +28,7 @@ fn a_downgrade_ends_although_its_leader_loses_power() {
                 let enable = async || {
                     Client::new(cluster).command("Maintenance/Downgrade", &request).await.ok()
                 };
-                within(ms(20_000), "to begin a downgrade", retry(enable)).await;
+                retry_within(ms(20_000), "to begin a downgrade", enable).await;
                 sleep(up_to(ms(1000))).await;
                 keep_down(roles(cluster).0, Host::lose_power, ms(500)).await;
                 await_health(cluster).await;
@@ -63,14 +63,10 @@ fn the_automatic_compaction_keeps_its_retention_across_a_change_of_the_leader() 
             for revision in 2..45 {
                 write(&mut Client::new(cluster)).await.unwrap();
                 for client in &mut clients(cluster) {
-                    assert!(
-                        revision <= 9 || !is_compacted(client, revision - 9).await,
-                        "too much is compacted"
-                    );
-                    assert!(
-                        revision <= 22 || is_compacted(client, revision - 22).await,
-                        "too little is compacted"
-                    );
+                    let keeps_new = revision <= 9 || !is_compacted(client, revision - 9).await;
+                    assert!(keeps_new, "too much is compacted");
+                    let drops_old = revision <= 22 || is_compacted(client, revision - 22).await;
+                    assert!(drops_old, "too little is compacted");
                 }
                 if revision == 25 {
                     move_leader(cluster, roles(cluster).1[0].number).await.unwrap();

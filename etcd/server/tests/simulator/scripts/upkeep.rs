@@ -5,7 +5,7 @@ use super::{clients, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::events::await_incident;
-use crate::cluster::{Client, Cluster, DATABASE, Host, retry, until, within};
+use crate::cluster::{Client, Cluster, DATABASE, Host, retry_within, until, within};
 use crate::judge::files;
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
@@ -111,7 +111,7 @@ fn a_forced_start_has_all_writes_a_tenth_of_a_second_after_the_last_one() {
         survivor.add_flag("--force-new-cluster");
         drop(held.remove(usize::from(survivor.number) - 1));
         let count_alone = async || count_keys(&mut Client::at(cluster, survivor.number)).await;
-        assert_eq!(within(ms(60_000), "to start alone", retry(count_alone)).await, count);
+        assert_eq!(retry_within(ms(60_000), "to start alone", count_alone).await, count);
     });
 }
 

@@ -79,13 +79,8 @@ fn a_user_cannot_reach_other_keys_through_a_lease_or_as_an_operator() {
             must_fail(user, "Lease/LeaseRevoke", LeaseRevokeRequest { id }, DENIED).await;
         }
         assert_eq!(lease(user, 1).await.keys, ["shown"]);
-        must_fail(
-            user,
-            "Lease/LeaseTimeToLive",
-            LeaseTimeToLiveRequest { id: 2, keys: true },
-            DENIED,
-        )
-        .await;
+        let secret = LeaseTimeToLiveRequest { id: 2, keys: true };
+        must_fail(user, "Lease/LeaseTimeToLive", secret, DENIED).await;
         let promotion = AuthUserGrantRoleRequest { user: USER.into(), role: "root".into() };
         must_fail(user, "Auth/UserGrantRole", promotion, DENIED).await;
         for method in [
