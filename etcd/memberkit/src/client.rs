@@ -2,14 +2,14 @@
 
 #![allow(clippy::missing_errors_doc, reason = "each error is the status of a call")]
 
-use futures_util::{StreamExt, stream};
+use crate::requests::{decode_pair, put_request, range_request, watch_request};
+use futures_util::{Stream, StreamExt, stream};
 use prost::Message;
-use raftwire_etcd::messages::{
-    LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchOperation, WatchRequest,
-};
+use prost::bytes::Bytes;
+use raftwire_etcd::messages::*;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
-    PutRequest, PutResponse, RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, WatchResponse,
 };
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataMap;
@@ -17,6 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
+/// A call names its method by a whole path, or like `KV/Put` if it is in the package `etcdserverpb`.
 #[derive(Clone, Debug)]
 pub struct Client {
     channel: Channel,
@@ -51,7 +52,7 @@ impl Client {
         path: &'static str,
         request: Q,
     ) -> Result<A, Status> {
-        let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
+        let (path, codec) = (whole_path(path), ProstCodec::<Q, A>::default());
         Ok(self.grpc().await?.unary(self.request(request), path, codec).await?.into_inner())
     }
 
@@ -61,9 +62,17 @@ impl Client {
         path: &'static str,
         requests: Vec<Q>,
     ) -> Streaming<A> {
-        let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
-        let requests = self.request(stream::iter(requests).chain(stream::pending()));
-        self.grpc().await.unwrap().streaming(requests, path, codec).await.unwrap().into_inner()
+        self.try_open(path, stream::iter(requests).chain(stream::pending())).await.unwrap()
+    }
+
+    /// Opens a stream. The client closes its half after the last request.
+    pub async fn try_open<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        requests: impl Stream<Item = Q> + Send + 'static,
+    ) -> Result<Streaming<A>, Status> {
+        let (path, codec) = (whole_path(path), ProstCodec::<Q, A>::default());
+        Ok(self.grpc().await?.streaming(self.request(requests), path, codec).await?.into_inner())
     }
 
     /// Sends a request, and returns the stream of responses.
@@ -81,7 +90,7 @@ impl Client {
         path: &'static str,
         request: Q,
     ) -> Result<Streaming<A>, Status> {
-        let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
+        let (path, codec) = (whole_path(path), ProstCodec::<Q, A>::default());
         let mut client = self.grpc().await?;
         Ok(client.server_streaming(self.request(request), path, codec).await?.into_inner())
     }
@@ -90,30 +99,40 @@ impl Client {
 /// Shorthands for frequent calls.
 impl Client {
     pub async fn put(&self, put: PutRequest) -> Result<PutResponse, Status> {
-        self.call("/etcdserverpb.KV/Put", put).await
+        self.call("KV/Put", put).await
     }
 
-    pub fn requiring_leader(&self) -> Self {
+    pub async fn set(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<PutResponse, Status> {
+        self.put(put_request(key, value)).await
+    }
+
+    /// Returns a client on the same connection that also sends this metadata, such as a `token`.
+    pub fn with(&self, name: &'static str, value: &str) -> Self {
         let mut client = self.clone();
-        client.metadata.insert("hasleader", "true".parse().unwrap());
+        client.metadata.insert(name, value.parse().unwrap());
         client
     }
 
     /// Creates a watch, and closes the client's half of the stream.
     pub async fn watch(&self, key: &'static str) -> Streaming<WatchResponse> {
-        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
-        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
         let mut watch: Streaming<WatchResponse> =
-            self.open_with_one("/etcdserverpb.Watch/Watch", create).await;
+            self.open_with_one("Watch/Watch", watch_request(key, 0)).await;
         assert!(watch.message().await.unwrap().unwrap().created);
         watch
+    }
+
+    pub async fn grant(&self, id: i64, ttl: i64) -> Result<LeaseGrantResponse, Status> {
+        self.call("Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await
     }
 
     /// Returns the new time to live of a lease.
     pub async fn renew(&self, id: i64) -> Result<i64, Status> {
         let request = LeaseKeepAliveRequest { id };
-        let renewed: LeaseKeepAliveResponse =
-            self.call("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
+        let renewed: LeaseKeepAliveResponse = self.call("Lease/LeaseKeepAlive", request).await?;
         Ok(renewed.ttl)
     }
 
@@ -122,12 +141,29 @@ impl Client {
         key: &'static str,
         serializable: bool,
     ) -> Result<RangeResponse, Status> {
-        let request = RangeRequest { key: key.into(), serializable, ..Default::default() };
-        self.call("/etcdserverpb.KV/Range", request).await
+        self.read(RangeRequest { serializable, ..range_request(key, "") }).await
+    }
+
+    pub async fn read(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
+        self.call("KV/Range", range).await
     }
 
     pub async fn get(&self, key: &'static str) -> Option<KeyValue> {
-        let found = self.range(key, false).await.unwrap();
-        Some(KeyValue::decode(found.kvs.into_iter().next()?).unwrap())
+        self.range(key, false).await.unwrap().kvs.first().map(decode_pair)
+    }
+
+    pub async fn members(&self, linearizable: bool) -> Result<MembersResponse, Status> {
+        self.call("Cluster/MemberList", MemberListRequest { linearizable }).await
+    }
+
+    pub async fn hash(&self, revision: i64) -> Result<HashKvResponse, Status> {
+        self.call("Maintenance/HashKV", HashKvRequest { revision }).await
+    }
+}
+
+fn whole_path(path: &'static str) -> PathAndQuery {
+    match path.starts_with('/') {
+        true => PathAndQuery::from_static(path),
+        false => format!("/etcdserverpb.{path}").parse().unwrap(),
     }
 }

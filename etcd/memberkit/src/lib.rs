@@ -12,3 +12,4 @@
 
 pub mod client;
 pub mod released;
+pub mod requests;

@@ -1,13 +1,13 @@
 //! The samples in `testdata/released`, which earlier commits wrote.
 
 use crate::client::Client;
-use prost::Message;
+use crate::requests::{decode_pair, range_request};
 use raftwire_etcd::messages::{
-    HashKvRequest, HashKvResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, MemberListRequest, MembersResponse,
+    HashKvResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
 };
 use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::RangeRequest;
 use raftwire_storage::wal::SEGMENT_BYTES;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -53,31 +53,21 @@ pub fn recorded_contents(sample: &str) -> String {
 /// A request fails, for example during an election.
 pub async fn contents(client: &Client) -> Result<String, Status> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let range = |revision| {
-        let all = RangeRequest {
-            key: "\0".into(),
-            range_end: "\0".into(),
-            revision,
-            ..Default::default()
-        };
-        client.call::<_, RangeResponse>("/etcdserverpb.KV/Range", all)
-    };
+    let range = |revision| client.read(RangeRequest { revision, ..range_request("\0", "\0") });
     let all = range(0).await?;
     let (cluster, revision) = all.header.map(|it| (it.cluster_id, it.revision)).unwrap();
-    let HashKvResponse { hash, compact_revision, .. } =
-        client.call("/etcdserverpb.Maintenance/HashKV", HashKvRequest::default()).await?;
+    let HashKvResponse { hash, compact_revision, .. } = client.hash(0).await?;
     let mut lines = vec![format!(
         "cluster {cluster:x}, revision {revision}, compacted at {compact_revision}, hash {hash}"
     )];
-    let MembersResponse { members, .. } =
-        client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default()).await?;
+    let members = client.members(false).await?.members;
     lines.extend(members.iter().map(|member| format!("member {:x}: {}", member.id, member.name)));
     let LeaseLeasesResponse { leases, .. } =
-        client.call("/etcdserverpb.Lease/LeaseLeases", LeaseLeasesRequest {}).await?;
+        client.call("Lease/LeaseLeases", LeaseLeasesRequest {}).await?;
     for id in leases.iter().map(|lease| lease.id) {
         let request = LeaseTimeToLiveRequest { id, keys: true };
         let LeaseTimeToLiveResponse { granted_ttl, keys, .. } =
-            client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
+            client.call("Lease/LeaseTimeToLive", request).await?;
         let keys: Vec<_> = keys.iter().map(|key| text(key)).collect();
         lines.push(format!("lease {id}: {granted_ttl} s, keys [{}]", keys.join(" ")));
     }
@@ -86,7 +76,7 @@ pub async fn contents(client: &Client) -> Result<String, Status> {
     }
     for pair in all.kvs {
         let KeyValue { key, value, create_revision, mod_revision, version, lease } =
-            KeyValue::decode(pair).unwrap();
+            decode_pair(&pair);
         let (key, value) = (text(&key), text(&value));
         lines.push(format!(
             "{key} = {value}: created {create_revision}, changed {mod_revision}, version {version}, \

@@ -2,14 +2,13 @@
 
 mod failed_snapshots;
 
-use crate::support::{Site, http_get, until};
+use crate::support::{Site, http_get, put_request, until_true};
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::{DeleteRangeRequest, DeleteRangeResponse, PutRequest};
+use raftwire_mvcc::messages::{DeleteRangeRequest, DeleteRangeResponse};
 use tonic::Status;
 
 fn put(site: &Site, bytes: usize) -> Result<(), Status> {
-    let put = PutRequest { key: "key".into(), value: vec![0; bytes].into(), ..Default::default() };
-    site.answer("KV/Put", &put)
+    site.answer("KV/Put", &put_request("key", vec![0; bytes]))
 }
 
 fn delete(site: &Site) -> Result<DeleteRangeResponse, Status> {
@@ -29,7 +28,7 @@ fn defragmenting_shrinks_the_file_of_an_idle_member() {
     // This value lies at the end of the file, so it must move.
     site.put("last", "x".repeat(100_000));
     let size = || site.status().db_size;
-    until("the file has the values", || (size() > 8 << 20).then_some(()));
+    until_true("the file has the values", || size() > 8 << 20);
     let revision = delete(&site).unwrap().header.unwrap().revision;
     site.answer::<()>("KV/Compact", &CompactionRequest { revision, physical: false }).unwrap();
     site.answer::<()>("Maintenance/Defragment", &DefragmentRequest {}).unwrap();
@@ -46,11 +45,8 @@ fn corrupt_refuses_each_write_and_outranks_nospace() {
     }
     assert_eq!(put(&site, 1).unwrap_err().message(), "etcdserver: corrupt cluster");
     assert_eq!(delete(&site).unwrap_err().message(), "etcdserver: corrupt cluster");
-    assert!(
-        http_get(&site.client_address, "/readyz")
-            .1
-            .contains("[-]data_corruption failed: alarm activated: CORRUPT")
-    );
+    let (_, checks) = http_get(&site.client_address, "/readyz");
+    assert!(checks.contains("[-]data_corruption failed: alarm activated: CORRUPT"));
     assert_eq!(alarm(&site, AlarmAction::Deactivate, corrupt), [corrupt]);
     assert_eq!(alarm(&site, AlarmAction::Deactivate, corrupt), []);
     assert_eq!(alarm(&site, AlarmAction::Get, AlarmMember::default()), [full]);

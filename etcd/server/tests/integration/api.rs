@@ -1,31 +1,22 @@
 //! etcd's API on three members in one process, over real sockets.
 
-use crate::support::{CLUSTER, Cluster, Local};
+use crate::gateway::raw::Raw;
+use crate::support::{
+    CLUSTER, Cluster, Local, decode_pair, leased_put, put_request, range_request, txn_request,
+    voter_request, watch_request,
+};
 use bytes::Bytes;
-use prost::Message;
 use raftwire_consensus::NodeConfig;
 use raftwire_etcd::api::Api;
-use raftwire_etcd::messages::{
-    CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, HashKvRequest,
-    HashKvResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse, LeaderRequest,
-    LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, LockRequest, LockResponse, MemberAddRequest, MemberAddResponse,
-    MemberIdRequest, MemberListRequest, MembersResponse, ProclaimRequest, RangeStreamResponse,
-    ResignRequest, ServingStatus, StatusRequest, StatusResponse, UnlockRequest, WatchOperation,
-    WatchRequest,
-};
+use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, PutRequest, PutResponse, RangeRequest,
-    RangeResponse, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
+    RangeResponse, Request, TxnRequest, TxnResponse, WatchResponse,
 };
 use raftwire_testkit::FaultDisk;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tonic::{Code, Streaming};
 
 /// Returns three members that do not run yet.
@@ -54,102 +45,73 @@ async fn start(configure: fn(&mut NodeConfig)) -> (Cluster<Local>, Vec<Client>) 
     (cluster, clients)
 }
 
-fn put(key: &'static str, value: &'static str) -> PutRequest {
-    PutRequest { key: key.into(), value: value.into(), ..Default::default() }
-}
-
 #[tokio::test]
 async fn all_members_answer_alike() {
     let (_cluster, clients) = start(|_| {}).await;
     for (client, value) in clients.iter().zip(["1", "2", "3"]) {
-        let header = client.put(put("a", value)).await.unwrap().header.unwrap();
+        let header = client.set("a", value).await.unwrap().header.unwrap();
         assert_eq!(header.cluster_id, CLUSTER.0);
         for other in &clients {
             let pair = other.get("a").await.unwrap();
             assert_eq!((&*pair.value, pair.mod_revision), (value.as_bytes(), header.revision));
         }
     }
-    let swap = TxnRequest {
-        // The version of a missing key is 0.
-        compare: vec![Compare { key: "b".into(), ..Default::default() }],
-        success: vec![RequestOp { request: Some(Request::Put(put("b", "new"))) }],
-        failure: Vec::new(),
-    };
+    // The version of a missing key is 0.
+    let compare = vec![Compare { key: "b".into(), ..Default::default() }];
+    let swap = TxnRequest { compare, ..txn_request([Request::Put(put_request("b", "new"))]) };
     for (client, is_first) in clients.iter().zip([true, false, false]) {
-        let response: TxnResponse =
-            client.call("/etcdserverpb.KV/Txn", swap.clone()).await.unwrap();
+        let response: TxnResponse = client.call("KV/Txn", swap.clone()).await.unwrap();
         assert_eq!(response.succeeded, is_first);
     }
     let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: true };
-    let deleted: DeleteRangeResponse =
-        clients[1].call("/etcdserverpb.KV/DeleteRange", delete).await.unwrap();
+    let deleted: DeleteRangeResponse = clients[1].call("KV/DeleteRange", delete).await.unwrap();
     assert_eq!((deleted.deleted, deleted.prev_kvs.len()), (1, 1));
 
-    let members: MembersResponse = clients[2]
-        .call("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true })
-        .await
-        .unwrap();
+    let members = clients[2].members(true).await.unwrap();
     assert_eq!(members.members.iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 3]);
     let mut hashes = Vec::new();
     for client in &clients {
         client.get("b").await.unwrap();
-        let request = HashKvRequest::default();
-        let hash: HashKvResponse =
-            client.call("/etcdserverpb.Maintenance/HashKV", request).await.unwrap();
+        let hash = client.hash(0).await.unwrap();
         hashes.push((hash.hash, hash.hash_revision));
     }
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
 }
 
-/// Sends a GET request with a body, and returns the response.
-async fn get(url: &str, path: &str, body: &str) -> String {
-    let mut socket = TcpStream::connect(url.strip_prefix("http://").unwrap()).await.unwrap();
-    let length = body.len();
-    let head = format!("GET {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n");
-    let request = format!("{head}Connection: close\r\n\r\n{body}");
-    socket.write_all(request.as_bytes()).await.unwrap();
-    let mut response = String::new();
-    socket.read_to_string(&mut response).await.unwrap();
-    response
+/// Sends a GET request with a body. Returns the status and the body of the response.
+async fn get(url: &str, path: &str, body: &str) -> (u16, String) {
+    let mut raw = Raw::connect(url.strip_prefix("http://").unwrap(), None).await;
+    let head = raw.send(&format!("GET {path}"), body).await;
+    (head.status(), raw.body(&head).await)
 }
 
 #[tokio::test]
 async fn a_compaction_keeps_the_hash_of_its_revision() {
     let (_cluster, clients) = start(|_| {}).await;
     for value in ["1", "2", "3"] {
-        clients[0].put(put("a", value)).await.unwrap();
+        clients[0].set("a", value).await.unwrap();
     }
-    let hash = async |client: &Client, revision| {
-        let request = HashKvRequest { revision };
-        client.call::<_, HashKvResponse>("/etcdserverpb.Maintenance/HashKV", request).await
-    };
-    let before = hash(&clients[0], 3).await.unwrap();
+    let before = clients[0].hash(3).await.unwrap();
     let compaction = CompactionRequest { revision: 3, physical: true };
-    let _: CompactionResponse =
-        clients[0].call("/etcdserverpb.KV/Compact", compaction).await.unwrap();
+    let _: CompactionResponse = clients[0].call("KV/Compact", compaction).await.unwrap();
     for client in &clients {
         // After a read, the member has applied the compaction.
         client.get("a").await.unwrap();
-        let after = hash(client, 3).await.unwrap();
+        let after = client.hash(3).await.unwrap();
         assert_eq!((after.hash, after.compact_revision), (before.hash, -1));
-        let error = hash(client, 2).await.unwrap_err();
+        let error = client.hash(2).await.unwrap_err();
         assert_eq!(error.message(), "etcdserver: mvcc: required revision has been compacted");
     }
-    let members: MembersResponse = clients[0]
-        .call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default())
-        .await
-        .unwrap();
+    let members = clients[0].members(false).await.unwrap();
     let url = &members.members[1].peer_urls[0];
     let expected = format!("\"hash\":{}", before.hash);
     for (revision, status, text) in [
-        (3, "200", &expected[..]),
-        (2, "400", "mvcc: required revision has been compacted"),
-        (9, "400", "mvcc: required revision is a future revision"),
+        (3, 200, &expected[..]),
+        (2, 400, "mvcc: required revision has been compacted"),
+        (9, 400, "mvcc: required revision is a future revision"),
     ] {
-        let body = format!("{{\"revision\":{revision}}}");
-        let response = get(url, "/members/hashkv", &body).await;
-        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
-        assert!(response.contains(text), "{response}");
+        let found = get(url, "/members/hashkv", &format!("{{\"revision\":{revision}}}")).await;
+        assert!(found.0 == status && found.1.contains(text), "{found:?}");
     }
 }
 
@@ -157,13 +119,13 @@ async fn a_compaction_keeps_the_hash_of_its_revision() {
 async fn a_member_with_other_revisions_stops_answering() {
     for odd_one_has_more in [true, false] {
         let (cluster, clients) = start(|_| {}).await;
-        clients[0].put(put("a", "1")).await.unwrap();
+        clients[0].set("a", "1").await.unwrap();
         // The pair is not in the log, so only some members have it. No later write shows the difference.
         for (position, member) in cluster.members.iter().enumerate() {
             let server = member.server();
             let store = server.read().await.unwrap().store();
             if (position == 0) == odd_one_has_more {
-                store.put(&put("b", "1")).unwrap();
+                store.put(&put_request("b", "1")).unwrap();
             }
         }
         raftwire_testkit::until(|| cluster[1].server().node.machine().store().damage()).await;
@@ -183,7 +145,7 @@ async fn with_simulated_disks() -> (Cluster<Local>, Arc<Api>, FaultDisk) {
     let cluster = cluster.start_all();
     let (apis, clients) = serve(&cluster).await;
     cluster[1].server().node.wait_for(|status| status.leader.is_some()).await;
-    clients[0].put(put("a", "1")).await.unwrap();
+    clients[0].set("a", "1").await.unwrap();
     let leader = usize::try_from(cluster.leader()).unwrap() - 1;
     (cluster, apis[leader].clone(), disks[leader].clone())
 }
@@ -193,10 +155,8 @@ async fn with_simulated_disks() -> (Cluster<Local>, Arc<Api>, FaultDisk) {
 /// On a busy machine, a short lease may expire in between. Then the function tries again with a new lease.
 async fn put_with_lease(client: &Client, renewer: &Client, ttl: i64, key: &'static str) -> i64 {
     for _ in 0..10 {
-        let grant = LeaseGrantRequest { ttl, id: 0 };
-        let LeaseGrantResponse { id, .. } =
-            client.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
-        if let Err(status) = client.put(PutRequest { lease: id, ..put(key, "1") }).await {
+        let id = client.grant(0, ttl).await.unwrap().id;
+        if let Err(status) = client.put(PutRequest { lease: id, ..put_request(key, "1") }).await {
             assert_eq!(status.code(), Code::NotFound, "{status}");
         } else if renewer.renew(id).await.unwrap() == ttl {
             return id;
@@ -208,60 +168,47 @@ async fn put_with_lease(client: &Client, renewer: &Client, ttl: i64, key: &'stat
 #[tokio::test]
 async fn errors_are_those_of_etcd() {
     let (_cluster, clients) = start(|_| {}).await;
-    let error = clients[0].put(PutRequest::default()).await.unwrap_err();
-    assert_eq!(
-        (error.code(), error.message()),
-        (Code::InvalidArgument, "etcdserver: key is not provided")
-    );
-    let lease = PutRequest { lease: 5, ..put("a", "") };
-    let error = clients[0].put(lease).await.unwrap_err();
-    assert_eq!(
-        (error.code(), error.message()),
-        (Code::NotFound, "etcdserver: requested lease not found")
-    );
-    let value = Bytes::from(vec![0; 3 << 19]);
-    let error = clients[0].put(PutRequest { value, ..put("a", "") }).await.unwrap_err();
-    assert_eq!(
-        (error.code(), error.message()),
-        (Code::InvalidArgument, "etcdserver: request is too large")
-    );
+    let large = put_request("a", vec![0; 3 << 19]);
+    for (put, code, text) in [
+        (PutRequest::default(), Code::InvalidArgument, "etcdserver: key is not provided"),
+        (leased_put("a", 5), Code::NotFound, "etcdserver: requested lease not found"),
+        (large, Code::InvalidArgument, "etcdserver: request is too large"),
+    ] {
+        let error = clients[0].put(put).await.unwrap_err();
+        assert_eq!((error.code(), error.message()), (code, text));
+    }
     for (sort_order, min_mod_revision) in [(2, 0), (0, 1)] {
-        let range =
-            RangeRequest { key: "a".into(), sort_order, min_mod_revision, ..Default::default() };
-        let parts =
-            clients[0].call::<_, RangeStreamResponse>("/etcdserverpb.KV/RangeStream", range);
+        let range = RangeRequest { sort_order, min_mod_revision, ..range_request("a", "") };
+        let parts = clients[0].call::<_, RangeStreamResponse>("KV/RangeStream", range);
         assert_eq!(parts.await.unwrap_err().code(), Code::Unimplemented);
     }
-    let path = "/etcdserverpb.Cluster/MemberRemove";
-    let removed = clients[0].call::<_, MembersResponse>(path, MemberIdRequest { id: 0 }).await;
+    let removed = clients[0].call::<_, ()>("Cluster/MemberRemove", MemberIdRequest { id: 0 }).await;
     assert_eq!(removed.unwrap_err().code(), Code::NotFound);
     // These members have not told their names, so they count as not started.
-    let add = MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: false };
-    let added = clients[0].call::<_, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", add);
+    let add = voter_request("http://127.0.0.1:9");
+    let added = clients[0].call::<_, MemberAddResponse>("Cluster/MemberAdd", add);
     let error = added.await.unwrap_err();
     let text = "etcdserver: re-configuration failed due to not enough started members";
     assert_eq!((error.code(), error.message()), (Code::Unknown, text));
-    let error = clients[0].call::<_, PutResponse>("/etcdserverpb.KV/Fly", put("a", "")).await;
+    let error = clients[0].call::<_, PutResponse>("KV/Fly", put_request("a", "")).await;
     assert_eq!(error.unwrap_err().code(), Code::Unimplemented);
 }
 
 #[tokio::test]
 async fn a_lease_lives_while_any_member_renews_it() {
     let (_cluster, clients) = start(|_| {}).await;
-    let grant = LeaseGrantRequest { ttl: 600, id: 0 };
-    let LeaseGrantResponse { id, ttl, .. } =
-        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    let LeaseGrantResponse { id, ttl, .. } = clients[0].grant(0, 600).await.unwrap();
     assert_eq!(ttl, 600);
-    clients[1].put(PutRequest { lease: id, ..put("a", "1") }).await.unwrap();
+    clients[1].put(PutRequest { lease: id, ..put_request("a", "1") }).await.unwrap();
     for client in &clients {
         let request = vec![LeaseKeepAliveRequest { id }];
         let mut renewed: Streaming<LeaseKeepAliveResponse> =
-            client.open("/etcdserverpb.Lease/LeaseKeepAlive", request).await;
+            client.open("Lease/LeaseKeepAlive", request).await;
         let renewed = renewed.message().await.unwrap().unwrap();
         assert_eq!((renewed.id, renewed.ttl), (id, 600));
         let request = LeaseTimeToLiveRequest { id, keys: true };
         let lease: LeaseTimeToLiveResponse =
-            client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
+            client.call("Lease/LeaseTimeToLive", request).await.unwrap();
         assert_eq!((lease.granted_ttl, &*lease.keys), (600, &["a".into()][..]));
     }
     // A second lease is renewed once, and must then expire.
@@ -280,14 +227,12 @@ async fn streams_a_range_in_parts() {
     let (_cluster, clients) = start(|_| {}).await;
     let keys: Vec<String> = (0..50).map(|number| format!("key-{number:02}")).collect();
     for key in &keys {
-        let (key, value) = (key.clone().into(), vec![0; 100_000].into());
-        clients[0].put(PutRequest { key, value, ..Default::default() }).await.unwrap();
+        clients[0].set(key.clone(), vec![0; 100_000]).await.unwrap();
     }
     let parts = async |limit, key: &'static str| {
-        let range =
-            RangeRequest { key: key.into(), range_end: "l".into(), limit, ..Default::default() };
+        let range = RangeRequest { limit, ..range_request(key, "l") };
         let mut parts: Streaming<RangeStreamResponse> =
-            clients[1].open_with_one("/etcdserverpb.KV/RangeStream", range).await;
+            clients[1].open_with_one("KV/RangeStream", range).await;
         let mut received = Vec::new();
         while let Some(part) = parts.message().await.unwrap() {
             received.push(part.response.unwrap());
@@ -300,7 +245,7 @@ async fn streams_a_range_in_parts() {
     assert!(first.iter().all(|part| part.header.is_none() && part.count == 0));
     assert_eq!((last.count, last.more, last.header.is_some()), (50, false, true));
     let pairs = received.iter().flat_map(|part| &part.kvs);
-    let found = pairs.map(|pair| KeyValue::decode(pair.clone()).unwrap().key);
+    let found = pairs.map(|pair| decode_pair(pair).key);
     assert!(found.eq(keys.iter().cloned()));
 
     let received = parts(12, "k").await;
@@ -312,9 +257,8 @@ async fn streams_a_range_in_parts() {
 
     // A call returns the same pairs, also if they are read in parts.
     for limit in [0, 12, 30] {
-        let range =
-            RangeRequest { key: "k".into(), range_end: "l".into(), limit, ..Default::default() };
-        let found: RangeResponse = clients[2].call("/etcdserverpb.KV/Range", range).await.unwrap();
+        let found =
+            clients[2].read(RangeRequest { limit, ..range_request("k", "l") }).await.unwrap();
         let mut streamed = parts(limit, "k").await;
         let pairs = streamed.iter_mut().flat_map(|part| std::mem::take(&mut part.kvs)).collect();
         let mut streamed = RangeResponse { kvs: pairs, ..streamed.pop().unwrap() };
@@ -339,15 +283,8 @@ async fn a_lock_passes_to_the_next_client() {
         let _: HeaderResponse = clients[0].call("/v3lockpb.Lock/Unlock", request).await.unwrap();
     };
     let queue_has = async |count| {
-        let (key, range_end) = ("lock/".into(), "lock0".into());
-        let queue = RangeRequest { key, range_end, count_only: true, ..Default::default() };
-        loop {
-            let found: RangeResponse =
-                clients[0].call("/etcdserverpb.KV/Range", queue.clone()).await.unwrap();
-            if found.count == count {
-                break;
-            }
-        }
+        let queue = RangeRequest { count_only: true, ..range_request("lock/", "lock0") };
+        while clients[0].read(queue.clone()).await.unwrap().count != count {}
     };
     let first = lock(&clients[0], 0).await.unwrap().unwrap();
     let leaves = lock(&clients[1], 0);
@@ -360,14 +297,11 @@ async fn a_lock_passes_to_the_next_client() {
     unlock(first.key).await;
     let second = second.await.unwrap().unwrap();
 
-    let grant = LeaseGrantRequest { ttl: 60, id: 7 };
-    let _: LeaseGrantResponse =
-        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+    clients[0].grant(7, 60).await.unwrap();
     let expires = lock(&clients[1], 7);
     queue_has(2).await;
     let revoke = LeaseRevokeRequest { id: 7 };
-    let _: LeaseRevokeResponse =
-        clients[0].call("/etcdserverpb.Lease/LeaseRevoke", revoke).await.unwrap();
+    let _: LeaseRevokeResponse = clients[0].call("Lease/LeaseRevoke", revoke).await.unwrap();
     unlock(second.key).await;
     let error = expires.await.unwrap().unwrap_err();
     assert_eq!((error.code(), error.message()), (Code::Unknown, "mutex: session is expired"));
@@ -376,13 +310,14 @@ async fn a_lock_passes_to_the_next_client() {
 #[tokio::test]
 async fn an_election_has_one_leader_after_the_other() {
     let (_cluster, clients) = start(|_| {}).await;
+    const LEADER: &str = "/v3electionpb.Election/Leader";
     let name = Bytes::from("election");
     let election = LeaderRequest { name: name.clone() };
     let leader = clients[0].call::<_, LeaderResponse>(LEADER, election.clone());
     assert_eq!(leader.await.unwrap_err().message(), "election: no leader");
     let mut leaders: Streaming<LeaderResponse> =
         clients[2].open_with_one("/v3electionpb.Election/Observe", election.clone()).await;
-    let mut next_leader = async || value(&leaders.message().await.unwrap().unwrap());
+    let mut next_leader = async || decode_pair(&leaders.message().await.unwrap().unwrap().kv).value;
     let campaign = |client: &Client, value: &'static str| {
         let (client, name) = (client.clone(), name.clone());
         tokio::spawn(async move {
@@ -404,7 +339,7 @@ async fn an_election_has_one_leader_after_the_other() {
         assert_eq!(next_leader().await, value);
     }
     let found = clients[1].call::<_, LeaderResponse>(LEADER, election).await.unwrap();
-    assert_eq!(value(&found), "a3");
+    assert_eq!(decode_pair(&found.kv).value, "a3");
     assert!(!second.is_finished());
 
     let resign = ResignRequest { leader: first.clone() };
@@ -415,13 +350,6 @@ async fn an_election_has_one_leader_after_the_other() {
     assert_eq!((error.code(), error.message()), (Code::Unknown, "election: not leader"));
     let error = proclaim(None, "").await.unwrap_err();
     assert_eq!(error.message(), "\"leader\" field must be provided");
-}
-
-const LEADER: &str = "/v3electionpb.Election/Leader";
-
-/// Returns what a leader proclaimed.
-fn value(leader: &LeaderResponse) -> Bytes {
-    KeyValue::decode(leader.kv.clone()).unwrap().value
 }
 
 #[tokio::test]
@@ -445,19 +373,15 @@ async fn limits_follow_the_settings() {
         config.election_ticks = 15;
     };
     let (_cluster, clients) = start(configure).await;
-    let put = |bytes| clients[0].put(PutRequest { value: vec![7; bytes].into(), ..put("a", "") });
+    let put = |bytes| clients[0].set("a", vec![7; bytes]);
     put(9 << 20).await.unwrap();
     assert_eq!(clients[1].get("a").await.unwrap().value.len(), 9 << 20);
     assert_eq!(put(10 << 20).await.unwrap_err().message(), "etcdserver: request is too large");
     assert_eq!(put(11 << 20).await.unwrap_err().code(), Code::ResourceExhausted);
-    let create = WatchCreateRequest { key: vec![7; 11 << 20].into(), ..Default::default() };
-    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-    let watch = clients[0].call::<_, WatchResponse>("/etcdserverpb.Watch/Watch", create).await;
+    let create = watch_request(vec![7; 11 << 20], 0);
+    let watch = clients[0].call::<_, WatchResponse>("Watch/Watch", create).await;
     assert_eq!(watch.unwrap_err().code(), Code::ResourceExhausted);
-    let grant = LeaseGrantRequest { ttl: 1, id: 0 };
-    let lease: LeaseGrantResponse =
-        clients[0].call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
-    assert_eq!(lease.ttl, 3);
+    assert_eq!(clients[0].grant(0, 1).await.unwrap().ttl, 3);
 }
 
 #[tokio::test]
@@ -466,7 +390,7 @@ async fn a_learner_serves_only_its_own_state() {
     cluster[3].server().node.wait_for(|status| status.is_learner()).await;
     let learner = &clients[2];
     let errors = [
-        learner.put(put("a", "1")).await.unwrap_err(),
+        learner.set("a", "1").await.unwrap_err(),
         learner.range("a", false).await.unwrap_err(),
         learner.renew(1).await.unwrap_err(),
     ];
@@ -475,24 +399,21 @@ async fn a_learner_serves_only_its_own_state() {
         assert_eq!((error.code(), error.message()), (Code::FailedPrecondition, text));
     }
     assert_eq!(learner.range("a", true).await.unwrap().count, 0);
-    let path = "/etcdserverpb.Maintenance/Status";
+    let path = "Maintenance/Status";
     assert!(learner.call::<_, StatusResponse>(path, StatusRequest {}).await.unwrap().is_learner);
 
+    let not_ready = "[+]linearizable_read ok\n[-]non_learner failed: not supported for learner\n\n";
     for (path, status, end) in [
         ("/livez", 200, "\r\nok\n"),
         ("/livez?verbose", 200, "\r\n[+]serializable_read ok\nok\n"),
-        (
-            "/readyz",
-            503,
-            "[+]linearizable_read ok\n[-]non_learner failed: not supported for learner\n\n",
-        ),
+        ("/readyz", 503, not_ready),
         ("/readyz?exclude=wings&exclude=non_learner", 200, "\r\nok\n"),
         ("/readyz/linearizable_read?verbose=1", 200, "\r\n[+]linearizable_read ok\nok\n"),
         ("/livez/linearizable_read", 404, "404 page not found\n"),
     ] {
-        let response = get(&learner.url, path, "").await;
-        let has_status = response.starts_with(&format!("HTTP/1.1 {status}"));
-        assert!(has_status && response.ends_with(end), "{path}: {response}");
+        let (found, body) = get(&learner.url, path, "").await;
+        // With the line break before the body, a row can ask for the whole body.
+        assert!(found == status && format!("\r\n{body}").ends_with(end), "{path}: {found} {body}");
     }
 }
 
@@ -519,9 +440,9 @@ async fn a_burst_of_large_puts_waits_for_its_turn() {
         config.request_timeout = Duration::from_secs(60);
     })
     .await;
-    clients[0].put(put("a", "")).await.unwrap();
+    clients[0].set("a", "").await.unwrap();
     let follower = usize::try_from(cluster.follower()).unwrap() - 1;
-    let large = PutRequest { value: vec![7; 1 << 20].into(), ..put("a", "") };
+    let large = put_request("a", vec![7; 1 << 20]);
     let puts = (0..80).map(|_| clients[follower].put(large.clone()));
     futures_util::future::try_join_all(puts).await.unwrap();
 }

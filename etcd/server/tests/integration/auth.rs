@@ -3,27 +3,27 @@
 mod waiting;
 
 use crate::interop::beside_etcd;
-use crate::support::{Cluster, until};
+use crate::support::{Cluster, leased_put, range_request, until};
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::messages::{PutRequest, RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::RangeResponse;
 
 const PASSWORD: &str = "correct horse";
 
 /// Returns the response, or the text of the error.
 fn call<A: Message + Default + 'static>(
     client: &Client,
-    method: &str,
+    method: &'static str,
     request: impl Message + 'static,
 ) -> Result<A, String> {
     crate::support::call(client, method, request).map_err(|status| status.message().to_owned())
 }
 
 #[track_caller]
-fn change(client: &Client, method: &str, request: impl Message + Clone + 'static) {
+fn change(client: &Client, method: &'static str, request: impl Message + Clone + 'static) {
     // An election can lose the answer. A repeated request then finds its change done.
-    until(method, || match call::<()>(client, &format!("Auth/{method}"), request.clone()) {
+    until(method, || match call::<()>(client, method, request.clone()) {
         Err(error) if error.contains("timed out") || error.contains("leader") => None,
         Err(error) if !error.contains("already exists") => panic!("{method}: {error}"),
         _ => Some(()),
@@ -34,20 +34,14 @@ fn change(client: &Client, method: &str, request: impl Message + Clone + 'static
 fn add_user(client: &Client, name: &str) {
     let (name, password) = (name.to_owned(), PASSWORD.to_owned());
     let options = Some(UserAddOptions::default());
-    change(
-        client,
-        "UserAdd",
-        AuthUserAddRequest { name: name.clone(), password, options, ..Default::default() },
-    );
-    change(client, "RoleAdd", AuthRoleAddRequest { name: name.clone() });
-    change(
-        client,
-        "UserGrantRole",
-        AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() },
-    );
+    let user = AuthUserAddRequest { name: name.clone(), password, options, ..Default::default() };
+    change(client, "Auth/UserAdd", user);
+    change(client, "Auth/RoleAdd", AuthRoleAddRequest { name: name.clone() });
+    let grant = AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() };
+    change(client, "Auth/UserGrantRole", grant);
     let perm_type = PermissionType::ReadWrite.into();
     let perm = Some(KeyPermission { perm_type, key: "a".into(), range_end: "b".into() });
-    change(client, "RoleGrantPermission", AuthRoleGrantPermissionRequest { name, perm });
+    change(client, "Auth/RoleGrantPermission", AuthRoleGrantPermissionRequest { name, perm });
 }
 
 fn log_in(client: &Client, name: &str, password: &str) -> Result<String, String> {
@@ -59,25 +53,17 @@ fn token(client: &Client, name: &str) -> String {
     until("a login", || log_in(client, name, PASSWORD).ok())
 }
 
-fn with(client: &Client, token: &str) -> Client {
-    let mut client = client.clone();
-    client.metadata.insert("token", token.parse().unwrap());
-    client
-}
-
 /// Puts a key. Repeats the request while the cluster has no leader.
 fn put(client: &Client, key: &'static str, lease: i64) -> Result<(), String> {
     until("an answer to a put", || {
-        let put =
-            call(client, "KV/Put", PutRequest { key: key.into(), lease, ..Default::default() });
+        let put = call(client, "KV/Put", leased_put(key, lease));
         let is_open = |error: &String| error.contains("timed out") || error.contains("leader");
         (!put.as_ref().is_err_and(is_open)).then_some(put)
     })
 }
 
 fn count(client: &Client, key: &'static str) -> Option<i64> {
-    let request = RangeRequest { key: key.into(), ..Default::default() };
-    call(client, "KV/Range", request).ok().map(|found: RangeResponse| found.count)
+    call(client, "KV/Range", range_request(key, "")).ok().map(|found: RangeResponse| found.count)
 }
 
 fn refusal(text: &str) -> Result<(), String> {
@@ -96,17 +82,17 @@ fn users_reach_each_member_by_the_log_and_by_a_snapshot() {
     cluster.kill(3);
     cluster.leader();
     ["root", "ann"].into_iter().for_each(|name| add_user(&client(1), name));
-    change(&client(1), "AuthEnable", AuthEnableRequest {});
+    change(&client(1), "Auth/AuthEnable", AuthEnableRequest {});
 
     // The other member may not have applied the login yet.
     let ann = token(&client(1), "ann");
-    assert_eq!(put(&with(&client(2), &ann), "a", 0), Ok(()));
-    assert_eq!(put(&with(&client(2), &ann), "b", 0), refusal("permission denied"));
+    assert_eq!(put(&client(2).with("token", &ann), "a", 0), Ok(()));
+    assert_eq!(put(&client(2).with("token", &ann), "b", 0), refusal("permission denied"));
 
     cluster.start_member(3);
     assert_eq!(put(&client(3), "a", 0), refusal("user name is empty"));
     assert!(log_in(&client(3), "ann", "wrong").is_err());
-    let root = with(&client(3), &token(&client(3), "root"));
+    let root = client(3).with("token", &token(&client(3), "root"));
     assert_eq!(until("a read", || count(&root, "b")), 0);
 
     // The leader revokes an expired lease as root.
@@ -122,12 +108,9 @@ fn users_reach_each_member_by_the_log_and_by_a_snapshot() {
         AuthUserChangePasswordRequest { name: "ann".into(), password, ..Default::default() };
     let error = call::<()>(&root, "Auth/UserChangePassword", too_long.clone()).unwrap_err();
     assert!(error.contains("72 bytes"), "{error}");
-    change(
-        &root,
-        "UserChangePassword",
-        AuthUserChangePasswordRequest { password: "x".repeat(72), ..too_long },
-    );
-    assert_eq!(put(&with(&client(3), &ann), "a", 0), refusal("invalid auth token"));
+    let longest = AuthUserChangePasswordRequest { password: "x".repeat(72), ..too_long };
+    change(&root, "Auth/UserChangePassword", longest);
+    assert_eq!(put(&client(3).with("token", &ann), "a", 0), refusal("invalid auth token"));
     until("the new password", || log_in(&client(2), "ann", &"x".repeat(72)).ok());
 
     for number in 1..=3 {
@@ -145,15 +128,15 @@ fn etcd_and_the_member_share_users_and_tokens() {
         let [ours, theirs] = &[1, 2].map(|number| cluster[number].client());
         add_user(ours, "root");
         add_user(theirs, "ann");
-        change(ours, "AuthEnable", AuthEnableRequest {});
+        change(ours, "Auth/AuthEnable", AuthEnableRequest {});
         for [first, second] in [[ours, theirs], [theirs, ours]] {
             assert!(log_in(first, "root", "").is_err(), "{release}");
-            let ann = with(second, &token(first, "ann"));
+            let ann = second.with("token", &token(first, "ann"));
             // etcd checks the token of a read after it has caught up.
             assert!(count(&ann, "a").is_some(), "{release}");
             assert_eq!(put(&ann, "a", 0), Ok(()), "{release}");
             assert_eq!(put(&ann, "b", 0), refusal("permission denied"), "{release}");
-            let root = with(first, &token(first, "root"));
+            let root = first.with("token", &token(first, "root"));
             let counts = ["a", "b"].map(|key| until("a read", || count(&root, key)));
             assert_eq!(counts, [1, 0], "{release}");
         }

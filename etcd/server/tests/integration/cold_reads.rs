@@ -1,17 +1,14 @@
 //! A read that waits for the disk does not stop the other connections of its thread.
 
-use crate::support::{Cluster, Local, listen};
+use crate::support::{
+    Cluster, Local, decode_pair, listen, range_request, txn_request, watch_request,
+};
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_bolt::File as Database;
 use raftwire_etcd::api::Api;
-use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{
-    PutRequest, RangeRequest, Request, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest,
-    WatchResponse,
-};
+use raftwire_mvcc::messages::{RangeRequest, Request, TxnResponse, WatchResponse};
 use raftwire_storage::disk::{Disk, DiskError, File, OsDisk};
 use raftwire_testkit::until;
 use std::io;
@@ -108,8 +105,8 @@ impl Drop for Closed {
     }
 }
 
-/// Starts a member whose values are on the disk. Returns two clients with their own connections.
-async fn start() -> (Arc<ColdDisk>, [Client; 2], Cluster<Local>) {
+/// Starts a member whose values are on the disk, and closes the gate. Returns two clients with their own connections.
+async fn start() -> (Arc<ColdDisk>, [Client; 2], Cluster<Local>, Closed) {
     let (mut cluster, disk) = (Cluster::local(1, |_| {}), Arc::new(ColdDisk::default()));
     cluster[1].disk = disk.clone();
     cluster.start_member(1);
@@ -118,32 +115,23 @@ async fn start() -> (Arc<ColdDisk>, [Client; 2], Cluster<Local>) {
     let (client, other) = (Client::new(&address), Client::new(&address));
     until(|| server.node.status().leader).await;
     for key in ["a", "b", "c", "d", "e", "f", "g", "h"] {
-        let put =
-            PutRequest { key: key.into(), value: key.repeat(100_000).into(), ..Default::default() };
-        client.put(put).await.unwrap();
+        client.set(key, key.repeat(100_000)).await.unwrap();
     }
     until(|| (server.node.machine().store().unsaved().0 == 0).then_some(())).await;
 
-    (disk, [client, other], cluster)
+    let closed = Closed(disk.gate.clone());
+    *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
+    (disk, [client, other], cluster, closed)
 }
 
 #[tokio::test]
 async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_the_disk() {
-    let (disk, [client, other], _cluster) = start().await;
-    let closed = Closed(disk.gate.clone());
-    *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
-    let range = RangeRequest { key: "c".into(), serializable: true, ..Default::default() };
-    let success = vec![RequestOp { request: Some(Request::Range(range)) }];
-    let txn = client.call::<_, TxnResponse>(
-        "/etcdserverpb.KV/Txn",
-        TxnRequest { success, ..Default::default() },
-    );
+    let (disk, [client, other], _cluster, closed) = start().await;
+    let range = RangeRequest { serializable: true, ..range_request("c", "") };
+    let txn = client.call::<_, TxnResponse>("KV/Txn", txn_request([Request::Range(range)]));
     let watch = async {
-        let create =
-            WatchCreateRequest { key: "e".into(), start_revision: 1, ..Default::default() };
-        let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
         let mut watch: Streaming<WatchResponse> =
-            client.open("/etcdserverpb.Watch/Watch", vec![create]).await;
+            client.open("Watch/Watch", vec![watch_request("e", 1)]).await;
         assert!(watch.message().await.unwrap().unwrap().created);
         watch.message().await.unwrap().unwrap().events.remove(0).kv
     };
@@ -153,7 +141,7 @@ async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_th
         drop(closed);
     };
     let (range, txn, event, ()) = tokio::join!(client.range("a", true), txn, watch, meanwhile);
-    let value = |pair| KeyValue::decode(pair).unwrap().value;
+    let value = |pair| decode_pair(&pair).value;
     assert_eq!(value(range.unwrap().kvs.remove(0)), "a".repeat(100_000));
     assert!(txn.unwrap().encoded_len() > 100_000);
     assert_eq!(value(event), "e".repeat(100_000));
@@ -161,9 +149,7 @@ async fn other_clients_go_on_while_a_range_a_transaction_and_a_watch_wait_for_th
 
 #[tokio::test]
 async fn a_connection_has_few_reads_from_the_disk() {
-    let (disk, [client, other], _cluster) = start().await;
-    let closed = Closed(disk.gate.clone());
-    *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());
+    let (disk, [client, other], _cluster, closed) = start().await;
     let waiting = || disk.gate.waiting.load(SeqCst);
     let burst = join_all((0..100).map(|_| client.range("a", true)));
     let meanwhile = async {

@@ -1,11 +1,8 @@
 //! A damaged member stops answering, and the others go on.
 
-use crate::support::{Cluster, Member, check_dir, http_get, until, wait};
+use crate::support::{Cluster, Member, check_dir, http_get, until, until_true, wait};
 use raftwire_bolt::{Batch, Database};
-use raftwire_etcd::messages::{
-    AlarmRequest, AlarmResponse, HealthCheckRequest, HealthCheckResponse, ServingStatus,
-    SnapshotRequest, SnapshotResponse,
-};
+use raftwire_etcd::messages::*;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -61,17 +58,14 @@ fn assert_contained(cluster: &Cluster) {
     let damaged = cluster[1].ready().client();
     let refusal = until("reads fail", || wait(damaged.range("b", true)).err());
     assert!(refusal.code() == Code::Unavailable && refusal.message().contains("damaged"));
-    let snapshot = damaged
-        .call::<_, SnapshotResponse>("/etcdserverpb.Maintenance/Snapshot", SnapshotRequest {});
+    let snapshot = damaged.call::<_, SnapshotResponse>("Maintenance/Snapshot", SnapshotRequest {});
     assert_eq!(wait(snapshot).unwrap_err().message(), refusal.message());
     let paths = ["/health", "/health?serializable=true", "/readyz", "/livez"];
-    assert_eq!(
-        paths.map(|path| http_get(&cluster[1].client_address, path).0 == 200),
-        [false, false, false, true]
-    );
+    let passes = paths.map(|path| http_get(&cluster[1].client_address, path).0 == 200);
+    assert_eq!(passes, [false, false, false, true]);
     cluster[1].wait_for_log(&format!("etcdctl member remove {:x}", cluster[1].id()));
     for _ in 0..2 {
-        until("another member leads", || (cluster.leader() != 1).then_some(()));
+        until_true("another member leads", || cluster.leader() != 1);
         offer_leadership(cluster);
     }
     cluster[2].put("later", "value");

@@ -7,12 +7,13 @@
 mod locks;
 
 use crate::support::load::StopOnDrop;
-use crate::support::{Cluster, Program, Site, until, wait};
-use prost::Message;
+use crate::support::{
+    Cluster, Program, Site, decode_pair, leased_put, range_request, tests_with_etcd, until_true,
+    wait,
+};
 use raftwire_etcd::messages::LeaseGrantRequest;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchResponse};
+use raftwire_mvcc::messages::WatchResponse;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -82,7 +83,7 @@ impl Scene {
                 (client, watch, *restarts)
             });
             if self.requires_leader.load(Ordering::Relaxed) {
-                *client = client.requiring_leader();
+                *client = client.with("hasleader", "true");
             }
             version += 1;
             let seen = wait(async { timeout(ROUND_TIME_MAX, round(client, watch, key)).await });
@@ -97,9 +98,9 @@ impl Scene {
     #[track_caller]
     fn await_rounds(&self) {
         let goal = self.rounds.load(Ordering::Relaxed) + 30;
-        until("the clients get answers", || {
+        until_true("the clients get answers", || {
             assert_eq!(self.failure.get(), None);
-            (self.rounds.load(Ordering::Relaxed) >= goal).then_some(())
+            self.rounds.load(Ordering::Relaxed) >= goal
         });
     }
 
@@ -115,7 +116,7 @@ impl Scene {
         self.await_rounds();
         site.start(program);
         *restarts += 1;
-        site.ask::<()>("KV/Range", &RangeRequest { key: "a".into(), ..Default::default() });
+        site.ask::<()>("KV/Range", &range_request("a", ""));
     }
 
     /// Pauses a member until the others have gone on without it. It then gets the proposals of its old term.
@@ -143,12 +144,11 @@ async fn round(
     watch: &mut Streaming<WatchResponse>,
     key: &'static str,
 ) -> Result<[i64; 2], Status> {
-    client.put(PutRequest { key: key.into(), lease: LEASE, ..Default::default() }).await?;
+    client.put(leased_put(key, LEASE)).await?;
     let (found, ttl) = tokio::try_join!(client.range(key, false), client.renew(LEASE))?;
     assert_eq!(ttl, 3600);
     let watched = watch.message().await?.ok_or_else(|| Status::unknown("the watch has ended"))?;
-    let pairs = [found.kvs[0].clone(), watched.events[0].kv.clone()];
-    Ok(pairs.map(|pair| KeyValue::decode(pair).unwrap().version))
+    Ok([&found.kvs[0], &watched.events[0].kv].map(|pair| decode_pair(pair).version))
 }
 
 /// Returns members whose election timeout is longer than the stalls of a busy machine.
@@ -165,9 +165,7 @@ fn a_killed_leader_is_replaced_without_an_election_timeout() {
     let mut cluster = founders();
     // The first member must not step down on a busy machine. The others would wait longer than a client does.
     cluster[1].flags.push("--election-timeout=5000".into());
-    cluster.members[1..]
-        .iter_mut()
-        .for_each(|site| site.flags.push("--election-timeout=50000".into()));
+    (2..=3).for_each(|number| cluster[number].flags.push("--election-timeout=50000".into()));
     under_load(cluster, OURS, |scene| scene.restart(1, Signal::KILL));
 }
 
@@ -209,26 +207,9 @@ fn fail_over_beside(release: &'static str) {
     });
 }
 
-#[test]
-#[ignore = "needs etcd"]
-fn no_call_fails_and_no_member_ends_beside_etcd_3_4() {
-    fail_over_beside("3.4");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn no_call_fails_and_no_member_ends_beside_etcd_3_5() {
-    fail_over_beside("3.5");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn no_call_fails_and_no_member_ends_beside_etcd_3_6() {
-    fail_over_beside("3.6");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn no_call_fails_and_no_member_ends_beside_etcd_3_7() {
-    fail_over_beside("3.7");
+tests_with_etcd! {
+    no_call_fails_and_no_member_ends_beside_etcd_3_4: fail_over_beside("3.4");
+    no_call_fails_and_no_member_ends_beside_etcd_3_5: fail_over_beside("3.5");
+    no_call_fails_and_no_member_ends_beside_etcd_3_6: fail_over_beside("3.6");
+    no_call_fails_and_no_member_ends_beside_etcd_3_7: fail_over_beside("3.7");
 }

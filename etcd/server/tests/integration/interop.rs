@@ -8,7 +8,7 @@
 
 use crate::support::checks::check_requests;
 use crate::support::load::{Load, Running};
-use crate::support::{Cluster, ETCD_TIMING, Local, Program, until};
+use crate::support::{Cluster, ETCD_TIMING, Local, Program, copy_dir, peer_program, until_true};
 use raftwire::raftpb::{Dialect, Snapshot, SnapshotMetadata};
 use raftwire_consensus::{MemberChange, NodeConfig};
 use raftwire_storage::disk::OsDisk;
@@ -17,7 +17,6 @@ use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalRe
 use raftwire_testkit::process::{self};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::fmt::Write;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -25,12 +24,10 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 const RELEASES: [&str; 2] = ["3.6", "3.7"];
-const WHY: &str = "set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh";
 
 /// Runs a command of etcd's program on a log. Returns the kind and the text of an error.
 fn etcd(release: &str, command: &str, dir: &Path, options: &[&str]) -> Result<Value, String> {
-    let folder = std::env::var_os("RAFTWIRE_PEERS").expect(WHY);
-    let program = Path::new(&folder).join(format!("wal-{release}"));
+    let program = peer_program(&format!("wal-{release}"));
     let output = process::command(&program)
         .arg(command)
         .arg(dir)
@@ -97,22 +94,13 @@ fn summarize(member: &Path) -> (Value, Option<Value>) {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut hex, byte| {
-        write!(hex, "{byte:02x}").unwrap();
-        hex
-    })
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Copies the data of a member.
 fn copy_of(member: &Path) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
-    for part in ["wal", "snap"] {
-        fs::create_dir(copy.path().join(part)).unwrap();
-        for entry in fs::read_dir(member.join(part)).unwrap() {
-            let entry = entry.unwrap();
-            fs::copy(entry.path(), copy.path().join(part).join(entry.file_name())).unwrap();
-        }
-    }
+    ["wal", "snap"].iter().for_each(|part| copy_dir(&member.join(part), &copy.path().join(part)));
     copy
 }
 
@@ -317,9 +305,7 @@ fn reads_the_logs_that_etcd_wrote() {
                 let options = [options, &["--seed", &seed]].concat();
                 let wrote = etcd(release, "write", &wal, &options).unwrap();
                 assert!(wrote["entries"].as_u64().unwrap() > 0);
-                if !dir.path().join("snap").exists() {
-                    fs::create_dir(dir.path().join("snap")).unwrap();
-                }
+                fs::create_dir_all(dir.path().join("snap")).unwrap();
                 leave_snapshot_without_record(&dir.path().join("snap"));
                 let (summary, snapshot) = summarize(dir.path());
                 assert_eq!(summary, wrote, "{release}, {options:?}");
@@ -348,9 +334,9 @@ pub(crate) fn beside_etcd(release: &'static str, flags: &[&str]) -> Cluster {
 fn both_sides_read_the_attributes_that_the_other_publishes() {
     for release in ["3.4", "3.5", "3.6", "3.7"] {
         for site in &beside_etcd(release, &[]).members {
-            until(&format!("{} knows both members with etcd {release}", site.name), || {
+            until_true(&format!("{} knows both members with etcd {release}", site.name), || {
                 let members = site.members(false);
-                (members.iter().flat_map(|member| &member.client_urls).count() == 2).then_some(())
+                members.iter().flat_map(|member| &member.client_urls).count() == 2
             });
         }
     }

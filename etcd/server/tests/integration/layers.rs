@@ -11,12 +11,7 @@ fn layers() -> Vec<&'static str> {
 
 fn files(path: &Path) -> Vec<PathBuf> {
     if !path.is_dir() {
-        return path
-            .extension()
-            .is_some_and(|it| it == "rs")
-            .then(|| path.into())
-            .into_iter()
-            .collect();
+        return Vec::from_iter((path.extension() == Some("rs".as_ref())).then(|| path.into()));
     }
     fs::read_dir(path).unwrap().flat_map(|entry| files(&entry.unwrap().path())).collect()
 }
@@ -79,11 +74,8 @@ fn the_state_has_no_clock_and_no_member_has_global_state() {
         let is_global = line.split_whitespace().any(|word| word == "static");
         let has_clock =
             ["Instant", "SystemTime", "tokio", "std::net"].iter().any(|it| line.contains(it));
-        assert!(
-            !(is_global || has_clock && layers[layer] == "state"),
-            "{}: {line}",
-            file.display()
-        );
+        let is_wrong = is_global || has_clock && layers[layer] == "state";
+        assert!(!is_wrong, "{}: {line}", file.display());
     }
 }
 
@@ -146,14 +138,11 @@ fn only_the_listed_files_bypass_the_simulator() {
         for file in files(&root.join(name).join("src")) {
             let path = file.strip_prefix(root).unwrap().to_str().unwrap();
             let is_direct = |line: &String| DIRECT_CALLS.iter().any(|it| line.contains(it));
-            if let Some(line) =
-                lines(&file).into_iter().find(is_direct).filter(|_| !path.contains("/tests"))
-            {
+            let direct = lines(&file).into_iter().find(is_direct);
+            if let Some(line) = direct.filter(|_| !path.contains("/tests")) {
                 let entry = NOT_SIMULATED.iter().find(|it| path.starts_with(*it));
-                found
-                    .push(entry.unwrap_or_else(|| {
-                        panic!("{path} must use its `World` or `Disk`: {line}")
-                    }));
+                assert!(entry.is_some(), "{path} must use its `World` or `Disk`: {line}");
+                found.extend(entry);
             }
         }
     }

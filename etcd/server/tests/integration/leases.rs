@@ -9,10 +9,7 @@ use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture
 use raftwire_consensus::Role;
 use raftwire_etcd::api::{Api, PeerHandler};
 use raftwire_etcd::kv::Operation;
-use raftwire_etcd::messages::{
-    LeaseGrantRequest, LeaseInternalRequest, LeaseInternalResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-};
+use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -83,7 +80,7 @@ fn serve(member: &Local, timeout: Duration) -> Client {
 fn renew(client: &Client, ids: &[i64]) -> Result<Vec<(i64, i64)>, Status> {
     let requests = ids.iter().map(|&id| LeaseKeepAliveRequest { id }).collect();
     wait(async {
-        let mut stream = client.open("/etcdserverpb.Lease/LeaseKeepAlive", requests).await;
+        let mut stream = client.open("Lease/LeaseKeepAlive", requests).await;
         let mut renewed = Vec::new();
         while renewed.len() < ids.len() {
             let response: LeaseKeepAliveResponse = stream.message().await?.unwrap();
@@ -126,8 +123,7 @@ fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
     propose(&cluster[leader], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 1 }));
     assert!(renew(&client, &[1]).is_err());
     let request = LeaseTimeToLiveRequest { id: 1, keys: false };
-    let asked =
-        client.call::<_, LeaseTimeToLiveResponse>("/etcdserverpb.Lease/LeaseTimeToLive", request);
+    let asked = client.call::<_, LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", request);
     assert!(wait(asked).is_err());
     assert_eq!((ask_renewal(&cluster[1], 1).0, ask_time_to_live(&cluster[1], 1).0), (408, 408));
     assert_eq!(ask(&cluster[1], "POST /raftwire/leases", b"\x09\x01\0\0\0\0\0\0\0").0, 400);

@@ -1,6 +1,6 @@
 //! Tests of one or three members in one process, with real sockets and disks.
 
-use crate::support::{Cluster, Local, until, wait};
+use crate::support::{Cluster, Local, until_true, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use raftwire::MemberId;
@@ -80,7 +80,7 @@ fn restarts_with_the_data_on_disk() {
         wait(cluster[1].server().put(key(number), vec![7; 64].into())).unwrap();
     }
     let before = cluster.assert_equal();
-    (1..=3).for_each(|id| cluster.stop_member(id));
+    cluster.stop_all();
     let cluster = cluster.start_all();
     let leader = cluster[cluster.leader()].server();
     // The read returns once the new leader has applied its first entry.
@@ -180,17 +180,13 @@ fn a_single_member_leads_and_commits() {
 fn handles_ticks_and_stops_under_load() {
     let cluster = start(1, |config| config.tick = Duration::from_millis(5));
     let server = cluster[1].server();
-    let load: Vec<_> =
-        (0..64)
-            .map(|proposer| {
-                let server = server.clone();
-                server.node.handle().clone().spawn(async move {
-                    while server.put(key(proposer), "x".into()).await.is_ok() {}
-                })
-            })
-            .collect();
+    let propose = |proposer| {
+        let (server, handle) = (server.clone(), server.node.handle());
+        handle.spawn(async move { while server.put(key(proposer), "x".into()).await.is_ok() {} })
+    };
+    let load: Vec<_> = (0..64).map(propose).collect();
     let begun = server.node.ticks();
-    until("raft ticks", || (server.node.ticks() > begun + 20).then_some(()));
+    until_true("raft ticks", || server.node.ticks() > begun + 20);
     let stopped = wait(async { timeout(Duration::from_secs(10), server.node.stop()).await });
     stopped.expect("the member ends within 10 s");
     load.into_iter().for_each(|proposer| wait(proposer).unwrap());

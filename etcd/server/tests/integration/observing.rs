@@ -3,7 +3,7 @@
 #![cfg(unix)]
 
 use crate::gateway::web::{Web, start};
-use crate::support::{Cluster, until};
+use crate::support::{Cluster, until_true};
 use serde_json::Value;
 
 /// The series that the dashboard and the alerts in etcd's `contrib/mixin` query.
@@ -35,9 +35,9 @@ const MIXIN: &[&str] = &[
 fn a_member_has_all_metrics_of_etcds_dashboard_and_alerts() {
     let cluster = Cluster::start(&["--metrics=extensive"]);
     let web = Web::of(cluster[1].ready());
-    until("a put", || (web.post("kv/put", r#"{"key":"YQ=="}"#).0 == 200).then_some(()));
+    until_true("a put", || web.post("kv/put", r#"{"key":"YQ=="}"#).0 == 200);
     for series in MIXIN {
-        until(series, || web.ask("GET /metrics", &[], "").body().contains(series).then_some(()));
+        until_true(series, || web.ask("GET /metrics", &[], "").body().contains(series));
     }
 }
 

@@ -1,10 +1,9 @@
 //! The kinds of addresses that a member listens on.
 
-use crate::support::{Process, call, http_status, our_program, until, wait};
+use crate::support::{FREE_PORTS, Process, call, http_status, our_program, until, wait};
 use raftwire::tls::Tls;
 use raftwire_etcd::messages::MemberUpdateRequest;
 use raftwire_etcd::program::member_id;
-use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 
@@ -16,10 +15,8 @@ const PEER_CERTIFICATE: &str =
 /// Starts a member in the folder of an authority.
 fn member(authority: &Authority, name: &str, flags: &str) -> Process {
     let mut command = our_program();
-    command.current_dir(authority.folder.path());
+    command.current_dir(authority.folder.path()).args(FREE_PORTS);
     command.args(["--name", name, "--heartbeat-interval=30", "--election-timeout=300"]);
-    command
-        .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
     Process::new(command.args(flags.split_whitespace()))
 }
 
@@ -88,8 +85,7 @@ fn one_port_serves_clients_with_and_without_tls() {
         assert_eq!(get(&format!("https://{address}"), Some(&tls), "/livez"), Some(200));
         assert_eq!(get(&format!("https://{address}"), Some(&foreign), "/livez"), None);
     }
-    wait(member.client().unwrap().put(PutRequest { key: "a".into(), ..Default::default() }))
-        .unwrap();
+    wait(member.client().unwrap().set("a", "")).unwrap();
     member.wait_for_log("rejected connection on client endpoint");
     assert!(member.log().contains("weak suites of --cipher-suites: TLS_RSA_WITH_AES_128_GCM"));
 }

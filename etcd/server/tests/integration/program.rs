@@ -2,7 +2,9 @@
 
 #![cfg(unix)]
 
-use crate::support::{Cluster, ETCD_TIMING, Process, Program, Site, http_get, our_program, until};
+use crate::support::{
+    Cluster, ETCD_TIMING, Process, Program, Site, http_get, our_program, until_true,
+};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -59,9 +61,9 @@ fn a_member_without_its_log_does_not_found_the_cluster_again() {
     let process = |number| cluster[number].process().unwrap();
     (1..=3).for_each(|number| drop(address(&process(number))));
     // The first member must know that all have started.
-    until("all have published their URLs", || {
+    until_true("all have published their URLs", || {
         let (_, members) = http_get(&cluster[1].peer_address, "/members");
-        (members.matches("clientURLs").count() == 3).then_some(())
+        members.matches("clientURLs").count() == 3
     });
     cluster.members.iter().for_each(Site::stop);
     cluster[1].start(Program::Raftwire);

@@ -5,13 +5,10 @@
 #[path = "../../../../tests/integration/transport/support/http_proxy.rs"]
 mod http_proxy;
 
-use crate::support::{Program, Site, lead, tls_flags, until, wait};
+use crate::support::{Program, Site, lead, learner_request, tls_flags, until, wait};
 use http_proxy::{HttpProxy, LOGIN, Mode};
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
-use raftwire_etcd::messages::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, MemberAddRequest, MemberIdRequest,
-};
+use raftwire_etcd::messages::*;
 use raftwire_testkit::authority::Authority;
 use rustix::process::Signal;
 use std::net::SocketAddr;
@@ -64,11 +61,9 @@ fn sites(
     for (at, site) in sites.iter_mut().enumerate() {
         let members = ["a", "b", "c"].iter().zip(&urls).take(at.max(1) + 1);
         let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
+        let address = site.peer_address.replace("127.0.0.1", host);
         site.flags.extend([
-            format!(
-                "--listen-peer-urls={scheme}://{}",
-                site.peer_address.replace("127.0.0.1", host)
-            ),
+            format!("--listen-peer-urls={scheme}://{address}"),
             format!("--initial-advertise-peer-urls={}", urls[at]),
             format!("--initial-cluster={}", members.join(",")),
             format!("--initial-cluster-state={}", if at < 2 { "new" } else { "existing" }),
@@ -104,8 +99,7 @@ fn works_fully(sites: &mut [Site; 3], third_url: &str, programs: [Program; 3]) {
     }
 
     // The new member asks for the list of members, and gets a snapshot.
-    let add = MemberAddRequest { peer_urls: vec![third_url.into()], is_learner: true };
-    follower.ask::<()>("Cluster/MemberAdd", &add);
+    follower.ask::<()>("Cluster/MemberAdd", &learner_request(third_url));
     (0..12).for_each(|_| follower.put("key", vec![7; 10]));
     sites[2].start(programs[2]);
     let id = sites[2].id();

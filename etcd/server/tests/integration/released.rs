@@ -1,7 +1,7 @@
 //! Opens the data directories that earlier commits wrote.
 
 use crate::gateway::web::Web;
-use crate::support::{Cluster, Process, our_program, until, wait};
+use crate::support::{Cluster, FREE_PORTS, Process, leased_put, our_program, until, wait};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, MemberChange};
 use raftwire_etcd::api::Api;
@@ -9,11 +9,16 @@ use raftwire_etcd::kv::Applier;
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raftwire_memberkit::client::Client;
 use raftwire_memberkit::released::{contents, path, recorded_contents, unpack};
-use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal;
 use std::path::Path;
 use std::sync::Arc;
+
+fn unpacked(sample: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    unpack(sample, dir.path());
+    dir
+}
 
 /// Compares each member with the recorded contents, and then writes through each.
 fn check(sample: &str, clients: &[Client]) {
@@ -22,16 +27,14 @@ fn check(sample: &str, clients: &[Client]) {
         assert_eq!(found, recorded_contents(sample));
     }
     for client in clients {
-        let put = PutRequest { key: "new".into(), lease: 18, ..Default::default() };
-        let put = || wait(client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put.clone())).ok();
+        let put = || wait(client.put(leased_put("new", 18))).ok();
         assert!(until("a put", put).header.unwrap().revision > 29);
     }
 }
 
 /// Starts the members in this process, because the program cannot give its peers new addresses.
 fn check_three_members(sample: &str) {
-    let dir = tempfile::tempdir().unwrap();
-    unpack(sample, dir.path());
+    let dir = unpacked(sample);
     let mut cluster = Cluster::local(3, |_| {}).with_handlers();
     let mut founders = cluster[1].config.members.clone();
     for ((member, founder), name) in
@@ -55,13 +58,12 @@ fn check_three_members(sample: &str) {
         wait(async { cluster[number].serve(Arc::new(Api::new(server))).await })
     });
     check(sample, &clients);
-    (1..=3).for_each(|number| cluster.stop_member(number));
+    cluster.stop_all();
 }
 
 fn start_program(dir: &Path, member: &str, more: &[&str]) -> Process {
     let mut command = our_program();
-    command
-        .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
+    command.args(FREE_PORTS);
     Process::new(command.args(["--name=a", "--data-dir"]).arg(dir.join(member)).args(more))
 }
 
@@ -73,37 +75,23 @@ fn last_words(member: &Process) -> String {
 }
 
 #[test]
-fn opens_three_members_that_were_stopped() {
-    check_three_members("d55bb19/stopped");
-}
-
-#[test]
-fn opens_three_members_that_were_killed() {
-    check_three_members("d55bb19/killed");
+fn opens_three_members_up_to_format_3() {
+    for sample in ["d55bb19/stopped", "d55bb19/killed", "5643b2e8/killed", "582a4ece/killed"] {
+        println!("opening {sample}");
+        check_three_members(sample);
+    }
 }
 
 #[test]
 fn the_program_opens_a_member_that_was_killed() {
-    let dir = tempfile::tempdir().unwrap();
-    unpack("d55bb19/alone", dir.path());
+    let dir = unpacked("d55bb19/alone");
     let member = start_program(dir.path(), "a", &[]).ready();
     check("d55bb19/alone", &[until("the member serves", || member.client())]);
 }
 
 #[test]
-fn opens_three_members_in_format_2() {
-    check_three_members("5643b2e8/killed");
-}
-
-#[test]
-fn opens_three_members_in_format_3() {
-    check_three_members("582a4ece/killed");
-}
-
-#[test]
 fn opens_three_members_in_format_4_whose_databases_lack_writes() {
-    let dir = tempfile::tempdir().unwrap();
-    unpack("b50fa996/killed", dir.path());
+    let dir = unpacked("b50fa996/killed");
     let snap = dir.path().join("a/member/snap");
     let state = Applier::open(Arc::new(OsDisk::new()), &snap, Default::default()).unwrap();
     assert_eq!(state.store().revision(), 26);
@@ -114,17 +102,14 @@ fn opens_three_members_in_format_4_whose_databases_lack_writes() {
 fn the_program_opens_the_users_and_v2_keys_of_formats_2_to_4() {
     let older = ["5643b2e8/stopped", "5643b2e8/alone", "582a4ece/stopped", "582a4ece/alone"];
     for sample in older.into_iter().chain(["b50fa996/alone"]) {
-        let dir = tempfile::tempdir().unwrap();
-        unpack(sample, dir.path());
+        let dir = unpacked(sample);
         let member = start_program(dir.path(), "a", &["--enable-v2"]).ready();
         let client = until("the member serves", || member.client());
         let log_in = |name: &str, password: &str| {
             let request = AuthenticateRequest { name: name.into(), password: password.into() };
             let response: AuthenticateResponse =
-                wait(client.call("/etcdserverpb.Auth/Authenticate", request)).ok()?;
-            let mut client = client.clone();
-            client.metadata.insert("token", response.token.parse().unwrap());
-            Some(client)
+                wait(client.call("Auth/Authenticate", request)).ok()?;
+            Some(client.with("token", &response.token))
         };
         check(sample, &[until("root logs in", || log_in("root", "root-password"))]);
         let ann = until("ann logs in", || log_in("ann", "new-password"));
@@ -141,8 +126,7 @@ fn the_program_opens_the_users_and_v2_keys_of_formats_2_to_4() {
 
 #[test]
 fn the_witness_of_format_3_shows_that_a_log_was_cut() {
-    let dir = tempfile::tempdir().unwrap();
-    unpack("582a4ece/killed", dir.path());
+    let dir = unpacked("582a4ece/killed");
     let segment = "a/member/wal/0000000000000000-0000000000000000.wal";
     let written = std::fs::metadata(path("582a4ece/killed").join(segment)).unwrap().len();
     let file = std::fs::File::options().write(true).open(dir.path().join(segment)).unwrap();
@@ -158,8 +142,7 @@ fn the_witness_of_format_3_shows_that_a_log_was_cut() {
 #[test]
 fn the_program_says_how_to_migrate_format_0() {
     for sample in ["477c7e9/stopped", "477c7e9/killed"] {
-        let dir = tempfile::tempdir().unwrap();
-        unpack(sample, dir.path());
+        let dir = unpacked(sample);
         let error = last_words(&start_program(dir.path(), "member-2", &[]));
         assert!(error.contains("format 0") && error.contains("raftwire cluster --dir"), "{error}");
         assert!(!dir.path().join("member-2/member/snap/db").exists());

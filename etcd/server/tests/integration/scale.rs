@@ -5,14 +5,10 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::{Program, Site, wait};
+use crate::support::{Program, Site, put_request, range_request, txn_request, wait, watch_request};
 use futures_util::future::join_all;
-use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::messages::{
-    PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
-    WatchCreateRequest, WatchResponse,
-};
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, TxnResponse, WatchResponse};
 use rustix::process::Signal;
 use tonic::Streaming;
 
@@ -38,13 +34,11 @@ fn member() -> (Site, Client, usize) {
 #[test]
 fn watchers_take_little_memory_and_get_every_event() {
     let (site, client, before) = member();
-    let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
-    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    let create = watch_request("key", 0);
     wait(async {
         let open = (0..STREAMS).map(async |_| {
             let requests = vec![create.clone(); WATCHERS / STREAMS];
-            let mut stream: Streaming<WatchResponse> =
-                client.open("/etcdserverpb.Watch/Watch", requests).await;
+            let mut stream: Streaming<WatchResponse> = client.open("Watch/Watch", requests).await;
             for _ in 0..WATCHERS / STREAMS {
                 assert!(stream.message().await.unwrap().unwrap().created);
             }
@@ -53,8 +47,7 @@ fn watchers_take_little_memory_and_get_every_event() {
         let mut streams = join_all(open).await;
         let used = site.anonymous_bytes().saturating_sub(before);
         eprintln!("{} bytes for each of {WATCHERS} watchers", used / WATCHERS);
-        let put = PutRequest { key: "key".into(), ..Default::default() };
-        client.put(put).await.unwrap();
+        client.set("key", "").await.unwrap();
         join_all(streams.iter_mut().map(async |stream| {
             for _ in 0..WATCHERS / STREAMS {
                 assert_eq!(stream.message().await.unwrap().unwrap().events.len(), 1);
@@ -69,18 +62,16 @@ fn watchers_take_little_memory_and_get_every_event() {
 fn clients_that_list_all_keys_take_little_memory() {
     let (site, client, _) = member();
     for key in 0..VALUES {
-        let (key, value) = (format!("key{key}").into(), vec![7; 1 << 20].into());
-        wait(client.put(PutRequest { key, value, ..Default::default() })).unwrap();
+        wait(client.set(format!("key{key}"), vec![7; 1 << 20])).unwrap();
     }
     let before = site.anonymous_bytes();
     wait(async {
-        let (range, range_end) = ("key".into(), "kez".into());
-        let range = RangeRequest { key: range, range_end, ..Default::default() };
+        let range = range_request("key", "kez");
         // These clients do not read the response.
         let mut streams: Vec<Streaming<RangeResponse>> = Vec::new();
         for _ in 0..CLIENTS {
             let client = site.client();
-            streams.push(client.open_with_one("/etcdserverpb.KV/Range", range.clone()).await);
+            streams.push(client.open_with_one("KV/Range", range.clone()).await);
         }
         let used = site.anonymous_bytes().saturating_sub(before);
         eprintln!("{used} bytes for {CLIENTS} clients, each of which lists {VALUES} MiB");
@@ -96,15 +87,12 @@ fn keys_take_little_memory_and_survive_a_kill() {
     let keys = std::env::var("RAFTWIRE_KEYS").map_or(KEYS, |keys| keys.parse().unwrap());
     let (site, client, before) = member();
     let put = |number: usize| {
-        let (key, value) = (format!("/registry/pods/{number:012}").into(), vec![7; 100].into());
-        let put = PutRequest { key, value, ..Default::default() };
-        RequestOp { request: Some(Request::Put(put)) }
+        Request::Put(put_request(format!("/registry/pods/{number:012}"), vec![7; 100]))
     };
     wait(join_all((0..TXNS).map(async |writer| {
         for first in (0..keys).step_by(PUTS_PER_TXN).skip(writer).step_by(TXNS) {
-            let success = (first..keys.min(first + PUTS_PER_TXN)).map(put).collect();
-            let txn = TxnRequest { success, ..Default::default() };
-            client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", txn).await.unwrap();
+            let txn = txn_request((first..keys.min(first + PUTS_PER_TXN)).map(put));
+            client.call::<_, TxnResponse>("KV/Txn", txn).await.unwrap();
         }
     })));
     let used = site.anonymous_bytes().saturating_sub(before);
@@ -114,9 +102,7 @@ fn keys_take_little_memory_and_survive_a_kill() {
 
     site.end(Signal::KILL);
     site.serve(Program::Raftwire);
-    let (key, range_end) = ("\0".into(), "\0".into());
-    let count = RangeRequest { key, range_end, count_only: true, ..Default::default() };
-    let found = wait(site.client().call("/etcdserverpb.KV/Range", count));
-    let found: RangeResponse = found.unwrap();
+    let count = RangeRequest { count_only: true, ..range_request("\0", "\0") };
+    let found = wait(site.client().read(count)).unwrap();
     assert_eq!(found.count, i64::try_from(keys).unwrap());
 }

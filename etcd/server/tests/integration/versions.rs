@@ -3,12 +3,12 @@
 #![cfg(target_os = "linux")]
 
 use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, Program, Site, call, http_get, until};
+use crate::support::{Cluster, Program, Site, call, http_get, put_request, until, until_true};
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::{
     CompactionRequest, DowngradeAction, DowngradeRequest, DowngradeResponse,
 };
-use raftwire_mvcc::messages::{PutRequest, PutResponse};
+use raftwire_mvcc::messages::PutResponse;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -22,10 +22,6 @@ fn put(site: &Site) {
     site.put("a", "");
 }
 
-fn choose(site: &mut Site, release: &str) {
-    site.wrapper = vec!["env".into(), format!("RAFTWIRE_CLUSTER_VERSION={release}").into()];
-}
-
 fn downgrade(site: &Site, action: DowngradeAction, version: &str) -> Result<String, String> {
     put(site);
     let request = DowngradeRequest { action: action.into(), version: version.into() };
@@ -35,7 +31,7 @@ fn downgrade(site: &Site, action: DowngradeAction, version: &str) -> Result<Stri
 
 fn wait_for_storage(site: &Site, release: &str) {
     let expected = format!("{release}.0");
-    until("a migration", || (site.status().storage_version == expected).then_some(()));
+    until_true("a migration", || site.status().storage_version == expected);
 }
 
 /// Returns what a member of raftwire tells a leader that decides the version.
@@ -46,22 +42,20 @@ fn claim(site: &Site) -> (Value, Value) {
 
 /// Returns how many members have published their addresses for clients.
 fn published(site: &Site) -> usize {
-    site.members(false)
-        .iter()
-        .filter(|it| !it.name.is_empty() && !it.client_urls.is_empty())
-        .count()
+    let members = site.members(false);
+    members.iter().filter(|it| !it.name.is_empty() && !it.client_urls.is_empty()).count()
 }
 
 #[test]
 fn the_variable_pins_and_raises_the_version_and_a_downgrade_lowers_it() {
     let [mut site] = Site::founders(["a"], &["--downgrade-check-time=100ms"]);
-    choose(&mut site, "3.5");
+    site.choose_version("3.5");
     site.start(Raftwire);
     site.wait_for_version("3.5");
     let refused = downgrade(&site, DowngradeAction::Enable, "3.4").unwrap_err();
     assert!(refused.contains("--next-cluster-version-compatible"), "{refused}");
 
-    choose(&mut site, "3.7");
+    site.choose_version("3.7");
     swap(&site, Raftwire);
     wait_for_storage(&site, "3.7");
     for (version, error) in [("3.5", "invalid downgrade target"), ("six", "wrong downgrade target")]
@@ -76,7 +70,7 @@ fn the_variable_pins_and_raises_the_version_and_a_downgrade_lowers_it() {
     assert_eq!(site.status().downgrade_info.unwrap().target_version, "3.6.0");
 
     // Without the variable the member counts as the target, and the downgrade ends.
-    choose(&mut site, "");
+    site.choose_version("");
     swap(&site, Raftwire);
     site.wait_for_log("the cluster has been downgraded");
     assert!(!site.status().downgrade_info.unwrap().enabled);
@@ -84,7 +78,7 @@ fn the_variable_pins_and_raises_the_version_and_a_downgrade_lowers_it() {
 
     site.end(Signal::TERM);
     for (release, error) in [("3.5", "has the higher version 3.6"), ("4", "Write 3.4")] {
-        choose(&mut site, release);
+        site.choose_version(release);
         site.start(Raftwire);
         site.fails(error);
     }
@@ -94,15 +88,14 @@ fn the_variable_pins_and_raises_the_version_and_a_downgrade_lowers_it() {
 fn members_migrate_while_clients_write() {
     let cluster = Cluster::mixed(&[Raftwire; 3], "3.7", &[]);
     let is_migrated = |site: &Site| site.status().storage_version == "3.6.0";
-    let request = PutRequest { key: "a".into(), ..Default::default() };
+    let request = put_request("a", "");
     std::thread::scope(|scope| {
         for site in &cluster.members {
             scope.spawn(|| {
                 let client = site.client();
                 until("all have migrated", || {
-                    (0..20)
-                        .try_for_each(|_| call::<()>(&client, "KV/Put", request.clone()))
-                        .ok()?;
+                    let put = |_| call::<()>(&client, "KV/Put", request.clone());
+                    (0..20).try_for_each(put).ok()?;
                     cluster.members.iter().all(is_migrated).then_some(())
                 });
             });
@@ -135,7 +128,7 @@ fn etcd_takes_a_directory_back_after_two_downgrades() {
 fn the_version_rises_with_the_members_of_etcd() {
     let mut cluster = Cluster::mixed(&[Etcd("3.5"); 2], "3.5", &[]);
     swap(&cluster[1], Raftwire);
-    until("the member follows", || (claim(&cluster[1]).1 == "follows").then_some(()));
+    until_true("the member follows", || claim(&cluster[1]).1 == "follows");
     // etcd 3.7 panics if the log after its last snapshot has an entry in the form of 3.5.
     cluster[2].flags.push("--snapshot-count=1".into());
     for (release, leader) in [("3.6", 1), ("3.7", 2)] {
@@ -156,8 +149,7 @@ fn replacing_the_last_old_member_does_not_finish_an_upgrade() {
     let mut cluster = Cluster::mixed(&[Etcd("3.5"), Etcd("3.6")], "3.5", &[]);
     // This rewrites the database before the member opens it.
     cluster[1].flags.push("--experimental-bootstrap-defrag-threshold-megabytes=1".into());
-    let large =
-        PutRequest { key: "a".into(), value: vec![1; 1 << 20].into(), ..Default::default() };
+    let large = put_request("a", vec![1; 1 << 20]);
     let written = [(); 3].map(|()| cluster[1].ask::<PutResponse>("KV/Put", &large));
     put(&cluster[1]);
     let revision = written[2].header.unwrap().revision + 1;
@@ -169,7 +161,7 @@ fn replacing_the_last_old_member_does_not_finish_an_upgrade() {
     assert_eq!(claim(&cluster[1]), ("3.5.0".into(), "holds".into()));
     swap(&cluster[1], Etcd("3.5"));
 
-    choose(&mut cluster[1], "3.6");
+    cluster[1].choose_version("3.6");
     swap(&cluster[1], Raftwire);
     cluster[2].wait_for_version("3.6");
 }
@@ -178,7 +170,7 @@ fn replacing_the_last_old_member_does_not_finish_an_upgrade() {
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn a_pinned_version_holds_beside_a_much_newer_etcd() {
     let mut cluster = Cluster::new(2, &[]);
-    choose(&mut cluster[1], "3.5");
+    cluster[1].choose_version("3.5");
     let cluster = cluster.run([Raftwire, Etcd("3.7")]);
     cluster[2].wait_for_version("3.5");
     swap(&cluster[1], Raftwire);
@@ -197,7 +189,7 @@ fn a_founder_of_any_release_can_start_late() {
                 cluster[3].start(Etcd(release));
                 for site in &cluster.members {
                     site.wait_for_version(release);
-                    until("all have published", || (published(site) == 3).then_some(()));
+                    until_true("all have published", || published(site) == 3);
                 }
                 cluster[3].end(Signal::TERM);
             });

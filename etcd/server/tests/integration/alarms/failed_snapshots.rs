@@ -1,6 +1,6 @@
 //! A follower that cannot save its snapshot.
 
-use crate::support::{Cluster, until};
+use crate::support::{Cluster, until_true};
 use std::fs;
 
 #[test]
@@ -13,9 +13,7 @@ fn a_follower_that_cannot_save_snapshots_is_named_and_catches_up_later() {
     cluster.links().isolate(behind, others);
     let [snap, away] = ["member/snap", "away"].map(|name| cluster[behind].data_dir().join(name));
     fs::rename(&snap, &away).unwrap();
-    until("another member leads", || {
-        (![0, id].contains(&cluster[others[0]].status().leader)).then_some(())
-    });
+    until_true("another member leads", || ![0, id].contains(&cluster[others[0]].status().leader));
     (0..5).for_each(|_| cluster[others[0]].put("key", "value"));
     cluster.links().heal();
     let is_warning = |line: &str| {
@@ -23,7 +21,7 @@ fn a_follower_that_cannot_save_snapshots_is_named_and_catches_up_later() {
         parts.iter().all(|part| line.contains(part))
     };
     let has_warning = |number| cluster[number].log().lines().any(is_warning);
-    until("the leader names the follower", || others.into_iter().any(has_warning).then_some(()));
+    until_true("the leader names the follower", || others.into_iter().any(has_warning));
     cluster[behind].wait_for_log("cannot save the snapshot of a leader");
     fs::rename(&away, &snap).unwrap();
     cluster.assert_equal();

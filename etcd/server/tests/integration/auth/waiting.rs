@@ -1,13 +1,12 @@
 //! Calls that wait for longer than their token lives.
 
-use super::{add_user, call, change, token, with};
-use crate::support::{Site, soon, until, wait};
+use super::{add_user, call, change, token};
+use crate::support::{Site, decode_pair, range_request, soon, until, until_true, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::{DeleteRangeRequest, RangeResponse};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -29,19 +28,19 @@ impl Queue {
         for name in ["root", "ann", "bob", "cat", "dan"] {
             add_user(&client, name);
         }
-        wait(client.put(PutRequest { key: "a/root".into(), ..Default::default() })).unwrap();
-        change(&client, "AuthEnable", AuthEnableRequest {});
+        wait(client.set("a/root", "")).unwrap();
+        change(&client, "Auth/AuthEnable", AuthEnableRequest {});
         Self { client, _site }
     }
 
     fn log_in(&self, name: &str) -> Client {
-        with(&self.client, &token(&self.client, name))
+        self.client.with("token", &token(&self.client, name))
     }
 
     /// On a busy machine, a token can expire before its first use.
     fn as_root<A: Message + Default + 'static>(
         &self,
-        method: &str,
+        method: &'static str,
         request: impl Message + Clone + 'static,
     ) -> A {
         until(method, || call(&self.log_in("root"), method, request.clone()).ok())
@@ -49,9 +48,9 @@ impl Queue {
 
     /// Returns how often the key `a/LEASE` was written.
     fn version(&self, lease: i64) -> i64 {
-        let range = RangeRequest { key: format!("a/{lease}").into(), ..Default::default() };
-        let found: RangeResponse = self.as_root("KV/Range", range);
-        found.kvs.first().map_or(0, |pair| KeyValue::decode(pair.clone()).unwrap().version)
+        let found: RangeResponse =
+            self.as_root("KV/Range", range_request(format!("a/{lease}"), ""));
+        found.kvs.first().map_or(0, |pair| decode_pair(pair).version)
     }
 
     fn has(&self, lease: i64) -> bool {
@@ -77,16 +76,14 @@ impl Queue {
             let mut task = None;
             wait(async { task = Some(tokio::spawn(calling)) });
             let task = task?;
-            until("a key or an error", || {
-                (task.is_finished() || self.version(lease) > version).then_some(())
-            });
+            until_true("a key or an error", || task.is_finished() || self.version(lease) > version);
             (!task.is_finished()).then_some(task)
         })
     }
 }
 
 fn next_leader(leaders: &mut Streaming<LeaderResponse>) -> Option<Bytes> {
-    Some(KeyValue::decode(soon(leaders.message()).ok()??.kv).unwrap().key)
+    Some(decode_pair(&soon(leaders.message()).ok()??.kv).key)
 }
 
 fn outlive_tokens(flags: &[&str]) {
@@ -113,7 +110,7 @@ fn outlive_tokens(flags: &[&str]) {
     wait(async { sleep(Duration::from_millis(TTL_SECONDS * 1000 + 100)).await });
 
     canceled.abort();
-    until("the key of the canceled call goes", || (!queue.has(3)).then_some(()));
+    until_true("the key of the canceled call goes", || !queue.has(3));
     for (before, task, key) in [("a/root", lock, "a/1"), ("a/1", campaign, "a/2")] {
         queue.delete(before);
         assert_eq!(soon(task).unwrap(), Ok(()));

@@ -1,6 +1,6 @@
 //! Elections, transfers of leadership, and linearizable reads.
 
-use crate::support::{Cluster, until};
+use crate::support::{Cluster, until_true};
 use raftwire::MemberId;
 use raftwire_consensus::{NodeConfig, ReadError};
 use std::time::Duration;
@@ -48,9 +48,9 @@ fn a_leader_hands_over() {
     assert!(cluster.status(first).term > term);
     // A follower forwards the request to the leader. A leader gives up a transfer after an election
     // timeout, so the test repeats the request.
-    until("the leadership went on", || {
+    until_true("the leadership went on", || {
         cluster[leader].server().node.transfer_leader(MemberId(second));
-        (cluster.leader() == second).then_some(())
+        cluster.leader() == second
     });
     cluster.put(leader, "key", "value");
     assert_eq!(cluster.get(first, "key").as_deref(), Some("value"));
@@ -61,8 +61,8 @@ fn a_member_starts_an_election_on_request() {
     // With check-quorum the others do not vote while they have a leader.
     let cluster = Cluster::start_local(|config| config.check_quorum = false);
     let follower = cluster.follower();
-    until("it leads", || {
+    until_true("it leads", || {
         cluster[follower].server().node.campaign();
-        (cluster.leader() == follower).then_some(())
+        cluster.leader() == follower
     });
 }

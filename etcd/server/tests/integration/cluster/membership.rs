@@ -110,7 +110,7 @@ fn a_moved_member_is_reached_at_its_new_address() {
     // members then find the new address in their logs.
     cluster.put_many(leader, 0, 5);
     cluster.assert_equal();
-    (1..=3).for_each(|id| cluster.stop_member(id));
+    cluster.stop_all();
     for id in 1..=3 {
         cluster[id].config.members.clear();
         cluster.start_member(id);
@@ -144,7 +144,7 @@ fn a_joint_change_survives_restarts_from_the_log_and_from_a_snapshot() {
                 puts == 0 || status.snapshot_index > changed
             });
         }
-        (1..=3).for_each(|id| cluster.stop_member(id));
+        cluster.stop_all();
         (1..=3).for_each(|id| cluster.start_member(id));
         for id in 1..=3 {
             cluster.until_status("both sets vote", id, |status| {

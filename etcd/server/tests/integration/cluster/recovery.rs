@@ -1,8 +1,7 @@
 //! Snapshots, restarts, and members that cannot start.
 
-use crate::support::{Cluster, Local, until};
+use crate::support::{Cluster, Local, copy_dir, until_true};
 use raftwire_consensus::{NodeConfig, Role};
-use std::process::Command;
 
 fn few_entries(config: &mut NodeConfig) {
     (config.snapshot_entries, config.catch_up_entries) = (40, 10);
@@ -44,7 +43,7 @@ fn a_cluster_restarts_from_snapshots_and_logs() {
     cluster.put_many(leader, 0, 150);
     cluster.delete(leader, "key-3");
     let before = cluster.assert_equal();
-    (1..=3).for_each(|id| cluster.stop_member(id));
+    cluster.stop_all();
     for id in 1..=3 {
         cluster.start_member(id);
         assert!(cluster.status(id).snapshot_index > 0);
@@ -71,13 +70,13 @@ fn start_steady() -> Cluster<Local> {
     });
     [1, 3].into_iter().for_each(|id| cluster.start_member(id));
     let [first, third] = [1, 3].map(|id| cluster[id].server().node);
-    until("member 1 leads", || {
+    until_true("member 1 leads", || {
         let can_ask = first.open_streams() == 4 && third.open_streams() == 4;
         let role = first.status().role;
         if can_ask && role == Role::Follower {
             first.campaign();
         }
-        (role == Role::Leader).then_some(())
+        role == Role::Leader
     });
     cluster.leader();
     cluster.start_member(2);
@@ -93,10 +92,9 @@ fn a_member_names_the_entries_that_its_log_lost() {
     cluster.assert_equal();
     cluster.stop_member(follower);
     // An old copy replaces the data of the member.
-    let (dir, copy) =
-        (&cluster[follower].config.dir, &cluster[follower].config.dir.with_extension("copy"));
-    let copied = Command::new("cp").arg("-r").args([dir, copy]).status().unwrap();
-    assert!(copied.success());
+    let dir = &cluster[follower].config.dir;
+    let copy = &dir.with_extension("copy");
+    copy_dir(dir, copy);
     cluster.start_member(follower);
     cluster.put_many(leader, 0, 10);
     let last = cluster.assert_equal().applied;

@@ -1,6 +1,6 @@
 //! Clusters whose members use TLS.
 
-use crate::support::{Cluster, Program, Site, http_status, tls_flags, tunnel, wait};
+use crate::support::{Cluster, Site, http_status, tls_flags, tunnel, wait};
 use raftwire::tls::Tls;
 use raftwire_etcd::messages::{AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions};
 use raftwire_testkit::authority::Authority;
@@ -43,11 +43,10 @@ fn a_member_with_a_foreign_certificate_cannot_join_in() {
 /// Starts a member whose clients need certificates.
 fn start_alone(authority: &Authority) -> Site {
     authority.issue("server", &["127.0.0.1"]);
-    let [mut site] = Site::founders(["a"], &["--client-cert-auth"]);
-    site.flags.extend(tls_flags(authority, "", "server"));
-    site.flags.push(format!("--listen-client-urls=https://{}", site.client_address));
-    site.serve(Program::Raftwire);
-    site
+    Site::alone_with(&["--client-cert-auth"], |site| {
+        site.flags.extend(tls_flags(authority, "", "server"));
+        site.flags.push(format!("--listen-client-urls=https://{}", site.client_address));
+    })
 }
 
 #[test]
@@ -56,17 +55,17 @@ fn a_call_from_a_gateway_lacks_the_user_of_the_certificate() {
     let site = start_alone(&authority);
     let mut config = authority.issue("root", &[]);
     config.protocols = vec!["h2".to_owned()];
-    let mut client = tunnel(site.client_address.clone(), Tls::new(config).unwrap());
+    let client = tunnel(site.client_address.clone(), Tls::new(config).unwrap());
     wait(async {
         let (root, options) = ("root".to_owned(), Some(UserAddOptions { no_password: true }));
         let add = AuthUserAddRequest { name: root.clone(), options, ..Default::default() };
         let grant = AuthUserGrantRoleRequest { user: root.clone(), role: root };
-        client.call::<_, ()>("/etcdserverpb.Auth/UserAdd", add).await.unwrap();
-        client.call::<_, ()>("/etcdserverpb.Auth/UserGrantRole", grant).await.unwrap();
-        client.call::<_, ()>("/etcdserverpb.Auth/AuthEnable", ()).await.unwrap();
+        client.call::<_, ()>("Auth/UserAdd", add).await.unwrap();
+        client.call::<_, ()>("Auth/UserGrantRole", grant).await.unwrap();
+        client.call::<_, ()>("Auth/AuthEnable", ()).await.unwrap();
         client.range("key", false).await.unwrap();
-        client.metadata.insert("grpcgateway-accept", "*/*".parse().unwrap());
-        let refusal = client.range("key", false).await.unwrap_err();
+        let refusal =
+            client.with("grpcgateway-accept", "*/*").range("key", false).await.unwrap_err();
         assert_eq!(refusal.message(), "etcdserver: user name is empty");
     });
 }

@@ -2,9 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test compares the times of two clients")]
 
-use crate::support::{Cluster, Program, until, wait};
+use crate::support::{Cluster, Program, leased_put, tests_with_etcd, until, wait};
 use raftwire_etcd::messages::LeaseGrantRequest;
-use raftwire_mvcc::messages::PutRequest;
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
@@ -20,10 +19,7 @@ fn lock_has_one_owner(release: &'static str) {
     cluster.lead(1);
     let grant = LeaseGrantRequest { id: LEASE, ttl: TTL.as_secs().cast_signed() };
     cluster[1].call::<()>("Lease/LeaseGrant", grant).unwrap();
-    cluster[1].ask::<()>(
-        "KV/Put",
-        &PutRequest { key: "lock".into(), lease: LEASE, ..Default::default() },
-    );
+    cluster[1].ask::<()>("KV/Put", &leased_put("lock", LEASE));
     let (owner, rival) = (cluster[1].client(), cluster[2].client());
     wait(owner.renew(LEASE)).unwrap();
 
@@ -51,26 +47,9 @@ fn lock_has_one_owner(release: &'static str) {
     assert!(taken >= promised, "the lock had two owners for {:?}", promised - taken);
 }
 
-#[test]
-#[ignore = "needs etcd"]
-fn a_lock_has_one_owner_beside_etcd_3_4() {
-    lock_has_one_owner("3.4");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn a_lock_has_one_owner_beside_etcd_3_5() {
-    lock_has_one_owner("3.5");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn a_lock_has_one_owner_beside_etcd_3_6() {
-    lock_has_one_owner("3.6");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn a_lock_has_one_owner_beside_etcd_3_7() {
-    lock_has_one_owner("3.7");
+tests_with_etcd! {
+    a_lock_has_one_owner_beside_etcd_3_4: lock_has_one_owner("3.4");
+    a_lock_has_one_owner_beside_etcd_3_5: lock_has_one_owner("3.5");
+    a_lock_has_one_owner_beside_etcd_3_6: lock_has_one_owner("3.6");
+    a_lock_has_one_owner_beside_etcd_3_7: lock_has_one_owner("3.7");
 }

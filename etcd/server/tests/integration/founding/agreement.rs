@@ -1,9 +1,9 @@
 //! `check` and a start give the same answer.
 
 use super::{command, host, port};
-use crate::support::{Process, Site, until};
+use crate::support::{Process, Site, until, voter_request};
 use raftwire_bolt::{Batch, Database, Options};
-use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest};
+use raftwire_etcd::messages::MemberIdRequest;
 use raftwire_testkit::process;
 use std::fs::{self, Permissions};
 use std::net::{Ipv6Addr, TcpListener, TcpStream};
@@ -92,10 +92,8 @@ fn listens_on_localhost_beside_each_of_its_addresses() {
 fn the_folders_may_be_in_one_that_this_user_can_neither_write_nor_list() {
     let case = Case::new("", &["closed/wal", "closed/data"]);
     case.set_mode("closed", 0o111);
-    let log = case.refuses(
-        "--wal-dir=closed/new",
-        "--wal-dir names closed/new, but this user cannot write closed",
-    );
+    let reason = "--wal-dir names closed/new, but this user cannot write closed";
+    let log = case.refuses("--wal-dir=closed/new", reason);
     assert!(!log.contains("write the data directory"), "{log}");
     case.refuses("--data-dir=closed/new", "this user cannot write closed");
     case.works("--wal-dir=closed/wal --data-dir=closed/data");
@@ -117,10 +115,8 @@ fn the_folders_may_be_mount_points_or_links() {
     let mounts = "mount --bind wal wal; mount --bind data data";
     Case::new(mounts, &["wal/lost+found", "data/lost+found"]).works("--wal-dir=wal");
 
-    let case = Case::new(
-        "mount --bind snap data/member/snap",
-        &["snap/lost+found", "data/member/snap", "wal"],
-    );
+    let mounts = "mount --bind snap data/member/snap";
+    let case = Case::new(mounts, &["snap/lost+found", "data/member/snap", "wal"]);
     symlink(case.host.path("wal"), case.host.path("data/member/wal")).unwrap();
     case.works("");
 }
@@ -130,11 +126,9 @@ fn the_folders_may_be_mount_points_or_links() {
 fn both_refuse_the_same_addresses() {
     let case = Case::new("", &["closed"]);
     let port = port(&case.host.client_address);
-    case.refuses(&format!("--listen-metrics-urls=http://0.0.0.0:{port}"), "is part of");
-    case.refuses(
-        &format!("--listen-metrics-urls=http://localhost:{port}"),
-        "both have the address",
-    );
+    for (host, reason) in [("0.0.0.0", "is part of"), ("localhost", "both have the address")] {
+        case.refuses(&format!("--listen-metrics-urls=http://{host}:{port}"), reason);
+    }
     case.set_mode("closed", 0o500);
     case.refuses("--listen-metrics-urls=unix://closed/socket", "Permission denied");
     let _socket = UnixListener::bind(case.host.path("socket")).unwrap();
@@ -200,8 +194,7 @@ fn a_member_that_knows_of_its_removal_does_not_pass() {
     let flags = "--strict-reconfig-check=false --election-timeout=30000";
     let first = a.starts(&format!("{flags} --name=a"));
     let id = a.host.members(true)[0].id;
-    let add = MemberAddRequest { peer_urls: vec![b.host.peer_url()], ..Default::default() };
-    a.host.call::<()>("Cluster/MemberAdd", add).unwrap();
+    a.host.call::<()>("Cluster/MemberAdd", voter_request(b.host.peer_url())).unwrap();
     let cluster = format!("--initial-cluster=a={},b={}", a.host.peer_url(), b.host.peer_url());
     let _second = b.starts(&format!("{flags} --name=b --initial-cluster-state=existing {cluster}"));
     // The member may end before it answers.

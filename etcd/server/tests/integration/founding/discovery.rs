@@ -1,8 +1,9 @@
 //! Founders find each other in the DNS, or at another cluster.
 
 use super::{command, host, member_id, port, serve};
+use crate::gateway::errors::add_root;
+use crate::gateway::web::Web;
 use crate::support::{Process, Site, wait};
-use raftwire_etcd::messages::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 use simple_dns::rdata::{RData, SRV};
@@ -115,12 +116,7 @@ fn logs_in_at_the_discovery_service_and_logs_no_password() {
     let (service, host) = (host(), host());
     let _service = serve(&service, &["--bcrypt-cost=4"]);
     service.put("/_etcd/registry/t/_config/size", "1");
-    let root = || "root".to_owned();
-    let add = AuthUserAddRequest { name: root(), password: "s3same".into(), ..Default::default() };
-    service.call::<()>("Auth/UserAdd", add).unwrap();
-    let grant = AuthUserGrantRoleRequest { user: root(), role: root() };
-    service.call::<()>("Auth/UserGrantRole", grant).unwrap();
-    service.call::<()>("Auth/AuthEnable", AuthEnableRequest {}).unwrap();
+    add_root(&Web::of(&service), "s3same");
     let start = |flags: &[&str]| {
         let mut command = command(&host, &["--discovery-token=t", "--log-level=debug"]);
         command.arg(format!("--discovery-endpoints={}", service.client_address));

@@ -1,7 +1,7 @@
 //! Where the files are, how many stay, and whose they are.
 
 use super::{command, hashes, host, serve};
-use crate::support::{Process, Site, until, wait};
+use crate::support::{Process, Site, until_true, wait};
 use raftwire_bolt::{Batch, Database, Options};
 use std::fs;
 
@@ -47,14 +47,14 @@ fn keeps_as_many_snapshots_as_the_flag_says() {
         names.filter(|name| name.starts_with('0') && name.ends_with(".snap")).count()
     };
     let member = serve(&host, &["--max-snapshots=0", "--snapshot-count=2"]);
-    until("more snapshots than by default", || {
+    until_true("more snapshots than by default", || {
         host.put("key", "value");
-        (count() > 10).then_some(())
+        count() > 10
     });
     member.stop();
     // The stop may leave a file that the log does not name. It counts only after the next snapshot.
     let _member = serve(&host, &["--max-snapshots=2", "--snapshot-count=2"]);
-    until("the surplus is removed", || (count() == 2).then_some(()));
+    until_true("the surplus is removed", || count() == 2);
 }
 
 #[test]

@@ -8,8 +8,7 @@ mod discovery;
 mod files;
 mod warnings;
 
-use crate::support::{Process, Site, our_program};
-use raftwire_etcd::messages::MemberAddRequest;
+use crate::support::{Process, Site, our_program, voter_request};
 use raftwire_etcd::program::member_id;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -87,8 +86,7 @@ fn founds_and_joins_by_the_name_of_its_host_and_goes_on_alone() {
     let [a_named, b_named] = [&a, &b].map(|host| host.peer_url().replace("127.0.0.1", "localhost"));
     let first = serve(&a, &["--name=a", &format!("--initial-cluster=a={a_named}")]);
     assert_eq!(a.members(true)[0].id, member_id(&[a_named.parse().unwrap()], "etcd-cluster").0);
-    let add = MemberAddRequest { peer_urls: vec![b_named], ..Default::default() };
-    a.call::<()>("Cluster/MemberAdd", add).unwrap();
+    a.call::<()>("Cluster/MemberAdd", voter_request(b_named)).unwrap();
     let cluster = format!("--initial-cluster=a={a_named},b={}", b.peer_url());
     let second = serve(&b, &["--name=b", &cluster, "--initial-cluster-state=existing"]);
     b.put("key", "value");

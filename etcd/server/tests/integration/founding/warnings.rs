@@ -1,8 +1,8 @@
 //! What a member says and publishes at its start.
 
 use super::{command, host, serve};
-use crate::support::{Process, Site, initial_cluster, until};
-use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse};
+use crate::support::{Process, Site, initial_cluster, learner_request, until, until_true};
+use raftwire_etcd::messages::MemberAddResponse;
 use raftwire_etcd::program::member_id;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -81,7 +81,7 @@ fn a_founder_with_another_token_says_so_and_writes_no_log() {
     // This warning is one of the transport, which knows only ids.
     let line = warned(&b, 1, "cannot open a stream", "a");
     assert_eq!(line["peer-urls"], hosts[0].peer_url());
-    until("advice", || warnings(&b).iter().any(|it| it["advice"].is_string()).then_some(()));
+    until_true("advice", || warnings(&b).iter().any(|it| it["advice"].is_string()));
     drop(a);
 
     let fewer = initial_cluster(&hosts[..2]);
@@ -133,8 +133,7 @@ fn urls_are_published_and_hashed_in_the_form_of_etcd() {
     assert_eq!(member.peer_urls, urls);
     assert_eq!(member.id, member_id(&urls.map(|url| url.parse().unwrap()), "etcd-cluster").0);
     let learner = Site::new("learner");
-    let peer_urls = vec![format!(" {} ", learner.peer_url().to_uppercase())];
-    let add = MemberAddRequest { peer_urls, is_learner: true };
+    let add = learner_request(format!(" {} ", learner.peer_url().to_uppercase()));
     let added: MemberAddResponse = host.call("Cluster/MemberAdd", add).unwrap();
     assert_eq!(added.member.unwrap().peer_urls, [learner.peer_url()]);
 }

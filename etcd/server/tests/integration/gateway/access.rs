@@ -37,7 +37,7 @@ fn the_gateway_can_be_turned_off() {
 fn a_token_passes_in_each_of_its_places() {
     let (_site, webs) = start(&["--bcrypt-cost=4"]);
     let (web, login) = (&webs[0], r#"{"name":"root","password":"a"}"#);
-    add_root(web);
+    add_root(web, "a");
     let token = web.post("auth/authenticate", login).1["token"].as_str().unwrap().to_owned();
     let (bearer, range) = (format!("Bearer {token}"), r#"{"key":"YQ=="}"#);
     for web in &webs {

@@ -143,12 +143,8 @@ fn etcd_sends_the_same_chunks() {
             talk(&Port::start(program, authority.as_ref(), &["--bcrypt-cost=4"]), 1)
         });
         for (theirs, ours) in theirs.iter().zip(&ours) {
-            assert!(
-                theirs == ours,
-                "{:.1000}\n{:.1000}",
-                json!(theirs).to_string(),
-                json!(ours).to_string()
-            );
+            let texts = [theirs, ours].map(|stream| json!(stream).to_string());
+            assert!(theirs == ours, "{:.1000}\n{:.1000}", texts[0], texts[1]);
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::streams::{connect, exchange};
 use super::web::{Web, start};
 use crate::interop::beside_etcd;
-use crate::support::until;
+use crate::support::until_true;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -17,17 +17,17 @@ fn without_method(web: &Web) -> [(u16, String); 2] {
     })
 }
 
-/// Returns the error of a stream whose token is invalid.
+/// Returns the error of a stream whose token is invalid. The authentication must be on.
 fn of_stream(web: &Web) -> (u16, Value) {
     let fields = [("grpc-metadata-token", "nothing")];
     let response = web.ask("POST /v3/maintenance/snapshot", &fields, "{}");
     (response.status().as_u16(), response.body().parse().unwrap())
 }
 
-/// Turns the authentication on, so that [`of_stream`] fails. The password is `a`.
-pub(super) fn add_root(web: &Web) {
+/// Adds the user `root`, and turns the authentication on.
+pub(crate) fn add_root(web: &Web, password: &str) {
     for (route, body) in [
-        ("user/add", r#"{"name":"root","password":"a"}"#),
+        ("user/add", &*json!({ "name": "root", "password": password }).to_string()),
         ("role/add", r#"{"name":"root"}"#),
         ("user/grant", r#"{"user":"root","role":"root"}"#),
         ("enable", ""),
@@ -51,7 +51,7 @@ fn a_cluster_of_3_5_has_the_errors_of_that_release() {
         let last = web.open("lease/keepalive", r#"{"ID":1}{"ID":[]}"#).1.last().unwrap();
         assert_eq!([&last["error"]["grpc_code"], &last["error"]["http_code"]], [3, 400]);
     }
-    add_root(&webs[0]);
+    add_root(&webs[0], "a");
     let error = json!({
         "code": 16,
         "grpc_code": 16,
@@ -75,9 +75,9 @@ fn etcd_has_the_same_errors() {
                 .map(|(status, text)| (status, text.parse().unwrap_or_else(|_| json!(text))))
         };
         assert_eq!(plain(&ours), plain(&theirs), "{release}");
-        add_root(&theirs);
-        until("the authentication is on", || {
-            (ours.post("kv/range", r#"{"key":"YQ=="}"#).0 != 200).then_some(())
+        add_root(&theirs, "a");
+        until_true("the authentication is on", || {
+            ours.post("kv/range", r#"{"key":"YQ=="}"#).0 != 200
         });
         // etcd 3.5 has another code for this error, so only the names of the fields are compared.
         let [mut ours, theirs] = [ours, theirs].map(|web| {

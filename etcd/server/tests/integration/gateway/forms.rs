@@ -2,13 +2,9 @@
 
 use super::streams::check_websocket;
 use super::web::{Web, start};
-use crate::support::until;
+use crate::support::{ETCD_TIMING, Program, Site};
 use prost_reflect::DescriptorPool;
-use raftwire_testkit::process::{self, Killed};
 use serde_json::{Value, json};
-use std::net::TcpStream;
-use std::path::Path;
-use std::process::Stdio;
 
 /// A request, its body, the status, and the response without its headers. A number stands for an error with that code.
 #[rustfmt::skip]
@@ -70,9 +66,7 @@ fn check_talk(web: &Web) {
     for (line, body, status, expected) in TALK {
         let response = web.ask(line, &[], body);
         assert_eq!(response.headers()["content-type"], "application/json");
-        let (expected, json) =
-            (expected.parse::<Value>().unwrap(), response.body().parse::<Value>());
-        let json = json.unwrap();
+        let [expected, json] = [*expected, response.body()].map(|it| it.parse::<Value>().unwrap());
         let found = if expected.is_number() { json["code"].clone() } else { without_headers(json) };
         assert_eq!((response.status().as_u16(), found), (*status, expected), "{line} {body}");
     }
@@ -98,19 +92,9 @@ fn requests_and_responses_have_the_json_of_etcd() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn etcd_gives_the_same_answers() {
-    let folder = std::env::var_os("RAFTWIRE_PEERS").expect("see perf/peers/go/build.sh");
-    let dir = tempfile::tempdir().unwrap();
-    // No other program uses this address, so its ports are free.
-    let host = format!("127.{}.{}.1", fastrand::u8(1..), fastrand::u8(..));
-    let mut etcd = process::command(Path::new(&folder).join("member-3.7"));
-    etcd.arg("etcd").current_dir(&dir).stderr(Stdio::null()).args([
-        format!("--listen-peer-urls=http://{host}:12380"),
-        format!("--listen-client-urls=http://{host}:12379"),
-        format!("--advertise-client-urls=http://{host}:12379"),
-    ]);
-    let _etcd = Killed(etcd.spawn().unwrap());
-    let web = Web { address: format!("{host}:12379"), is_http2: false };
-    until("etcd listens", || TcpStream::connect(&web.address).ok());
+    let [site] = Site::founders(["a"], &ETCD_TIMING);
+    site.serve(Program::Etcd("3.7"));
+    let web = Web::of(&site);
     check_talk(&web);
     check_websocket(&web);
 }

@@ -4,7 +4,7 @@
 
 mod access;
 mod chunks;
-mod errors;
+pub(crate) mod errors;
 mod forms;
 pub(crate) mod raw;
 mod streams;

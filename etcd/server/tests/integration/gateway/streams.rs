@@ -2,7 +2,7 @@
 
 use super::raw::Raw;
 use super::web::{Fields, Web, start};
-use crate::support::{soon, until};
+use crate::support::{soon, until, until_true};
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -202,7 +202,7 @@ fn all_clients_share_the_limit_of_streams_and_a_closed_stream_frees_its_place() 
     for kind in 0..3 {
         assert_eq!(status("20m"), 504);
         drop(streams.remove(0));
-        until("a place is free", || (status("1S") == 200).then_some(()));
+        until_true("a place is free", || status("1S") == 200);
         streams.push(open(kind));
     }
 }

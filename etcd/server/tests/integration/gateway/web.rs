@@ -10,6 +10,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use std::convert::Infallible;
+use std::io::BufRead;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tonic::body::Body;
@@ -82,7 +83,11 @@ impl Web {
     }
 
     /// Opens a stream, and waits for the head of the response. The body goes on while the sender lives.
-    pub(crate) fn open(&self, route: &str, first: &str) -> (UnboundedSender<String>, Lines) {
+    pub(crate) fn open(
+        &self,
+        route: &str,
+        first: &str,
+    ) -> (UnboundedSender<String>, impl Iterator<Item = Value> + use<>) {
         let (sender, mut chunks) = unbounded_channel::<String>();
         sender.send(first.to_owned()).unwrap();
         let frame = |chunk| Ok::<_, Infallible>(Frame::data(Bytes::from(chunk)));
@@ -90,25 +95,36 @@ impl Web {
         let line = format!("POST /v3/{route}");
         let response = soon(self.send(&line, &[], Body::new(StreamBody::new(frames))));
         assert_eq!(response.status(), 200);
-        (sender, Lines { body: response.into_body(), text: Vec::new() })
+        (sender, Lines { response, text: Vec::new() }.map(|line| line.parse().unwrap()))
+    }
+
+    /// Sends a GET, and waits for the head of the response.
+    pub(crate) fn watch(&self, target: &str) -> Lines {
+        let response = soon(self.send(&format!("GET {target}"), &[], Body::empty()));
+        Lines { response, text: Vec::new() }
     }
 }
 
-/// The responses of a stream.
+/// The lines of a response, each with its line break.
 pub(crate) struct Lines {
-    body: Incoming,
+    pub(crate) response: Response<Incoming>,
     text: Vec<u8>,
 }
 
 impl Iterator for Lines {
-    type Item = Value;
+    type Item = String;
 
-    fn next(&mut self) -> Option<Value> {
-        loop {
-            if let Some(end) = self.text.iter().position(|byte| *byte == b'\n') {
-                return Some(serde_json::from_slice(self.text.drain(..=end).as_slice()).unwrap());
-            }
-            self.text.extend(soon(self.body.frame())?.unwrap().into_data().unwrap());
+    fn next(&mut self) -> Option<String> {
+        // A search from the beginning after each chunk would be slow for a long line.
+        let mut has_line = self.text.contains(&b'\n');
+        while !has_line {
+            let chunk = soon(self.response.body_mut().frame())?.unwrap().into_data().unwrap();
+            has_line = chunk.contains(&b'\n');
+            self.text.extend_from_slice(&chunk);
         }
+        let mut line = String::new();
+        let length = self.text.as_slice().read_line(&mut line).unwrap();
+        self.text.drain(..length);
+        Some(line)
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{NAMES, put, revisions};
 use crate::support::faults::seed;
-use crate::support::{Cluster, Program, Site, until};
+use crate::support::{Cluster, Program, Site, tests_with_etcd, until_true};
 use fastrand::Rng;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ impl Writers {
     fn await_writes(&self, count: usize) {
         let written = || self.0.written.lock().unwrap().len();
         let goal = written() + count;
-        until("the cluster takes writes", || (written() >= goal).then_some(()));
+        until_true("the cluster takes writes", || written() >= goal);
     }
 
     /// Asserts that a member has each acknowledged write, at its revision.
@@ -69,11 +69,8 @@ impl Drop for Writers {
 fn swap(sites: &[Site], release: &'static str) {
     let killed: Vec<_> = sites.iter().map(|site| site.end(Signal::KILL)).collect();
     for (site, killed) in sites.iter().zip(killed) {
-        site.start(if killed == Program::Etcd(release) {
-            Program::Raftwire
-        } else {
-            Program::Etcd(release)
-        });
+        let etcd = Program::Etcd(release);
+        site.start(if killed == etcd { Program::Raftwire } else { etcd });
     }
 }
 
@@ -102,26 +99,9 @@ fn take_turns(release: &'static str, catch_up: Option<&str>) {
     cluster.wait_for_version(release);
 }
 
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn no_write_is_lost_with_3_4() {
-    take_turns("3.4", None);
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn no_write_is_lost_with_3_5() {
-    take_turns("3.5", Some("--experimental-snapshot-catchup-entries=10"));
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn no_write_is_lost_with_3_6() {
-    take_turns("3.6", Some("--snapshot-catchup-entries=10"));
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn no_write_is_lost_with_3_7() {
-    take_turns("3.7", Some("--snapshot-catchup-entries=10"));
+tests_with_etcd! {
+    no_write_is_lost_with_3_4: take_turns("3.4", None);
+    no_write_is_lost_with_3_5: take_turns("3.5", Some("--experimental-snapshot-catchup-entries=10"));
+    no_write_is_lost_with_3_6: take_turns("3.6", Some("--snapshot-catchup-entries=10"));
+    no_write_is_lost_with_3_7: take_turns("3.7", Some("--snapshot-catchup-entries=10"));
 }

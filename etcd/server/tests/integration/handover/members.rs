@@ -1,16 +1,15 @@
 //! Changes of members leave the same members here as in etcd.
 
 use super::{NAMES, put, revisions};
-use crate::support::{Program, Site, until};
-use raftwire_etcd::messages::{ClusterMember, MemberAddRequest, MemberUpdateRequest};
+use crate::support::{Program, Site, learner_request, tests_with_etcd, until};
+use raftwire_etcd::messages::{ClusterMember, MemberUpdateRequest};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use tonic::Status;
 
 /// Tries to add a learner. The list of members tells whether that has worked.
 fn add_learner(site: &Site, url: &str) {
-    let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
-    let _ = site.answer::<()>("Cluster/MemberAdd", &request);
+    let _ = site.answer::<()>("Cluster/MemberAdd", &learner_request(url));
 }
 
 fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
@@ -64,14 +63,7 @@ fn compare(release: &'static str) {
     assert_eq!(added(&etcd, &ours), before);
 }
 
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn the_members_equal_those_of_3_4_and_3_5() {
-    ["3.4", "3.5"].into_iter().for_each(compare);
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn the_members_equal_those_of_3_6_and_3_7() {
-    ["3.6", "3.7"].into_iter().for_each(compare);
+tests_with_etcd! {
+    the_members_equal_those_of_3_4_and_3_5: ["3.4", "3.5"].into_iter().for_each(compare);
+    the_members_equal_those_of_3_6_and_3_7: ["3.6", "3.7"].into_iter().for_each(compare);
 }

@@ -13,9 +13,9 @@ mod kills;
 mod members;
 mod moments;
 
-use crate::support::{Site, call};
+use crate::support::{Site, call, put_request};
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::messages::{PutRequest, PutResponse};
+use raftwire_mvcc::messages::PutResponse;
 use std::collections::BTreeMap;
 
 /// The names of three founders. Go escapes the last character in JSON.
@@ -28,7 +28,6 @@ fn revisions(site: &Site) -> BTreeMap<String, i64> {
 
 /// Puts a key. Returns the revision if the member acknowledges it.
 fn put(client: &Client, key: &str) -> Option<i64> {
-    let put =
-        PutRequest { key: key.to_owned().into(), value: "value".into(), ..Default::default() };
-    Some(call::<PutResponse>(client, "KV/Put", put).ok()?.header?.revision)
+    let put: PutResponse = call(client, "KV/Put", put_request(key.to_owned(), "value")).ok()?;
+    Some(put.header?.revision)
 }

@@ -1,13 +1,20 @@
 //! Builds the directories that etcd leaves if it is killed at a rare moment.
 
 use super::{NAMES, revisions};
-use crate::support::{Program, Site, until};
+use crate::support::{Program, Site, until_true};
 use raftwire_etcd::program::{cluster_id, member_id};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, Wal, WalOptions};
 use rustix::process::Signal;
 use std::fs;
 use std::sync::Arc;
+
+/// Leaves the folders of a member, and a log without entries.
+fn create_empty_log(site: &Site, owner: Metadata) {
+    fs::create_dir_all(site.data_dir().join("member/snap")).unwrap();
+    let (disk, dir) = (Arc::new(OsDisk::default()), site.data_dir().join("member/wal"));
+    Wal::create(disk, &dir, owner, WalOptions::default()).unwrap().close().unwrap();
+}
 
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
@@ -21,7 +28,7 @@ fn the_other_program_continues_a_founding() {
     ] {
         let [site] = Site::founders(["a"], &[]);
         site.start(first);
-        until(file, || site.data_dir().join("member").join(file).exists().then_some(()));
+        until_true(file, || site.data_dir().join("member").join(file).exists());
         site.end(Signal::KILL);
         site.start(second);
         site.put("key", "value");
@@ -56,14 +63,8 @@ fn starts_on_an_empty_log_with_or_without_a_database() {
     a.put("before", "value");
     let owner = wal::owner(&OsDisk::default(), &a.data_dir().join("member/wal")).unwrap().unwrap();
     let member = member_id(&[c.peer_url().parse().unwrap()], "etcd-cluster").0;
-    let empty_log = |site: &Site| {
-        let (disk, dir) = (Arc::new(OsDisk::default()), site.data_dir().join("member/wal"));
-        let log = Wal::create(disk, &dir, Metadata { member, ..owner }, WalOptions::default());
-        log.unwrap().close().unwrap();
-    };
     // etcd was killed before it had written its first entries.
-    fs::create_dir_all(c.data_dir().join("member/snap")).unwrap();
-    empty_log(&c);
+    create_empty_log(&c, Metadata { member, ..owner });
     let leftover = c.data_dir().join("member/snap/db.tmp.123");
     fs::write(&leftover, "of a defragmentation").unwrap();
     c.start(Program::Raftwire);
@@ -74,7 +75,7 @@ fn starts_on_an_empty_log_with_or_without_a_database() {
     c.wait_for_version("3.7");
     c.end(Signal::TERM);
     fs::remove_dir_all(c.data_dir().join("member/wal")).unwrap();
-    empty_log(&c);
+    create_empty_log(&c, Metadata { member, ..owner });
     for site in [&a, &b] {
         site.end(Signal::KILL);
     }
@@ -91,15 +92,11 @@ fn starts_on_an_empty_log_with_or_without_a_database() {
 fn the_first_founder_does_not_found_again_with_the_flags_of_a_larger_cluster() {
     let [a, _b] = Site::founders(["a", "b"], &[]);
     let id = member_id(&[a.peer_url().parse().unwrap()], "etcd-cluster");
-    let owner = Metadata { member: id.0, cluster: cluster_id([id]).0 };
-    fs::create_dir_all(a.data_dir().join("member/snap")).unwrap();
-    let dir = a.data_dir().join("member/wal");
-    let log = Wal::create(Arc::new(OsDisk::default()), &dir, owner, WalOptions::default());
-    log.unwrap().close().unwrap();
+    create_empty_log(&a, Metadata { member: id.0, cluster: cluster_id([id]).0 });
     a.start(Program::Raftwire);
     a.wait_for_log("accepting members");
     a.end(Signal::KILL);
-    let disk = Arc::new(OsDisk::default());
+    let (disk, dir) = (Arc::new(OsDisk::default()), a.data_dir().join("member/wal"));
     let (_, replay) = Wal::open(disk, &dir, &Default::default(), WalOptions::default()).unwrap();
     assert_eq!(replay.entries, []);
 }

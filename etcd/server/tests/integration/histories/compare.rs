@@ -1,7 +1,6 @@
 //! Compares the members: each record of their databases, and their members, voters and versions.
 
 use super::History;
-use super::events::LIST;
 use super::member::Member;
 use super::requests::ALARM;
 use super::users::{PASSWORDS, ROOT};
@@ -11,8 +10,7 @@ use prost::Message;
 use raftwire::raftpb::SnapshotMetadata;
 use raftwire_bolt::{Database, Options};
 use raftwire_etcd::messages::{
-    AlarmAction, AlarmRequest, AlarmType, MemberListRequest, MembersResponse, SnapshotRequest,
-    SnapshotResponse,
+    AlarmAction, AlarmRequest, AlarmType, SnapshotRequest, SnapshotResponse,
 };
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
@@ -91,8 +89,7 @@ impl History {
 
     /// Returns all that a member has. Returns `None` while it removes compacted records, or if it does not answer.
     fn records(&self, at: u64) -> Option<Records> {
-        let MembersResponse { members, .. } =
-            self.cluster[at].ask(ROOT, LIST, &MemberListRequest::default()).ok()?;
+        let members = self.cluster[at].members()?;
         let mut records = self.database(at)?;
         let compaction = |name| records.get(&key("meta", name)).cloned();
         let compacted = compaction("finishedCompactRev");
@@ -112,15 +109,11 @@ impl History {
             records.insert(key("(raft)", name), format!("{ids:?}").into());
         }
         for member in members {
-            records.insert(
-                key("(members)", &format!("{:x}", member.id)),
-                format!("{member:?}").into(),
-            );
+            let id = format!("{:x}", member.id);
+            records.insert(key("(members)", &id), format!("{member:?}").into());
         }
-        records.insert(
-            key("(version)", ""),
-            self.cluster[at].site.versions()?["etcdcluster"].as_str()?.to_owned().into(),
-        );
+        let version = self.cluster[at].site.versions()?["etcdcluster"].as_str()?.to_owned();
+        records.insert(key("(version)", ""), version.into());
         Some(records)
     }
 
@@ -128,8 +121,7 @@ impl History {
         let (client, mut file) =
             (self.cluster[at].client(ROOT).ok()?, tempfile::tempfile().unwrap());
         wait(async {
-            let path = "/etcdserverpb.Maintenance/Snapshot";
-            let mut parts = client.open_with_one(path, SnapshotRequest {}).await;
+            let mut parts = client.open_with_one("Maintenance/Snapshot", SnapshotRequest {}).await;
             while let Some(SnapshotResponse { blob, .. }) = parts.message().await.unwrap() {
                 file.write_all(&blob).unwrap();
             }

@@ -3,20 +3,17 @@
 use super::History;
 use super::member::{Member, Program, SNAPSHOT_ENTRIES};
 use super::users::ROOT;
-use crate::support::until;
+use crate::support::{learner_request, until, voter_request};
 use prost::Message;
-use raftwire_etcd::messages::{
-    MemberAddRequest, MemberIdRequest, MemberListRequest, MemberUpdateRequest, MembersResponse,
-};
+use raftwire_etcd::messages::{MemberIdRequest, MemberUpdateRequest};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use std::fmt::Debug;
 
-pub(super) const LIST: &str = "/etcdserverpb.Cluster/MemberList";
-const ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
-const UPDATE: &str = "/etcdserverpb.Cluster/MemberUpdate";
-const PROMOTE: &str = "/etcdserverpb.Cluster/MemberPromote";
-const REMOVE: &str = "/etcdserverpb.Cluster/MemberRemove";
+const ADD: &str = "Cluster/MemberAdd";
+const UPDATE: &str = "Cluster/MemberUpdate";
+const PROMOTE: &str = "Cluster/MemberPromote";
+const REMOVE: &str = "Cluster/MemberRemove";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
@@ -136,17 +133,16 @@ impl History {
     fn change_members(&mut self) {
         let ports = [(); 3].map(|()| ReservedPort::new());
         let [first, second, third] = ports.each_ref().map(|it| format!("http://{}", it.address()));
-        let (taken, is_learner) = (self.cluster[1].site.peer_url(), true);
+        let taken = self.cluster[1].site.peer_url();
         for url in [&taken, &first, &second] {
-            self.change_member(ADD, &MemberAddRequest { peer_urls: vec![url.clone()], is_learner });
+            self.change_member(ADD, &learner_request(url));
         }
         let (id, voter) = (self.id_of(&first).unwrap_or(7), self.cluster[1].id());
         for id in [id, voter, 7] {
             self.change_member(PROMOTE, &MemberIdRequest { id });
         }
         // Three of four voters run, which is still a quorum.
-        let peer_urls = vec![second.clone()];
-        self.change_member(ADD, &MemberAddRequest { peer_urls, is_learner: false });
+        self.change_member(ADD, &voter_request(&second));
         let absent = self.id_of(&second).unwrap_or(7);
         for (id, url) in [(absent, &taken), (7, &third), (absent, &third), (id, &second)] {
             self.change_member(UPDATE, &MemberUpdateRequest { id, peer_urls: vec![url.clone()] });
@@ -161,8 +157,7 @@ impl History {
         let new = Member::new(self.round + 2, self.cluster[old].program);
         let (url, old_url) = (new.site.peer_url(), self.cluster[old].site.peer_url());
         let id = until("a learner is added", || {
-            let request = MemberAddRequest { peer_urls: vec![url.clone()], is_learner: true };
-            self.change_member(ADD, &request);
+            self.change_member(ADD, &learner_request(&url));
             self.id_of(&url)
         });
         self.settle();
@@ -173,9 +168,7 @@ impl History {
             let leader =
                 (1..=3).find(|at| self.cluster[*at].status().is_some_and(|it| it.is_leader()))?;
             self.send(leader, ROOT, PROMOTE, &MemberIdRequest { id });
-            let listed = self.cluster[leader].ask(ROOT, LIST, &MemberListRequest::default());
-            let MembersResponse { members, .. } = listed.ok()?;
-            members.iter().all(|member| !member.is_learner).then_some(())
+            self.cluster[leader].members()?.iter().all(|member| !member.is_learner).then_some(())
         });
         self.lead(old % 3 + 1);
         // The old member runs until the others have removed it.
@@ -192,17 +185,15 @@ impl History {
     }
 
     fn id_of(&self, url: &str) -> Option<u64> {
-        let MembersResponse { members, .. } = until("the leader lists the members", || {
-            let leader = self.settle();
-            self.cluster[leader].ask(ROOT, LIST, &MemberListRequest::default()).ok()
-        });
+        let members =
+            until("the leader lists the members", || self.cluster[self.settle()].members());
         members.iter().find(|member| member.peer_urls == [url]).map(|member| member.id)
     }
 
-    fn change_member<Q: Message + Clone + Debug + 'static>(
+    fn change_member(
         &mut self,
         path: &'static str,
-        request: &Q,
+        request: &(impl Message + Clone + Debug + 'static),
     ) {
         // The leader drops a change while it has not applied the one before.
         let (leader, any) = (self.settle(), self.any_member());

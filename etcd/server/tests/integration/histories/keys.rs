@@ -1,6 +1,7 @@
 //! Random puts, deletions and transactions. They use few keys and leases, so that they meet each other.
 
 use super::History;
+use crate::support::txn_request;
 use bytes::Bytes;
 use raftwire_mvcc::TXN_OPS_MAX;
 use raftwire_mvcc::messages::{
@@ -106,23 +107,20 @@ impl History {
     }
 
     fn operation(&mut self, levels: usize) -> RequestOp {
-        op(match self.random.u8(..8) {
+        let request = match self.random.u8(..8) {
             0 | 1 => Request::Range(self.range()),
             2 => Request::DeleteRange(self.deletion()),
             3..6 if levels > 1 => Request::Txn(self.any_txn(levels - 1)),
             _ => Request::Put(self.put()),
-        })
+        };
+        RequestOp { request: Some(request) }
     }
 
     /// Returns a transaction with a put at this level.
     pub(super) fn deep_txn(&mut self, levels: usize) -> TxnRequest {
-        let around = |request| TxnRequest { success: vec![op(request)], ..Default::default() };
+        let around = |request| txn_request([request]);
         (1..levels).fold(around(Request::Put(self.put())), |inner, _| around(Request::Txn(inner)))
     }
-}
-
-pub(super) const fn op(request: Request) -> RequestOp {
-    RequestOp { request: Some(request) }
 }
 
 fn has_duplicates(txn: &TxnRequest) -> bool {

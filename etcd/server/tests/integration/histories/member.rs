@@ -3,9 +3,7 @@
 use super::users::{PASSWORDS, ROOT};
 use crate::support::{self, Site, View, call_within, until};
 use prost::Message;
-use raftwire_etcd::messages::{
-    AuthenticateRequest, AuthenticateResponse, MoveLeaderRequest, StatusRequest, StatusResponse,
-};
+use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
 use rustix::process::Signal;
 use std::cell::RefCell;
@@ -80,13 +78,8 @@ impl Member {
     }
 
     pub(super) fn assert_alive(&self) {
-        assert_eq!(
-            self.site.exit_status(),
-            None,
-            "{} ({}) has ended",
-            self.site.name,
-            self.program
-        );
+        let Self { site, program, .. } = self;
+        assert_eq!(site.exit_status(), None, "{} ({program}) has ended", site.name);
     }
 
     /// Returns the client of a user. It has no token if the authentication is off, or if the user cannot log in.
@@ -99,9 +92,9 @@ impl Member {
         let mut client = clients[""].clone();
         for password in PASSWORDS {
             let request = AuthenticateRequest { name: user.into(), password: password.into() };
-            match call_within(PATIENCE, &client, "/etcdserverpb.Auth/Authenticate", request) {
+            match call_within(PATIENCE, &client, "Auth/Authenticate", request) {
                 Ok(AuthenticateResponse { token, .. }) => {
-                    client.metadata.insert("token", token.parse().unwrap());
+                    client = client.with("token", &token);
                     break;
                 }
                 Err(status) if status.message().contains("is not enabled") => break,
@@ -134,7 +127,12 @@ impl Member {
     }
 
     pub(super) fn status(&self) -> Option<StatusResponse> {
-        self.ask(ROOT, "/etcdserverpb.Maintenance/Status", &StatusRequest {}).ok()
+        self.ask(ROOT, "Maintenance/Status", &StatusRequest {}).ok()
+    }
+
+    pub(super) fn members(&self) -> Option<Vec<ClusterMember>> {
+        let listed = self.ask(ROOT, "Cluster/MemberList", &MemberListRequest::default());
+        listed.ok().map(|listed: MembersResponse| listed.members)
     }
 
     pub(super) fn id(&self) -> u64 {
@@ -162,7 +160,6 @@ impl support::Member for Member {
     }
 
     fn hand_over(&self, target_id: u64) {
-        let path = "/etcdserverpb.Maintenance/MoveLeader";
-        let _ = self.ask::<()>(ROOT, path, &MoveLeaderRequest { target_id });
+        let _ = self.ask::<()>(ROOT, "Maintenance/MoveLeader", &MoveLeaderRequest { target_id });
     }
 }

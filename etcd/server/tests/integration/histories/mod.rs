@@ -27,7 +27,7 @@ mod requests;
 mod users;
 
 use crate::support::faults::{number, seed};
-use crate::support::{Cluster, initial_cluster, until};
+use crate::support::{Cluster, initial_cluster, tests_with_etcd, until};
 use events::Event;
 use fastrand::Rng;
 use member::{Member, Program};
@@ -257,26 +257,9 @@ impl Drop for History {
     }
 }
 
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn beside_etcd_3_4() {
-    History::run("3.4");
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn beside_etcd_3_5() {
-    History::run("3.5");
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn beside_etcd_3_6() {
-    History::run("3.6");
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn beside_etcd_3_7() {
-    History::run("3.7");
+tests_with_etcd! {
+    beside_etcd_3_4: History::run("3.4");
+    beside_etcd_3_5: History::run("3.5");
+    beside_etcd_3_6: History::run("3.6");
+    beside_etcd_3_7: History::run("3.7");
 }

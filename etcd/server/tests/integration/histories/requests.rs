@@ -1,26 +1,21 @@
 //! Requests about keys, leases and alarms.
 
 use super::History;
-use super::keys::op;
 use super::member::{Program, REQUEST_BYTES_MAX};
 use super::users::ROOT;
-use crate::support::{post_proposal, until};
+use crate::support::{post_proposal, put_request, txn_request, until};
 use raftwire::raftpb::Entry;
 use raftwire_etcd::kv::Operation;
-use raftwire_etcd::messages::EntryHeader;
-use raftwire_etcd::messages::{
-    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, LeaseCheckpoint,
-    LeaseCheckpointRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
-};
+use raftwire_etcd::messages::*;
 use raftwire_mvcc::TXN_OPS_MAX;
-use raftwire_mvcc::messages::{PutRequest, Request, TxnRequest};
+use raftwire_mvcc::messages::Request;
 
-pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
-const TXN: &str = "/etcdserverpb.KV/Txn";
-const COMPACT: &str = "/etcdserverpb.KV/Compact";
-const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
-const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
-pub(super) const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
+pub(super) const PUT: &str = "KV/Put";
+const TXN: &str = "KV/Txn";
+const COMPACT: &str = "KV/Compact";
+const GRANT: &str = "Lease/LeaseGrant";
+const REVOKE: &str = "Lease/LeaseRevoke";
+pub(super) const ALARM: &str = "Maintenance/Alarm";
 
 impl History {
     pub(super) fn send_requests(&mut self, count: usize) {
@@ -56,7 +51,7 @@ impl History {
             }
             16..22 => {
                 let deletion = self.deletion();
-                self.send(at, user, "/etcdserverpb.KV/DeleteRange", &deletion)
+                self.send(at, user, "KV/DeleteRange", &deletion)
             }
             22..62 => self.send_txn(at, user),
             62..67 => {
@@ -75,7 +70,7 @@ impl History {
             }
             79..82 => {
                 let request = LeaseKeepAliveRequest { id: self.lease() };
-                self.send(at, user, "/etcdserverpb.Lease/LeaseKeepAlive", &request)
+                self.send(at, user, "Lease/LeaseKeepAlive", &request)
             }
             _ => self.change_users(at),
         };
@@ -98,15 +93,10 @@ impl History {
         let (at, ops) = (self.any_member(), TXN_OPS_MAX + self.random.usize(..2));
         let txn = match self.random.u8(..3) {
             0 => self.deep_txn(ops),
-            1 => {
-                let put = |key| PutRequest { key: format!("i{key}").into(), ..Default::default() };
-                let success = (0..ops).map(|key| op(Request::Put(put(key)))).collect();
-                TxnRequest { success, ..Default::default() }
-            }
+            1 => txn_request((0..ops).map(|key| Request::Put(put_request(format!("i{key}"), "")))),
             _ => {
                 for room in [0, self.random.usize(..64)] {
-                    let value = vec![7; REQUEST_BYTES_MAX - room].into();
-                    let put = PutRequest { key: self.key(), value, ..Default::default() };
+                    let put = put_request(self.key(), vec![7; REQUEST_BYTES_MAX - room]);
                     self.send(at, ROOT, PUT, &put);
                 }
                 return;
@@ -179,7 +169,7 @@ impl History {
     /// etcd 3.4 stores the index of an entry only if it changes keys or users. After a restart it applies the later
     /// entries a second time, and one that has failed may then succeed.
     pub(super) fn end_round(&mut self) {
-        let put = PutRequest { key: "round".into(), ..Default::default() };
+        let put = put_request("round", "");
         until("a put succeeds", || {
             let leader = self.settle();
             if self.send(leader, ROOT, PUT, &put) {
@@ -205,9 +195,7 @@ impl History {
         let sender = EntryHeader { id: 1, username: user.into(), auth_revision: u64::MAX };
         prost::encoding::message::encode(100, &sender, &mut data);
         let entry = Entry { data: Some(data.into()), ..Entry::default() };
-        assert_eq!(
-            post_proposal(&leader.site.peer_address, header, from, self.release, entry),
-            Some(204)
-        );
+        let status = post_proposal(&leader.site.peer_address, header, from, self.release, entry);
+        assert_eq!(status, Some(204));
     }
 }

@@ -4,12 +4,7 @@ use super::History;
 use super::member::Member;
 use bytes::Bytes;
 use prost::Message;
-use raftwire_etcd::messages::{
-    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
-    AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
-    AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
-    AuthUserRevokeRoleRequest, KeyPermission, UserAddOptions,
-};
+use raftwire_etcd::messages::*;
 use std::fmt::Debug;
 
 pub(super) const ROOT: &str = "root";
@@ -18,11 +13,11 @@ pub(super) const PASSWORDS: [&str; 3] = ["one", "two", ""];
 const USERS: [&str; 3] = ["ann", "bob", "cy"];
 const ROLES: [&str; 3] = ["r1", "r2", "r3"];
 
-const ADD_USER: &str = "/etcdserverpb.Auth/UserAdd";
-const DELETE_USER: &str = "/etcdserverpb.Auth/UserDelete";
-const ADD_ROLE: &str = "/etcdserverpb.Auth/RoleAdd";
-const GRANT_ROLE: &str = "/etcdserverpb.Auth/UserGrantRole";
-const GRANT_PERMISSION: &str = "/etcdserverpb.Auth/RoleGrantPermission";
+const ADD_USER: &str = "Auth/UserAdd";
+const DELETE_USER: &str = "Auth/UserDelete";
+const ADD_ROLE: &str = "Auth/RoleAdd";
+const GRANT_ROLE: &str = "Auth/UserGrantRole";
+const GRANT_PERMISSION: &str = "Auth/RoleGrantPermission";
 
 impl History {
     /// Returns who sends a request. The empty name stands for a client without a token.
@@ -61,9 +56,9 @@ impl History {
         let is_done = match self.random.u8(..24) {
             0..3 => {
                 self.add_user(at, ROOT, ROOT);
-                self.change(at, "/etcdserverpb.Auth/AuthEnable", &AuthEnableRequest {})
+                self.change(at, "Auth/AuthEnable", &AuthEnableRequest {})
             }
-            3..5 => self.change(at, "/etcdserverpb.Auth/AuthDisable", &AuthDisableRequest {}),
+            3..5 => self.change(at, "Auth/AuthDisable", &AuthDisableRequest {}),
             5..7 => {
                 let options = self.pick(&[None, Some(false), Some(true)]);
                 let options = options.map(|no_password| UserAddOptions { no_password });
@@ -77,7 +72,7 @@ impl History {
             8..10 => {
                 let request =
                     AuthUserChangePasswordRequest { name, password, ..Default::default() };
-                self.change(at, "/etcdserverpb.Auth/UserChangePassword", &request)
+                self.change(at, "Auth/UserChangePassword", &request)
             }
             10 | 19 => {
                 // Without this, few users could log in and write in a long run.
@@ -90,17 +85,17 @@ impl History {
             }
             12 => {
                 let request = AuthUserRevokeRoleRequest { name, role };
-                return self.change(at, "/etcdserverpb.Auth/UserRevokeRole", &request);
+                return self.change(at, "Auth/UserRevokeRole", &request);
             }
             13 => return self.change(at, ADD_ROLE, &AuthRoleAddRequest { name: role }),
             14 => {
                 let request = AuthRoleDeleteRequest { role };
-                return self.change(at, "/etcdserverpb.Auth/RoleDelete", &request);
+                return self.change(at, "Auth/RoleDelete", &request);
             }
             15..18 => {
                 let (key, range_end) = (self.key(), self.range_end());
                 let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-                return self.change(at, "/etcdserverpb.Auth/RoleRevokePermission", &request);
+                return self.change(at, "Auth/RoleRevokePermission", &request);
             }
             18 => {
                 self.grant_many_permissions(at, &role);
@@ -124,11 +119,8 @@ impl History {
         let key = if self.one_in(20) { Bytes::new() } else { self.key() };
         let range_end = if self.one_in(2) { self.key() } else { self.range_end() };
         let perm = Some(KeyPermission { perm_type: self.random.i32(0..4), key, range_end });
-        self.change(
-            at,
-            GRANT_PERMISSION,
-            &AuthRoleGrantPermissionRequest { name: role.into(), perm },
-        )
+        let grant = AuthRoleGrantPermissionRequest { name: role.into(), perm };
+        self.change(at, GRANT_PERMISSION, &grant)
     }
 
     /// Sends a change, mostly as `root`.

@@ -1,10 +1,9 @@
 //! A leader whose store is locked for long, as during the deletion of many keys.
 
 use super::{LONG, ask, ask_renewal, ask_time_to_live, propose, serve, start};
-use crate::support::until;
+use crate::support::{leased_put, until_true};
 use raftwire_etcd::kv::Operation;
 use raftwire_mvcc::Store;
-use raftwire_mvcc::messages::PutRequest;
 use std::sync::mpsc::channel;
 use std::thread::{self, Scope};
 
@@ -31,14 +30,13 @@ fn forwarded_requests_stop_neither_raft_nor_renewals() {
     // itself.
     let has_version =
         || !ask(&cluster[1], "GET /version", b"").1.windows(11).any(|it| it == b"not_decided");
-    until("a version", || has_version().then_some(()));
-    let put = PutRequest { key: "key".into(), lease: 1, ..Default::default() };
-    propose(&cluster[1], &Operation::Put(put));
-    until("a renewal", || (ask_renewal(&cluster[1], 1).0 == 200).then_some(()));
+    until_true("a version", has_version);
+    propose(&cluster[1], &Operation::Put(leased_put("key", 1)));
+    until_true("a renewal", || ask_renewal(&cluster[1], 1).0 == 200);
     let node = cluster[1].server().node;
     let tick = || {
         let before = node.ticks();
-        until("raft ticks", || (node.ticks() > before + 2).then_some(()));
+        until_true("raft ticks", || node.ticks() > before + 2);
     };
     thread::scope(|scope| {
         let _locked = lock(scope, node.machine().store());
@@ -49,7 +47,7 @@ fn forwarded_requests_stop_neither_raft_nor_renewals() {
         for _ in 0..3 {
             let renewal = scope.spawn(|| ask_renewal(&cluster[1], 1).0);
             tick();
-            until("the renewal has an answer", || renewal.is_finished().then_some(()));
+            until_true("the renewal has an answer", || renewal.is_finished());
             assert_eq!(renewal.join().unwrap(), 200);
         }
     });

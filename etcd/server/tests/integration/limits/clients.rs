@@ -1,14 +1,12 @@
 //! What clients can make a member hold.
 
-use super::frames::{Answer, Connection, PUT, RANGE, WATCH, prefixed};
-use super::{FEW_FILES, start_site};
-use crate::support::{Site, until, wait};
+use super::frames::{Answer, Connection, PUT, RANGE, WATCH, plain, prefixed};
+use super::{FEW_FILES, all, start_site};
+use crate::support::{Site, put_request, txn_request, until, wait};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use raftwire_etcd::messages::HealthCheckRequest;
-use raftwire_mvcc::messages::{
-    PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
-};
+use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, TxnResponse};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -16,17 +14,11 @@ use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
 fn txn(site: &Site, requests: impl Iterator<Item = Request>) -> Result<TxnResponse, Status> {
-    let success = requests.map(|request| RequestOp { request: Some(request) }).collect();
-    wait(site.client().call("/etcdserverpb.KV/Txn", TxnRequest { success, ..Default::default() }))
+    wait(site.client().call("KV/Txn", txn_request(requests)))
 }
 
 fn put(key: usize, bytes: usize) -> Request {
-    let (key, value) = (format!("k{key}").into(), vec![7; bytes].into());
-    Request::Put(PutRequest { key, value, ..Default::default() })
-}
-
-fn all() -> RangeRequest {
-    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+    Request::Put(put_request(format!("k{key}"), vec![7; bytes]))
 }
 
 fn memory_mib(site: &Site) -> usize {
@@ -102,7 +94,7 @@ fn long_ranges_that_are_not_read_have_a_limit() {
         txn(&site, (first..first + 128).map(|key| put(key, 0))).unwrap();
     }
     // The member looks at all keys, and each response takes the least that is counted: 1 MiB.
-    let range = prefixed(0, &RangeRequest { limit: 1, ..all() }.encode_to_vec());
+    let range = plain(&RangeRequest { limit: 1, ..all() });
     let mut stalled = vec![Connection::new(&site.client_address, 0)];
     // A connection gets 32 responses, and its other requests wait.
     (0..200).for_each(|_| _ = stalled[0].begin(RANGE, &[], &range));
@@ -120,7 +112,7 @@ fn long_ranges_that_are_not_read_have_a_limit() {
     assert!(memory_mib(&site) < 128);
     drop(stalled);
     let client = site.client();
-    let list = || wait(client.call::<_, RangeResponse>(RANGE, all())).ok();
+    let list = || wait(client.read(all())).ok();
     assert_eq!(until("there is room again", list).kvs.len(), 2048);
 }
 
@@ -133,9 +125,7 @@ fn connections_beyond_the_open_files_wait() {
     let mut waiting = TcpStream::connect(address).unwrap();
     waiting.write_all(b"GET /version HTTP/1.1\r\nHost: member\r\n\r\n").unwrap();
     for connection in &mut open {
-        connection
-            .call(RANGE, &[], &prefixed(0, &all().encode_to_vec()))
-            .message::<RangeResponse>();
+        connection.call(RANGE, &[], &plain(&all())).message::<RangeResponse>();
     }
     waiting.set_nonblocking(true).unwrap();
     assert_eq!(waiting.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
@@ -152,16 +142,13 @@ fn requests_that_stay_open_leave_room_for_others() {
     wait(async {
         let client = site.client();
         let mut open: Vec<Streaming<()>> = Vec::new();
+        let large = HealthCheckRequest { service: service.clone() };
         for _ in 0..31 {
-            open.push(
-                client.open_with_one(path, HealthCheckRequest { service: service.clone() }).await,
-            );
+            open.push(client.open_with_one(path, large.clone()).await);
         }
-        let refused =
-            client.call::<_, ()>(path, HealthCheckRequest { service: service.clone() }).await;
+        let refused = client.call::<_, ()>(path, large).await;
         assert_eq!(refused.unwrap_err().message(), "etcdserver: too many requests");
         client.open_with_one::<_, ()>(path, HealthCheckRequest::default()).await;
-        let put = PutRequest { key: "a".into(), value: service.into(), ..Default::default() };
-        client.put(put).await.unwrap();
+        client.set("a", service).await.unwrap();
     });
 }

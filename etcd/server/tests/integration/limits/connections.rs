@@ -68,11 +68,8 @@ fn a_body_that_is_announced_as_huge_gets_its_answer_at_once() {
             let mut raw = Raw::connect(&site.client_address, None).await;
             raw.begin(line, length, "").await;
             let head = raw.head().await;
-            assert_eq!(
-                (head.status(), head.field("connection")),
-                (status, Some("close")),
-                "{line}"
-            );
+            let found = (head.status(), head.field("connection"));
+            assert_eq!(found, (status, Some("close")), "{line}");
             raw.body(&head).await;
             raw.closed().await;
         };

@@ -1,11 +1,11 @@
 //! What a leader holds for a follower that does not answer. The tests drive three members by hand.
 
+use crate::support::put_request;
 use prost::Message as _;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, Member, NodeConfig};
 use raftwire_etcd::kv::{Applier, InternalRaftRequest, Operation, RequestHeader};
-use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::{Disk, OsDisk};
 use std::path::Path;
 use std::sync::Arc;
@@ -77,8 +77,7 @@ impl Trio {
 
     /// Commits puts of 1000 bytes one by one. Returns the messages that the absent member has missed.
     fn commit(&mut self, puts: u64) -> Vec<Message> {
-        let put =
-            PutRequest { key: "key".into(), value: vec![7; 1000].into(), ..Default::default() };
+        let put = put_request("key", vec![7; 1000]);
         let commit = |id| {
             let (operation, header) =
                 (Some(Operation::Put(put.clone())), Some(RequestHeader { id }));

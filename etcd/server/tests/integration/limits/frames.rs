@@ -40,6 +40,11 @@ pub(crate) fn prefixed(flag: u8, message: &[u8]) -> Vec<u8> {
     [&[flag], &u32::try_from(message.len()).unwrap().to_be_bytes()[..], message].concat()
 }
 
+/// Returns a message that is not compressed, with its prefix.
+pub(crate) fn plain(message: &impl Message) -> Vec<u8> {
+    prefixed(0, &message.encode_to_vec())
+}
+
 /// It ignores the windows of the member.
 pub(crate) struct Connection {
     socket: TcpStream,

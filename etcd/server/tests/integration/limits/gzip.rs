@@ -1,15 +1,12 @@
 //! Clients that compress their messages.
 
 use super::frames::{Connection, PUT, RANGE, WATCH, prefixed};
-use crate::support::Site;
+use crate::support::{Site, decode_pair, put_request, range_request, watch_request};
 use flate2::Compression;
 use flate2::bufread::GzEncoder;
 use prost::Message;
-use raftwire_etcd::messages::{RangeStreamResponse, WatchOperation, WatchRequest};
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{
-    PutRequest, PutResponse, RangeRequest, WatchCreateRequest, WatchResponse,
-};
+use raftwire_etcd::messages::RangeStreamResponse;
+use raftwire_mvcc::messages::{PutResponse, WatchResponse};
 use std::io::Read;
 
 const GZIP: &[(&str, &str)] = &[("grpc-encoding", "gzip")];
@@ -29,16 +26,15 @@ fn packed(message: &impl Message) -> Vec<u8> {
 fn calls_and_streams_may_be_compressed() {
     let site = Site::alone(&[]);
     let mut connection = Connection::new(&site.client_address, 65_535);
-    let put = PutRequest { key: "a".into(), value: vec![7; 5000].into(), ..Default::default() };
+    let put = put_request("a", vec![7; 5000]);
     connection.call(PUT, GZIP, &packed(&put)).message::<PutResponse>();
 
-    let range = packed(&RangeRequest { key: "a".into(), ..Default::default() });
+    let range = packed(&range_request("a", ""));
     let found: RangeStreamResponse = connection.call(RANGE_STREAM, GZIP, &range).message();
-    assert_eq!(KeyValue::decode(found.response.unwrap().kvs.remove(0)).unwrap().value, put.value);
+    assert_eq!(decode_pair(&found.response.unwrap().kvs[0]).value, put.value);
 
     // Each message has its own flag.
-    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    let create = watch_request("a", 0);
     let watch = connection.open(WATCH, GZIP);
     for message in [packed(&create), prefixed(0, &create.encode_to_vec()), packed(&create)] {
         message.chunks(3).for_each(|part| connection.send(watch, part));

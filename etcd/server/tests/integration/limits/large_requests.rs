@@ -1,14 +1,10 @@
 //! Requests that are larger than the queues and budgets on their way.
 
 use crate::interop::beside_etcd;
-use crate::support::{Cluster, until, wait};
+use crate::support::{Cluster, decode_pair, put_request, range_request, txn_request, until, wait};
 use bytes::Bytes;
-use prost::Message;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{
-    PutRequest, RangeRequest, RangeResponse, Request, RequestOp, Response, TxnRequest, TxnResponse,
-};
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request, Response, TxnResponse};
 use tonic::Code;
 
 /// Vitastor sets this limit.
@@ -16,8 +12,7 @@ const REQUEST_BYTES: usize = 100 << 20;
 
 /// Returns the largest put. Its value has a pattern, so that misplaced bytes show.
 fn largest(key: &'static str) -> PutRequest {
-    let value = (0..251).collect::<Vec<u8>>().repeat((REQUEST_BYTES - 100) / 251).into();
-    PutRequest { key: key.into(), value, ..Default::default() }
+    put_request(key, (0..251).collect::<Vec<u8>>().repeat((REQUEST_BYTES - 100) / 251))
 }
 
 /// Puts a value. On a busy machine, the answer may take longer than the timeout of a request.
@@ -27,20 +22,15 @@ fn put(client: &Client, put: &PutRequest) {
     let count = RangeRequest { key: put.key.clone(), count_only: true, ..Default::default() };
     until("a large put", || match wait(client.put(put.clone())) {
         Err(status) if status.code() == Code::Unavailable => {
-            let found: RangeResponse =
-                until("a read", || wait(client.call("/etcdserverpb.KV/Range", count.clone())).ok());
+            let found = until("a read", || wait(client.read(count.clone())).ok());
             (found.count == 1).then_some(())
         }
         answer => answer.map(|_| Some(())).unwrap(),
     });
 }
 
-fn value(pair: &Bytes) -> Bytes {
-    KeyValue::decode(pair.clone()).unwrap().value
-}
-
 fn read(client: &Client, key: &'static str) -> Bytes {
-    value(&until("a read", || wait(client.range(key, false)).ok()).kvs[0])
+    decode_pair(&until("a read", || wait(client.range(key, false)).ok()).kvs[0]).value
 }
 
 #[test]
@@ -56,7 +46,7 @@ fn a_cluster_commits_the_largest_request_and_restarts_with_it() {
     let mut watch = wait(client(leader).watch("a"));
     put(&client(follower), &large);
     let event = wait(watch.message()).unwrap().unwrap().events.remove(0);
-    assert!(value(&event.kv) == large.value);
+    assert!(decode_pair(&event.kv).value == large.value);
     drop((watch, event));
     let too_large = PutRequest { key: "a".repeat(400).into(), ..large.clone() };
     let refusal = wait(client(leader).put(too_large)).unwrap_err();
@@ -75,14 +65,11 @@ fn a_cluster_commits_the_largest_request_and_restarts_with_it() {
     (1..=3).for_each(|number| cluster.kill(number));
     (1..=3).for_each(|number| cluster.start_member(number));
     cluster[follower].put("small", "2");
-    let range = Request::Range(RangeRequest { key: "a".into(), ..Default::default() });
-    let txn =
-        TxnRequest { success: vec![RequestOp { request: Some(range) }], ..Default::default() };
-    let read: TxnResponse = until("a transaction", || {
-        wait(client(leader).call("/etcdserverpb.KV/Txn", txn.clone())).ok()
-    });
+    let txn = txn_request([Request::Range(range_request("a", ""))]);
+    let read: TxnResponse =
+        until("a transaction", || wait(client(leader).call("KV/Txn", txn.clone())).ok());
     let Some(Response::Range(found)) = &read.responses[0].response else { panic!("no range") };
-    assert!(value(&found.kvs[0]) == large.value);
+    assert!(decode_pair(&found.kvs[0]).value == large.value);
 }
 
 #[test]

@@ -13,15 +13,18 @@ mod pauses;
 mod probes;
 mod snapshot_cost;
 mod stop;
-use crate::support::{Program, Site};
+use crate::support::{Site, range_request};
+use raftwire_mvcc::messages::RangeRequest;
 
 /// A wrapper that leaves a member 10 places for clients.
 const FEW_FILES: [&str; 4] = ["sh", "-c", r#"ulimit -n 160 && exec "$@""#, "sh"];
 
 /// Starts the only member of a cluster with the v2 API, after `change` has adapted its site.
 fn start_site(change: impl FnOnce(&mut Site)) -> Site {
-    let [mut site] = Site::founders(["a"], &["--enable-v2"]);
-    change(&mut site);
-    site.serve(Program::Raftwire);
-    site
+    Site::alone_with(&["--enable-v2"], change)
+}
+
+/// Returns a read of all keys that begin with `k`.
+fn all() -> RangeRequest {
+    range_request("k", "l")
 }

@@ -5,14 +5,13 @@
 
 use super::frames::{PUT, RANGE, prefixed};
 use crate::gateway::web::{Web, start};
-use crate::support::{ETCD_TIMING, wait};
+use crate::support::{ETCD_TIMING, put_request, range_request, wait};
 use bytes::BufMut;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use prost::Message;
-use raftwire_etcd::messages::{AlarmRequest, AlarmResponse, MemberListRequest, MembersResponse};
+use raftwire_etcd::messages::{AlarmRequest, AlarmResponse};
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::messages::{PutRequest, RangeRequest};
 use std::io::{BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -97,21 +96,17 @@ async fn probe(name: &str, web: Web, client: Client) {
         "health" => assert_eq!(web.send("GET /health", &[], Body::empty()).await.status(), 200),
         "renewal" => assert_eq!(client.renew(1).await.unwrap(), 600),
         "alarms" => {
-            let listed = client.call("/etcdserverpb.Maintenance/Alarm", AlarmRequest::default());
+            let listed = client.call("Maintenance/Alarm", AlarmRequest::default());
             let _: AlarmResponse = listed.await.unwrap();
         }
-        _ => {
-            let request = MemberListRequest { linearizable: true };
-            let _: MembersResponse =
-                client.call("/etcdserverpb.Cluster/MemberList", request).await.unwrap();
-        }
+        _ => drop(client.members(true).await.unwrap()),
     }
 }
 
 #[cfg_attr(not(debug_assertions), test, ignore = "measures time: run it alone, on a quiet machine")]
 fn first_requests_take_less_than_100_ms_at_twice_the_load() {
-    let put = PutRequest { key: "a".into(), value: vec![7; 256].into(), ..Default::default() };
-    let range = RangeRequest { key: "a".into(), ..Default::default() };
+    let put = put_request("a", vec![7; 256]);
+    let range = range_request("a", "");
     let mut worst = Duration::ZERO;
     for (path, request) in [(PUT, put.encode_to_vec()), (RANGE, range.encode_to_vec())] {
         let (site, [web, _]) = start(&[&ETCD_TIMING[..], &["--quota-backend-bytes=-1"]].concat());

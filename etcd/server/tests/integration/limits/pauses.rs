@@ -2,14 +2,14 @@
 //!
 //! The member serves its clients on the runtime of the test, which can move its clock.
 
-use super::frames::{Answer, Connection, RANGE, prefixed};
+use super::all;
+use super::frames::{Answer, Connection, RANGE, plain};
 use crate::gateway::raw::Raw;
 use crate::support::{Cluster, Local, listen};
-use prost::Message;
 use raftwire_etcd::api::Api;
 use raftwire_etcd::messages::RangeStreamResponse;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::messages::{PutRequest, RangeRequest, SortOrder};
+use raftwire_mvcc::messages::{RangeRequest, SortOrder};
 use std::time::Duration;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{advance, pause, resume};
@@ -25,18 +25,13 @@ async fn start() -> (String, Cluster<Local>) {
     let address = listen(Api::new(cluster[1].server())).await;
     let client = Client::new(&address);
     for key in 0..KEYS {
-        let (key, value) = (format!("k{key}").into(), vec![7; 1 << 20].into());
-        client.put(PutRequest { key, value, ..Default::default() }).await.unwrap();
+        client.set(format!("k{key}"), vec![7; 1 << 20]).await.unwrap();
     }
     (address, cluster)
 }
 
-fn all() -> RangeRequest {
-    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
-}
-
 async fn stream(client: &Client) -> Streaming<RangeStreamResponse> {
-    client.open_with_one("/etcdserverpb.KV/RangeStream", all()).await
+    client.open_with_one("KV/RangeStream", all()).await
 }
 
 async fn count_pairs(mut stream: Streaming<RangeStreamResponse>) -> Result<usize, Code> {
@@ -96,7 +91,7 @@ async fn a_paused_range_ends_when_another_range_is_refused() {
     // A range that sorts must be in memory. Nobody reads these, so the memory runs out.
     let sorted = RangeRequest { sort_order: SortOrder::Descend as i32, ..all() };
     let fill = move || {
-        let (range, mut open) = (prefixed(0, &sorted.encode_to_vec()), Vec::new());
+        let (range, mut open) = (plain(&sorted), Vec::new());
         loop {
             let mut connection = Connection::new(&address, 1);
             if let refusal @ Answer::Status(..) = connection.call(RANGE, &[], &range) {

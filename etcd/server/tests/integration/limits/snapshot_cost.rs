@@ -3,9 +3,9 @@
 #![allow(clippy::disallowed_methods, reason = "a measurement needs the clock")]
 
 use crate::support::load::StopOnDrop;
-use crate::support::{Cluster, Program, Site, call, until};
-use raftwire_etcd::messages::{MemberAddRequest, MemberIdRequest, MembersResponse};
-use raftwire_mvcc::messages::{PutRequest, PutResponse};
+use crate::support::{Cluster, Program, Site, call, learner_request, put_request, until_true};
+use raftwire_etcd::messages::{MemberIdRequest, MembersResponse};
+use raftwire_mvcc::messages::PutResponse;
 use raftwire_testkit::process::folder_in;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -18,10 +18,6 @@ const CLIENTS: u32 = 4;
 const PERIOD: Duration = Duration::from_millis(8);
 const ROUNDS: usize = 5;
 
-fn put(key: String, bytes: usize) -> PutRequest {
-    PutRequest { key: key.into(), value: vec![7; bytes].into(), ..Default::default() }
-}
-
 /// Sends puts while `work` runs, and returns their 99th percentile.
 fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
     let is_done = &AtomicBool::new(false);
@@ -30,7 +26,8 @@ fn p99_during(leader: &Site, work: impl FnOnce()) -> Duration {
         thread::sleep(PERIOD / CLIENTS * id);
         while !is_done.load(Relaxed) {
             let start = Instant::now();
-            call::<PutResponse>(&client, "KV/Put", put(format!("small/{id}"), 256)).unwrap();
+            let put = put_request(format!("small/{id}"), vec![7; 256]);
+            call::<PutResponse>(&client, "KV/Put", put).unwrap();
             latencies.push(start.elapsed());
             thread::sleep(PERIOD.saturating_sub(start.elapsed()));
         }
@@ -58,15 +55,15 @@ fn round(voters: &Cluster, round: usize) -> f64 {
     learner.flags.push(format!("--data-dir={}/data", dir.path().display()));
     let before = p99_during(leader, || thread::sleep(Duration::from_secs(15)));
 
-    let add = MemberAddRequest { peer_urls: vec![learner.peer_url()], is_learner: true };
+    let add = learner_request(learner.peer_url());
     let id = leader.ask::<MembersResponse>("Cluster/MemberAdd", &add).members;
     let id = id.iter().find(|member| member.is_learner).unwrap().id;
     let start = Instant::now();
     let during = p99_during(leader, || {
         learner.start(Program::Raftwire);
-        until("the snapshot is sent", || {
+        until_true("the snapshot is sent", || {
             thread::sleep(Duration::from_millis(200));
-            (leader.log().matches("sent database snapshot").count() > round).then_some(())
+            leader.log().matches("sent database snapshot").count() > round
         });
     });
     println!(

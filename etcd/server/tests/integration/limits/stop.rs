@@ -1,20 +1,15 @@
 //! What a stop does to the requests in flight.
 
-use super::frames::{Connection, PUT, RANGE, WATCH, prefixed};
+use super::frames::{Connection, PUT, RANGE, WATCH, plain};
 use super::start_site;
 use crate::gateway::raw::Raw;
-use crate::support::faults::wait;
-use crate::support::{Site, soon, until};
-use prost::Message;
-use raftwire_etcd::messages::{WatchOperation, WatchRequest};
-use raftwire_mvcc::messages::{
-    PutRequest, PutResponse, RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse,
-};
+use crate::support::{Site, put_request, range_request, soon, until, watch_request};
+use raftwire_mvcc::messages::{PutResponse, RangeResponse, WatchResponse};
 use rustix::process::Signal;
 use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// Starts a member that gives a request 25 s.
 fn start() -> Site {
@@ -27,7 +22,7 @@ fn during_a_stop(site: Site, go_on: impl FnOnce()) {
     thread::scope(|scope| {
         scope.spawn(|| site.end(Signal::TERM));
         until("the port is closed", || TcpStream::connect(&address).err());
-        wait(Duration::from_millis(500));
+        soon(async { sleep(Duration::from_millis(500)).await });
         go_on();
     });
 }
@@ -38,11 +33,9 @@ fn a_call_of_grpc_gets_its_answer() {
     let mut connection = Connection::new(&site.client_address, 65_535);
     let put = connection.open(PUT, &[]);
     // The answer shows that the member has seen the earlier request.
-    let range = RangeRequest { key: "a".into(), ..Default::default() };
-    connection.call(RANGE, &[], &prefixed(0, &range.encode_to_vec())).message::<RangeResponse>();
+    connection.call(RANGE, &[], &plain(&range_request("a", ""))).message::<RangeResponse>();
     during_a_stop(site, || {
-        let request = PutRequest { key: "a".into(), ..Default::default() };
-        connection.end(put, &prefixed(0, &request.encode_to_vec()));
+        connection.end(put, &plain(&put_request("a", "")));
         assert_eq!(connection.answer(put).message::<PutResponse>().header.unwrap().revision, 2);
     });
 }
@@ -80,14 +73,8 @@ fn a_download_goes_on_to_its_end() {
 fn watches_and_idle_connections_do_not_delay_a_stop() {
     let site = start();
     let mut connection = Connection::new(&site.client_address, 65_535);
-    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let create = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-    assert!(
-        connection
-            .call(WATCH, &[], &prefixed(0, &create.encode_to_vec()))
-            .message::<WatchResponse>()
-            .created
-    );
+    let watch = connection.call(WATCH, &[], &plain(&watch_request("a", 0)));
+    assert!(watch.message::<WatchResponse>().created);
     let requests = [
         ("POST /v3/watch", r#"{"create_request":{"key":"YQ=="}}"#),
         ("GET /v2/keys/a?wait=true", ""),

@@ -3,15 +3,12 @@
 use crate::support::{Site, until, wait};
 use futures_util::{StreamExt, stream};
 use raftwire_etcd::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use raftwire_mvcc::messages::PutRequest;
+use raftwire_memberkit::client::Client;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
-use tonic_prost::ProstCodec;
+use tonic::{Status, Streaming};
 
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -50,7 +47,7 @@ impl Clients {
         let write = async move {
             for count in 0.. {
                 let (key, begin) = (format!("{number}/{count}"), Instant::now());
-                let put = client.put(PutRequest { key: key.clone().into(), ..Default::default() });
+                let put = client.set(key.clone(), "");
                 if let Ok(Ok(response)) = timeout(Duration::from_secs(2), put).await {
                     let mut seen = seen.lock().unwrap();
                     seen.keys.push((key, response.header.unwrap().revision));
@@ -69,14 +66,13 @@ impl Clients {
         groups: impl Iterator<Item = &'a [i64]>,
         period: Duration,
     ) {
-        let endpoint = Endpoint::from_shared(member.client().url).unwrap();
-        let channel = wait(async { endpoint.connect_lazy() });
+        let client = member.client();
         for ids in groups {
-            let ((number, seen), channel, ids) = (self.add(), channel.clone(), ids.to_vec());
+            let ((number, seen), client, ids) = (self.add(), client.clone(), ids.to_vec());
             let renew = async move {
                 loop {
                     let begin = Instant::now();
-                    if let Ok(lost) = renew_all(channel.clone(), ids.clone()).await {
+                    if let Ok(lost) = renew_all(&client, ids.clone()).await {
                         seen.lock().unwrap().lost_leases += lost;
                         seen.lock().unwrap().succeeded[number] = Some(begin);
                         sleep_until(begin + period).await;
@@ -104,14 +100,11 @@ impl Clients {
 }
 
 /// Renews leases on one stream. Returns how many of them do not exist.
-async fn renew_all(channel: Channel, ids: Vec<i64>) -> Result<usize, Status> {
-    let (count, mut client) = (ids.len(), tonic::client::Grpc::new(channel));
-    client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let requests = Request::new(stream::iter(ids).map(|id| LeaseKeepAliveRequest { id }));
-    let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
-    let codec = ProstCodec::<_, LeaseKeepAliveResponse>::default();
-    let (mut responses, mut lost) =
-        (client.streaming(requests, path, codec).await?.into_inner(), 0);
+async fn renew_all(client: &Client, ids: Vec<i64>) -> Result<usize, Status> {
+    let (count, mut lost) = (ids.len(), 0);
+    let requests = stream::iter(ids).map(|id| LeaseKeepAliveRequest { id });
+    let mut responses: Streaming<LeaseKeepAliveResponse> =
+        client.try_open("Lease/LeaseKeepAlive", requests).await?;
     for _ in 0..count {
         let response = responses.message().await?.ok_or_else(|| Status::aborted("no answer"))?;
         lost += usize::from(response.ttl <= 0);

@@ -13,10 +13,7 @@ use crate::support::{Cluster, ETCD_TIMING, until, wait};
 use clients::Clients;
 use futures_util::{StreamExt, stream};
 use network::{Network, in_private_network};
-use raftwire_etcd::messages::{
-    LeaseGrantRequest, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
-};
+use raftwire_etcd::messages::*;
 use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;
@@ -75,10 +72,7 @@ impl Plan {
 
 fn grant(cluster: &Cluster, ids: &[i64], ttl: i64) {
     let client = &cluster[LEADER].client();
-    let grant = |&id: &i64| async move {
-        let request = LeaseGrantRequest { id, ttl };
-        (id, client.call::<_, ()>("/etcdserverpb.Lease/LeaseGrant", request).await)
-    };
+    let grant = |&id: &i64| async move { (id, client.grant(id, ttl).await) };
     let answers: Vec<_> = wait(stream::iter(ids).map(grant).buffer_unordered(500).collect());
     for (id, _) in answers.into_iter().filter(|(_, answer)| answer.is_err()) {
         cluster[LEADER].change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl });

@@ -4,19 +4,18 @@ use super::cases::{self, Case, DIFFERENCES, Ids};
 use super::http::{Request, Response, connect, request};
 use super::{add_learner, start};
 use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, Site, until, wait};
+use crate::support::{Cluster, Site, leased_put, until, until_true, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message as _;
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::PutRequest;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
 fn remove(cluster: &Cluster, id: u64) {
-    until("a member is removed", || {
+    until_true("a member is removed", || {
         let removed = cluster[1].call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
-        removed.map_or_else(|error| error.message().contains("not found"), |()| true).then_some(())
+        removed.map_or_else(|error| error.message().contains("not found"), |()| true)
     });
 }
 
@@ -96,9 +95,9 @@ fn compare(cluster: &Cluster, roles: &[&str], cases: impl Fn(u64, u64) -> Vec<Ca
 fn settle(cluster: &Cluster, leader: &Site) {
     for member in &cluster.members {
         let read = request("GET /downgrade/enabled");
-        until("a read", || (read.send(member).status == 200).then_some(()));
+        until_true("a read", || read.send(member).status == 200);
     }
-    until("a renewal", || (request("POST /leases").send(leader).status == 404).then_some(()));
+    until_true("a renewal", || request("POST /leases").send(leader).status == 404);
 }
 
 #[test]
@@ -116,7 +115,7 @@ fn each_path_and_each_error_has_etcds_answer() {
 
     first.change("Lease/LeaseGrant", LeaseGrantRequest { id: 1, ttl: 9000 });
     for lease in [0, 0, 0, 0, 1] {
-        first.change("KV/Put", PutRequest { key: "a".into(), lease, ..Default::default() });
+        first.change("KV/Put", leased_put("a", lease));
     }
     first.change("KV/Compact", CompactionRequest { revision: 3, physical: true });
     let removed = add_learner(&cluster, absent.peer_url());
@@ -154,15 +153,11 @@ fn a_promotion_needs_the_token_of_root() {
     let first = &cluster[1];
     for name in ["root", "ann"].map(str::to_owned) {
         let (password, options) = (name.clone(), Some(UserAddOptions::default()));
-        first.change(
-            "Auth/UserAdd",
-            AuthUserAddRequest { name, password, options, ..Default::default() },
-        );
+        let user = AuthUserAddRequest { name, password, options, ..Default::default() };
+        first.change("Auth/UserAdd", user);
     }
-    first.change(
-        "Auth/UserGrantRole",
-        AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() },
-    );
+    let grant = AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
+    first.change("Auth/UserGrantRole", grant);
     first.change("Auth/AuthEnable", AuthEnableRequest {});
     let [root, ann] = ["root", "ann"].map(|name| {
         let login = AuthenticateRequest { name: name.into(), password: name.into() };

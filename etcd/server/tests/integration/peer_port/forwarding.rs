@@ -3,13 +3,12 @@
 use super::http::{connect, request};
 use super::{add_learner, start};
 use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Site, post_proposal, until, wait};
+use crate::support::{Site, leased_put, post_proposal, put_request, until, until_true, wait};
 use futures_util::future::join_all;
 use prost::Message as _;
 use raftwire::raftpb::Entry;
 use raftwire_etcd::kv::{InternalRaftRequest, Operation, RequestHeader};
 use raftwire_etcd::messages::*;
-use raftwire_mvcc::messages::PutRequest;
 
 const TTL: i64 = 9000;
 
@@ -30,7 +29,7 @@ fn checkpoint(leader: &Site, follower: &Site, ids: [i64; 2]) {
     let (header, entry) = (leader.status().header.unwrap(), Entry { data, ..Entry::default() });
     assert_eq!(post_proposal(&leader.peer_address, header, follower.id(), "3.7", entry), Some(204));
     // This entry comes after the checkpoint.
-    leader.change("KV/Put", PutRequest { key: "b".into(), ..Default::default() });
+    leader.change("KV/Put", put_request("b", ""));
 }
 
 #[test]
@@ -42,7 +41,7 @@ fn both_sides_understand_the_answers_of_the_other() {
         for id in [1, 2] {
             etcd.change("Lease/LeaseGrant", LeaseGrantRequest { id, ttl: TTL });
         }
-        etcd.change("KV/Put", PutRequest { key: "a".into(), lease: 1, ..Default::default() });
+        etcd.change("KV/Put", leased_put("a", 1));
         let learner = add_learner(&cluster, absent.peer_url());
 
         for (leader, follower) in [(1, ours), (2, etcd)] {
@@ -84,17 +83,17 @@ fn a_follower_may_forward_500_renewals_at_once() {
     ours.change("Lease/LeaseGrant", LeaseGrantRequest { id: 1, ttl: TTL });
     let renewal = request("POST /leases").body(LeaseKeepAliveRequest { id: 1 }.encode_to_vec());
     // A busy machine can make a request time out. So a round may fail, but not for a lack of connections.
-    until("each connection gets its answer", || {
+    until_true("each connection gets its answer", || {
         cluster.lead(1);
         renew(ours, 1);
         let connections = wait(join_all((0..500).map(|_| connect(ours))));
         let answers = wait(join_all(connections.into_iter().map(|it| renewal.send_on(it))));
-        answers.iter().all(|answer| answer.status == 200).then_some(())
+        answers.iter().all(|answer| answer.status == 200)
     });
     let client = etcd.client();
-    until("etcd has renewed all", || {
+    until_true("etcd has renewed all", || {
         let ttls = wait(join_all((0..500).map(|_| client.renew(1))));
-        ttls.iter().all(|ttl| matches!(ttl, Ok(TTL))).then_some(())
+        ttls.iter().all(|ttl| matches!(ttl, Ok(TTL)))
     });
     assert!(!ours.log().contains("too many connections"));
 }

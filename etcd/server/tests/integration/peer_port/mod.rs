@@ -14,8 +14,7 @@ mod cases;
 mod forwarding;
 mod http;
 
-use crate::support::{Cluster, Program};
-use raftwire_etcd::messages::MemberAddRequest;
+use crate::support::{Cluster, Program, learner_request};
 
 /// Founds a cluster that accepts new members at once, and waits until member 1 leads.
 fn start(programs: [Program; 2]) -> Cluster {
@@ -26,7 +25,6 @@ fn start(programs: [Program; 2]) -> Cluster {
 }
 
 fn add_learner(cluster: &Cluster, url: String) -> u64 {
-    cluster[1]
-        .change("Cluster/MemberAdd", MemberAddRequest { peer_urls: vec![url], is_learner: true });
+    cluster[1].change("Cluster/MemberAdd", learner_request(url));
     cluster[1].members(false).iter().find(|member| member.is_learner).unwrap().id
 }

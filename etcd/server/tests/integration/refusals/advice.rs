@@ -1,7 +1,7 @@
 //! The last words of a member say what to do, and that does no harm.
 
 use super::{member, refused};
-use crate::support::{Cluster, Process, until};
+use crate::support::{Cluster, Process, until, until_true};
 use raftwire_etcd::messages::{ClusterMember, MemberIdRequest};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -64,12 +64,8 @@ fn a_member_with_lost_data_must_be_replaced() {
     let first = &cluster[1].peer_address;
     let own = &listed.iter().find(|member| member.name == "m3").unwrap().peer_urls[0];
     let mut command = member(&cluster[3].data_dir());
-    command.args([
-        "--name=m3",
-        "--initial-cluster-state=existing",
-        "--initial-advertise-peer-urls",
-        own,
-    ]);
+    command.args(["--name=m3", "--initial-cluster-state=existing"]);
+    command.args(["--initial-advertise-peer-urls", own]);
     command.arg(format!("--initial-cluster=m1=http://{first},m3={own}"));
     refused(&mut command, "has already been bootstrapped");
     assert!(!cluster[3].data_dir().exists());
@@ -81,10 +77,10 @@ fn a_removed_founder_does_not_found_the_cluster_again() {
     let members = started_members(&cluster);
     let third = members.iter().find(|member| member.name == "m3").unwrap();
     cluster.kill(3);
-    until("the first member has removed the third one", || {
+    until_true("the first member has removed the third one", || {
         let remove = MemberIdRequest { id: third.id };
         let _ = cluster[1].call::<()>("Cluster/MemberRemove", remove);
-        (started_members(&cluster).len() == 2).then_some(())
+        started_members(&cluster).len() == 2
     });
     // After this read, the second member has removed it too.
     cluster[2].members(true);
@@ -93,9 +89,7 @@ fn a_removed_founder_does_not_found_the_cluster_again() {
         members.iter().map(|it| format!("{}={}", it.name, it.peer_urls[0])).collect();
     let mut command = member(dir.path());
     command.args(["--name=m3", "--initial-advertise-peer-urls", &third.peer_urls[0]]);
-    refused(
-        command.args(["--initial-cluster", &founders.join(",")]),
-        "--initial-cluster-state existing",
-    );
+    command.args(["--initial-cluster", &founders.join(",")]);
+    refused(&mut command, "--initial-cluster-state existing");
     assert!(!dir.path().join("member").exists());
 }

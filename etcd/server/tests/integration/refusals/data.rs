@@ -81,6 +81,15 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
+/// Asserts that a member with these flags is refused, and changes nothing in `dir`. Returns the log.
+#[track_caller]
+fn refused_untouched(dir: &Path, flags: &[&str], reason: &str) -> String {
+    let before = contents(dir);
+    let log = refused(member(dir).args(flags), reason);
+    assert!(contents(dir) == before, "{reason}");
+    log
+}
+
 #[test]
 fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
     let value = |value| Data { value: Some(value), ..Default::default() };
@@ -97,11 +106,8 @@ fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
         (entry(deep_key.leak(), 2), "v2 API has 10001 levels"),
         (Data { snapshot: Some("{}"), is_received: true, ..value(newer) }, "3.8.0"),
     ] {
-        let dir = data.write();
-        let before = contents(dir.path());
-        let log = refused(member(dir.path()).arg("--auto-tls"), reason);
+        let log = refused_untouched(data.write().path(), &["--auto-tls"], reason);
         assert!(!log.contains("remove this member"), "{log}");
-        assert!(contents(dir.path()) == before, "{reason}");
     }
 }
 
@@ -109,9 +115,7 @@ fn refuses_a_directory_that_needs_more_of_etcd_and_changes_nothing() {
 fn a_database_without_a_log_is_no_new_member() {
     let dir = Data { applied: 1, ..Default::default() }.write();
     fs::remove_dir_all(dir.path().join("member/wal")).unwrap();
-    let before = contents(dir.path());
-    refused(&mut member(dir.path()), "--wal-dir");
-    assert!(contents(dir.path()) == before);
+    refused_untouched(dir.path(), &[], "--wal-dir");
 }
 
 #[test]
@@ -119,9 +123,7 @@ fn the_log_does_not_replace_a_lost_database() {
     // A restored backup has such a log, with a snapshot and all entries before it.
     let dir = Data { snapshot: Some("{}"), applied: 1, ..Default::default() }.write();
     fs::remove_dir_all(dir.path().join("member/snap")).unwrap();
-    let before = contents(dir.path());
-    refused(&mut member(dir.path()), "the database ends at entry 0");
-    assert!(contents(dir.path()) == before);
+    refused_untouched(dir.path(), &[], "the database ends at entry 0");
 }
 
 #[test]
@@ -148,10 +150,8 @@ fn keeps_users_while_the_authentication_is_off() {
 fn a_check_finds_a_record_of_an_unknown_kind() {
     let dir = Data::default().write();
     let file = dir.path().join("member/wal/0000000000000000-0000000000000000.wal");
-    let (mut reader, mut log) = (
-        WalReader::open(&OsDisk::new(), file.parent().unwrap()).unwrap(),
-        fs::read(&file).unwrap(),
-    );
+    let mut reader = WalReader::open(&OsDisk::new(), file.parent().unwrap()).unwrap();
+    let mut log = fs::read(&file).unwrap();
     let entry = std::iter::from_fn(|| reader.next_record().unwrap())
         .find(|it| it.kind == RecordKind::ENTRY);
     // The kind follows the length of the frame and its own tag.

@@ -1,6 +1,6 @@
 //! A founder that has lost its directory does not start again, also just after the founding.
 
-use crate::support::{Program, Site, until};
+use crate::support::{Program, Site, until, until_true};
 use raftwire::raftpb::HardState;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{Wal, WalOptions};
@@ -48,7 +48,7 @@ fn a_new_member_asks_whether_the_others_know_of_its_start() {
     let slow = TcpListener::bind(&b.peer_address).unwrap();
     slow.set_nonblocking(true).unwrap();
     [&a, &c].into_iter().for_each(|site| site.start(Program::Raftwire));
-    until("a member with a log asks b", || {
+    until_true("a member with a log asks b", || {
         let has_logs = [&a, &c].iter().all(|site| site.data_dir().join("member/wal").exists());
         let mut connections = slow.incoming().map_while(Result::ok);
         let is_asked = connections.any(|socket| {
@@ -56,7 +56,7 @@ fn a_new_member_asks_whether_the_others_know_of_its_start() {
             let _ = (&socket).write_all(b"HTTP/1.1 503 Starting\r\nContent-Length: 0\r\n\r\n");
             first.is_some_and(|line| line.starts_with("GET /members "))
         });
-        (has_logs && is_asked).then_some(())
+        has_logs && is_asked
     });
     // The others do not wait for ever.
     c.put("key", "");

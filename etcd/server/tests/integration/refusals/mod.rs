@@ -11,7 +11,7 @@ mod protection;
 mod settings;
 mod transactions;
 
-use crate::support::{Process, our_program};
+use crate::support::{FREE_PORTS, Process, our_program};
 use std::path::Path;
 use std::process::Command;
 
@@ -21,9 +21,7 @@ const UNKNOWN: &[u8] = b"\x62\x00";
 /// Returns the command for a single member with the data directory `dir`.
 fn member(dir: &Path) -> Command {
     let mut command = our_program();
-    command.env_clear().arg("--data-dir").arg(dir);
-    command
-        .args(["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"]);
+    command.env_clear().arg("--data-dir").arg(dir).args(FREE_PORTS);
     command.args(["--heartbeat-interval=10", "--election-timeout=100"]);
     command
 }

@@ -3,7 +3,6 @@
 use super::{member, refused};
 use crate::support::{Process, http_status, tunnel, wait};
 use raftwire::tls::{Tls, TlsConfig};
-use raftwire_mvcc::messages::PutRequest;
 use raftwire_testkit::authority::Authority;
 use std::fs::File;
 use std::io::Read;
@@ -66,9 +65,8 @@ fn every_ca_of_joined_files_counts() {
     let bundle = authorities[0].path("bundle");
     std::fs::write(&bundle, format!("\u{feff}{}\u{feff}{}{c}", a.replace('\n', "\r\n"), b.trim()))
         .unwrap();
-    let started = Process::settled(
-        with_certificates(dir.path(), &authorities[0]).arg("--trusted-ca-file").arg(bundle),
-    );
+    let mut command = with_certificates(dir.path(), &authorities[0]);
+    let started = Process::settled(command.arg("--trusted-ca-file").arg(bundle));
     for authority in &authorities {
         assert!(is_served(&started.address(), authority.issue("client", &["a"])));
     }
@@ -77,10 +75,8 @@ fn every_ca_of_joined_files_counts() {
 #[test]
 fn protection_that_cannot_take_effect_stops_the_start() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
-    refused(
-        member(dir.path()).arg("--listen-peer-urls=https://127.0.0.1:0"),
-        "without --peer-cert-file",
-    );
+    let (plain, secure) = (|| member(dir.path()), || with_certificates(dir.path(), &authority));
+    refused(plain().arg("--listen-peer-urls=https://127.0.0.1:0"), "without --peer-cert-file");
     let checks = ["client-crl-file=a", "client-cert-allowed-hostname=a"];
     let peer_checks = ["peer-crl-file=a", "peer-cert-allowed-cn=a", "peer-cert-allowed-hostname=a"];
     let cas = [
@@ -91,19 +87,16 @@ fn protection_that_cannot_take_effect_stops_the_start() {
     ];
     let reason = |flag: &str| format!("cannot honour --{} without", flag.trim_end_matches("=a"));
     for flag in checks.iter().chain(&peer_checks).chain(&cas) {
-        refused(member(dir.path()).arg(format!("--{flag}")), &reason(flag));
+        refused(plain().arg(format!("--{flag}")), &reason(flag));
     }
     for flag in checks.iter().chain(&peer_checks) {
-        let log = refused(
-            with_certificates(dir.path(), &authority).arg(format!("--{flag}")),
-            &reason(flag),
-        );
+        let log = refused(secure().arg(format!("--{flag}")), &reason(flag));
         assert!(log.contains("trusted-ca-file"), "{log}");
     }
     let generated = ["--peer-auto-tls", "--peer-client-cert-auth"];
-    refused(member(dir.path()).args(generated), "without --peer-trusted-ca-file");
+    refused(plain().args(generated), "without --peer-trusted-ca-file");
     let both = ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"];
-    refused(with_certificates(dir.path(), &authority).args(both), "use only one of");
+    refused(secure().args(both), "use only one of");
 }
 
 #[test]
@@ -117,7 +110,7 @@ fn with_client_cert_auth_an_entry_names_the_user_of_the_certificate() {
         let mut config = authority.issue("margarete", &["a"]);
         config.handshake_timeout *= 10;
         let client = tunnel(started.address(), Tls::new(config).unwrap());
-        wait(client.put(PutRequest { key: "a".into(), ..Default::default() })).unwrap();
+        wait(client.set("a", "")).unwrap();
         started.stop();
         let log = File::open(dir.path().join("member/wal/0000000000000000-0000000000000000.wal"));
         let mut begin = Vec::new();

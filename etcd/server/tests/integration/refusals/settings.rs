@@ -1,12 +1,9 @@
 //! Each flag and variable is honoured, stops the start, or gets one warning.
 
 use super::{member, refused};
-use crate::support::{Process, until, wait};
+use crate::support::{Process, decode_pair, until_true, wait};
 use futures_util::future::join_all;
-use prost::Message;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::PutRequest;
 use std::path::PathBuf;
 
 #[test]
@@ -34,23 +31,14 @@ fn any_other_setting_gets_one_warning() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = member(dir.path());
     command.args(["--logger=capnslog", "--enable-pprof", "--name=default"]);
-    command.envs(
-        ["ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "RAFTWIRE_WINGS", "ETCD_NAME"]
-            .map(|name| (name, "secret")),
-    );
+    let variables = ["ETCD_DISCOVERY_PROXY", "ETCD_WINGS", "RAFTWIRE_WINGS", "ETCD_NAME"];
+    command.envs(variables.map(|name| (name, "secret")));
     command.envs([("ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES", "77"), ("ETCD_PROXY", "off")]);
     let started = Process::settled(&mut command);
     let log = started.log();
     let warnings: Vec<_> = log.lines().filter(|line| line.contains(r#""msg":"ignored "#)).collect();
-    let names = [
-        "--logger",
-        "--enable-pprof",
-        "ETCD_DISCOVERY_PROXY",
-        "ETCD_WINGS",
-        "RAFTWIRE_WINGS",
-        "ETCD_NAME",
-    ];
-    for name in names {
+    let names = [&["--logger", "--enable-pprof"][..], &variables].concat();
+    for name in &names {
         assert_eq!(warnings.iter().filter(|line| line.contains(name)).count(), 1, "{name}: {log}");
     }
     assert_eq!(warnings.len(), names.len(), "{log}");
@@ -64,10 +52,8 @@ fn the_level_of_the_log_hides_no_warning_about_a_setting() {
     let mut command = member(dir.path());
     command.args(["--log-level=fatal", "--enable-pprof", "--election-timeout=1"]);
     let log = refused(command.env("ETCD_CLIENT_CERT_AUHT", "true"), "at least 5 times");
-    assert!(
-        log.contains("ignored ETCD_CLIENT_CERT_AUHT") && log.contains("ignored --enable-pprof"),
-        "{log}"
-    );
+    assert!(log.contains("ignored ETCD_CLIENT_CERT_AUHT"), "{log}");
+    assert!(log.contains("ignored --enable-pprof"), "{log}");
 }
 
 #[test]
@@ -113,27 +99,22 @@ fn several_threads_serve_the_clients() {
     let threads = std::fs::read_dir(format!("/proc/{}/task", started.id())).unwrap();
     let threads: Vec<_> = threads.map(|thread| thread.unwrap().path().join("comm")).collect();
     let serves = |name: &&PathBuf| std::fs::read_to_string(name).is_ok_and(|it| it == "clients\n");
-    until("four threads have their name", || {
-        (threads.iter().filter(serves).count() >= 4).then_some(())
-    });
+    until_true("four threads have their name", || threads.iter().filter(serves).count() >= 4);
     let address = started.address();
     wait(async {
         let mut watch = Client::new(&address).watch("a").await;
         let writers = (0..8).map(|_| async {
             let client = Client::new(&address);
             for _ in 0..50 {
-                let put = client.put(PutRequest { key: "a".into(), ..Default::default() }).await;
-                assert!(
-                    client.get("a").await.unwrap().mod_revision
-                        >= put.unwrap().header.unwrap().revision
-                );
+                let revision = client.set("a", "").await.unwrap().header.unwrap().revision;
+                assert!(client.get("a").await.unwrap().mod_revision >= revision);
             }
         });
         join_all(writers).await;
         let mut versions = Vec::new();
         while versions.len() < 400 {
             let events = watch.message().await.unwrap().unwrap().events.into_iter();
-            versions.extend(events.map(|event| KeyValue::decode(event.kv).unwrap().version));
+            versions.extend(events.map(|event| decode_pair(&event.kv).version));
         }
         assert!(versions.into_iter().eq(1..=400));
     });

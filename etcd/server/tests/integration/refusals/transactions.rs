@@ -8,7 +8,7 @@ use prost::Message;
 use raftwire_memberkit::client::Client;
 use tonic::Status;
 
-const TXN: &str = "/etcdserverpb.KV/Txn";
+const TXN: &str = "KV/Txn";
 const TOO_MANY: &str = "etcdserver: too many operations in txn request";
 
 /// Any message whose fields 1 and 2 are lists: a transaction, or a request to add a member.
@@ -77,17 +77,12 @@ fn requests_with_many_empty_parts_take_little_memory() {
         (TXN, txn(empty.clone()), TOO_MANY),
         (TXN, Lists { first: empty.clone(), second: Vec::new() }, TOO_MANY),
         (TXN, wide, TOO_MANY),
-        (
-            "/etcdserverpb.Cluster/MemberAdd",
-            Lists { first: empty, second: Vec::new() },
-            "256 fields",
-        ),
+        ("Cluster/MemberAdd", Lists { first: empty, second: Vec::new() }, "256 fields"),
     ] {
         wait(async {
             let client = Client::new(&started.address());
-            for answer in
-                join_all((0..3).map(|_| client.call::<_, ()>(path, request.clone()))).await
-            {
+            let calls = (0..3).map(|_| client.call::<_, ()>(path, request.clone()));
+            for answer in join_all(calls).await {
                 let status = answer.unwrap_err();
                 assert!(status.message().contains(reason), "{status}");
             }

@@ -4,7 +4,7 @@
 
 mod host;
 
-use crate::support::until;
+use crate::support::{until, until_true};
 use host::Host;
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::process;
@@ -155,9 +155,9 @@ fn a_full_file_system() {
     start(&mut hosts, OURS);
     let [host] = &mut hosts;
     host.try_run(&format!("cat /dev/zero >{disk}/other")).unwrap_err();
-    until("the member ends", || {
+    until_true("the member ends", || {
         let _ = host.try_run(&format!("{PUT_LARGE} --command-timeout=1s"));
-        host.has_ended().then_some(())
+        host.has_ended()
     });
     assert!(host.log().contains("The disk is full"), "{}", host.log());
     host.set("LARGER", host.path("larger").display());

@@ -1,11 +1,13 @@
 //! Starts that the table does not have: several losses, and members that are left over.
 
 use super::scene::Scene;
-use super::steps::{copy, ending, found, has, join, put, replace_dir, restore, site};
+use super::steps::{
+    ending, found, has, join, put, refusal, replace_dir, restore, site, start_alone,
+};
 use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
 use crate::support::Program::Raftwire;
-use crate::support::{Site, initial_cluster, lead, until};
-use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse, MemberIdRequest};
+use crate::support::{Site, copy_dir, initial_cluster, lead, learner_request, until_true};
+use raftwire_etcd::messages::{MemberAddResponse, MemberIdRequest};
 use rustix::process::Signal;
 use std::fs;
 
@@ -14,17 +16,9 @@ fn lose_directory(site: &Site) {
     fs::remove_dir_all(site.data_dir()).unwrap();
 }
 
-fn start_alone(name: &str) -> Site {
-    let mut site = site(name);
-    found(&mut [&mut site]);
-    site.start(Raftwire);
-    put(&site, "early");
-    site
-}
-
 #[test]
 fn the_only_voter_restarts_without_listening_after_a_clean_stop() {
-    let a = start_alone("a");
+    let a = start_alone(site("a"));
     let listens_after = |a: &Site, signal| {
         let count = |a: &Site| a.log().matches("first listens for members").count();
         let before = count(a);
@@ -36,46 +30,41 @@ fn the_only_voter_restarts_without_listening_after_a_clean_stop() {
     assert!(listens_after(&a, Signal::KILL));
     if fs::metadata(a.data_dir()).unwrap().created().is_ok() {
         // On a loaded machine, a restart may take too long.
-        until("a restart does not listen", || (!listens_after(&a, Signal::TERM)).then_some(()));
+        until_true("a restart does not listen", || !listens_after(&a, Signal::TERM));
     }
     assert!(listens_after(&a, Signal::KILL));
 }
 
 #[test]
 fn a_member_that_has_founded_again_ends_when_its_cluster_returns() {
-    let cell = Cell {
-        origin: Origin::Alone,
-        left: Left::Nothing,
-        flags: Flags::First,
-        others: Others::Down,
-    };
+    let (origin, left) = (Origin::Alone, Left::Nothing);
+    let cell = Cell { origin, left, flags: Flags::First, others: Others::Down };
     assert_eq!(Scene::new(cell, Raftwire, Raftwire).play(false), Outcome::ServesOld);
 }
 
 #[test]
 fn a_removed_founder_that_has_founded_again_cannot_join_with_that_directory() {
-    let (mut a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
+    let (mut a, [mut b, mut c]) = (start_alone(site("a")), ["b", "c"].map(site));
     join(&mut b, Raftwire, &[&a]);
     join(&mut c, Raftwire, &[&a, &b]);
     let id = a.id();
     lose_directory(&a);
     let peer_urls = vec![a.peer_url()];
     let has_a = |site: &Site| site.members(true).iter().any(|member| member.peer_urls == peer_urls);
-    until("a is removed", || {
+    until_true("a is removed", || {
         let _ = b.call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
-        (!has_a(&b) && !has_a(&c)).then_some(())
+        !has_a(&b) && !has_a(&c)
     });
     a.start(Raftwire);
     put(&a, "stray");
-    let add = MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: true };
-    until("a is added", || {
+    let add = learner_request(a.peer_url());
+    until_true("a is added", || {
         let _ = b.call::<()>("Cluster/MemberAdd", add.clone());
-        (has_a(&b) && has_a(&c)).then_some(())
+        has_a(&b) && has_a(&c)
     });
     a.end(Signal::TERM);
     a.flags.push("--initial-cluster-state=existing".into());
-    a.start(Raftwire);
-    assert!(ending(&a).contains("has gone on without that log"));
+    assert!(refusal(&a).contains("has gone on without that log"));
 }
 
 #[test]
@@ -103,8 +92,7 @@ fn a_founder_without_data_needs_another_token_to_begin_alone() {
     put(&a, "early");
     lose_directory(&a);
     found(&mut [&mut a]);
-    a.start(Raftwire);
-    assert!(ending(&a).contains("another --initial-cluster-token"));
+    assert!(refusal(&a).contains("another --initial-cluster-token"));
     a.flags.push("--initial-cluster-token=another".into());
     a.start(Raftwire);
     assert!(!has(&a, "early"));
@@ -113,38 +101,35 @@ fn a_founder_without_data_needs_another_token_to_begin_alone() {
 #[test]
 #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
 fn the_only_founder_starts_beside_a_founder_with_wrong_flags() {
-    let [mut a, mut b] = ["a", "b"].map(site);
+    let [a, mut b] = ["a", "b"].map(site);
     b.flags.push(initial_cluster([&a, &b]));
     b.start(super::ETCD);
     b.wait_for_log("started stream reader");
-    found(&mut [&mut a]);
-    a.start(Raftwire);
-    put(&a, "early");
+    start_alone(a);
 }
 
 #[test]
 fn the_only_voter_starts_beside_its_learner_but_not_with_a_copy_from_before_the_promotion() {
-    let (a, mut b) = (start_alone("a"), site("b"));
-    let add = MemberAddRequest { peer_urls: vec![b.peer_url()], is_learner: true };
+    let (a, mut b) = (start_alone(site("a")), site("b"));
+    let add = learner_request(b.peer_url());
     let id = a.ask::<MemberAddResponse>("Cluster/MemberAdd", &add).member.unwrap().id;
     b.prepare_join([&a]);
     b.start(Raftwire);
     b.status();
     a.end(Signal::TERM);
     let old = a.data_dir().with_extension("old");
-    copy(&a.data_dir(), &old);
+    copy_dir(&a.data_dir(), &old);
     a.start(Raftwire);
     a.ask::<()>("Cluster/MemberPromote", &MemberIdRequest { id });
     put(&b, "late");
     a.end(Signal::KILL);
     replace_dir(&a, &old);
-    a.start(Raftwire);
-    assert!(ending(&a).contains("has gone on without that log"));
+    assert!(refusal(&a).contains("has gone on without that log"));
 }
 
 #[test]
 fn a_restored_member_starts_beside_old_members_without_a_quorum() {
-    let (a, [mut b, mut c]) = (start_alone("a"), ["b", "c"].map(site));
+    let (a, [mut b, mut c]) = (start_alone(site("a")), ["b", "c"].map(site));
     let restored = a.data_dir().with_extension("restored");
     a.end(Signal::TERM);
     restore(&a, &restored);
@@ -155,11 +140,10 @@ fn a_restored_member_starts_beside_old_members_without_a_quorum() {
     assert!(has(&b, "late"));
     a.end(Signal::KILL);
     replace_dir(&a, &restored);
-    a.start(Raftwire);
-    assert!(ending(&a).contains("stop the other members"));
+    assert!(refusal(&a).contains("stop the other members"));
     c.end(Signal::KILL);
     // A leader steps down when it misses its quorum.
-    until("b has no leader", || (b.status().leader == 0).then_some(()));
+    until_true("b has no leader", || b.status().leader == 0);
     for _ in 0..2 {
         a.start(Raftwire);
         assert!(has(&a, "early") && !has(&a, "late"));
@@ -169,7 +153,7 @@ fn a_restored_member_starts_beside_old_members_without_a_quorum() {
 
 #[test]
 fn a_restore_may_be_copied_over_the_old_directory() {
-    let a = start_alone("a");
+    let a = start_alone(site("a"));
     a.end(Signal::TERM);
     let (restored, wal) = (a.data_dir().with_extension("restored"), "member/wal");
     restore(&a, &restored);
@@ -177,10 +161,9 @@ fn a_restore_may_be_copied_over_the_old_directory() {
     put(&a, "late");
     a.end(Signal::TERM);
     // The old database shows that the log alone is no restore.
-    copy(&restored.join(wal), &a.data_dir().join(wal));
-    a.start(Raftwire);
-    assert!(ending(&a).contains("0-raftwire-durable.tmp"));
-    copy(&restored, &a.data_dir());
+    copy_dir(&restored.join(wal), &a.data_dir().join(wal));
+    assert!(refusal(&a).contains("0-raftwire-durable.tmp"));
+    copy_dir(&restored, &a.data_dir());
     for _ in 0..2 {
         a.start(Raftwire);
         assert!(has(&a, "early") && !has(&a, "late"));
@@ -214,12 +197,11 @@ fn lose_a_write_and_save_it(first_leader: usize) {
     assert!(!has(&b, "only"));
     put(&b, "other");
     for _ in 0..2 {
-        a.start(Raftwire);
-        let words = ending(&a);
+        let words = refusal(&a);
         assert!(words.contains("entries that the others lack"), "{words}");
         assert!(words.contains("--force-new-cluster"), "{words}");
     }
-    copy(&a.data_dir(), &saved.data_dir());
+    copy_dir(&a.data_dir(), &saved.data_dir());
     saved.flags.push("--force-new-cluster".into());
     saved.start(Raftwire);
     assert!(has(&saved, "only") && has(&b, "other"));

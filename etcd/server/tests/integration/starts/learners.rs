@@ -1,12 +1,11 @@
 //! The only voter starts beside a learner that lists itself as a voter.
 
 use super::ETCD;
-use super::steps::{found, has, last_words, put, site, try_has};
+use super::steps::{found, has, last_words, put, site, start_alone, try_has};
 use crate::support::Program::Raftwire;
-use crate::support::{Site, http_send, post_proposal, until};
+use crate::support::{Site, http_send, learner_request, post_proposal, until};
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Dialect, Entry, EntryType, Wire};
-use raftwire_etcd::messages::MemberAddRequest;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs;
@@ -23,7 +22,7 @@ fn listed(site: &Site, url: &str) -> Option<(u64, bool)> {
 
 /// Adds `new` to the running `members` as a learner, and returns its id. Does not start it.
 fn add_learner(new: &mut Site, members: &[&Site]) -> u64 {
-    let add = MemberAddRequest { peer_urls: vec![new.peer_url()], is_learner: true };
+    let add = learner_request(new.peer_url());
     let (id, _) = until("the learner is added", || {
         // The lists show whether that has worked.
         let _ = members[0].call::<()>("Cluster/MemberAdd", add.clone());
@@ -61,9 +60,7 @@ fn start_and_read(site: &Site) {
 fn the_only_voter_starts_beside_a_learner_of_etcd_that_has_no_log_yet() {
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(site);
     [&mut a, &mut b, &mut c].into_iter().for_each(|it| it.flags.push("--max-learners=2".into()));
-    found(&mut [&mut a]);
-    a.start(Raftwire);
-    put(&a, "early");
+    let a = start_alone(a);
     add_learner(&mut b, &[&a]);
     b.start(Raftwire);
     b.wait_for_version("3.7");
@@ -79,7 +76,7 @@ fn the_only_voter_starts_beside_a_learner_of_etcd_that_has_no_log_yet() {
 fn the_only_voter_starts_beside_a_learner_that_version_3_4_lists_as_a_voter() {
     let [mut a, mut b] = ["a", "b"].map(site);
     for site in [&mut a, &mut b] {
-        site.wrapper = vec!["env".into(), "RAFTWIRE_CLUSTER_VERSION=3.4".into()];
+        site.choose_version("3.4");
     }
     found(&mut [&mut a]);
     a.start(Raftwire);

@@ -51,9 +51,8 @@ fn walk(check: impl Fn(Cell, bool) + Sync) {
         for _ in 0..THREADS {
             scope.spawn(|| {
                 while let Some((cell, is_late)) = next() {
-                    if panic::catch_unwind(panic::AssertUnwindSafe(|| check(cell, is_late)))
-                        .is_err()
-                    {
+                    let run = panic::AssertUnwindSafe(|| check(cell, is_late));
+                    if panic::catch_unwind(run).is_err() {
                         failed.lock().unwrap().push(cell);
                     }
                 }

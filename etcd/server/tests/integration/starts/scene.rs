@@ -2,7 +2,7 @@
 
 use super::steps::{self, found, has, join, put, site, try_has, try_put};
 use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
-use crate::support::{Program, Site, initial_cluster, lead, until};
+use crate::support::{Program, Site, copy_dir, initial_cluster, lead, until};
 use rustix::process::Signal;
 use std::fs;
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ impl Scene {
         scene.create_a();
         if cell.left == Left::Copy {
             scene.a.end(Signal::TERM);
-            steps::copy(&scene.a.data_dir(), &scene.spare_dir());
+            copy_dir(&scene.a.data_dir(), &scene.spare_dir());
             scene.a.start(own);
         }
         put(&scene.a, "late");

@@ -1,15 +1,15 @@
 //! What operators and clients do with members.
 
-use crate::support::{Program, Site, call_within, initial_cluster, until, wait};
+use crate::support::{
+    Program, Site, call_within, initial_cluster, put_request, until, until_true, voter_request,
+    wait,
+};
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use raftwire_bolt::{Batch, Database};
-use raftwire_etcd::messages::MemberAddRequest;
-use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, SnapshotRecord, Wal, WalOptions};
-use raftwire_testkit::process;
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -33,15 +33,23 @@ pub(super) fn found(sites: &mut [&mut Site]) {
     sites.iter_mut().for_each(|site| site.flags.push(founders.clone()));
 }
 
+/// Starts raftwire as the only founder, and puts the key `early`.
+pub(super) fn start_alone(mut site: Site) -> Site {
+    found(&mut [&mut site]);
+    site.start(Program::Raftwire);
+    put(&site, "early");
+    site
+}
+
 /// Adds `new` to the running `members`, and waits until it serves.
 pub(super) fn join(new: &mut Site, program: Program, members: &[&Site]) {
-    let add = MemberAddRequest { peer_urls: vec![new.peer_url()], is_learner: false };
+    let add = voter_request(new.peer_url());
     let lists_it =
         |site: &&Site| site.members(false).iter().any(|it| it.peer_urls == add.peer_urls);
-    until("the member is added", || {
+    until_true("the member is added", || {
         // The list shows whether that has worked.
         let _ = members[0].call::<()>("Cluster/MemberAdd", add.clone());
-        members.iter().all(lists_it).then_some(())
+        members.iter().all(lists_it)
     });
     new.prepare_join(members.iter().copied());
     new.start(program);
@@ -50,13 +58,12 @@ pub(super) fn join(new: &mut Site, program: Program, members: &[&Site]) {
 
 /// Returns whether the member acknowledges a put at the first attempt.
 pub(super) fn try_put(site: &Site, key: &'static str) -> bool {
-    let put = PutRequest { key: key.into(), ..Default::default() };
-    call_within::<()>(ATTEMPT, &site.client(), "/etcdserverpb.KV/Put", put).is_ok()
+    call_within::<()>(ATTEMPT, &site.client(), "KV/Put", put_request(key, "")).is_ok()
 }
 
 #[track_caller]
 pub(super) fn put(site: &Site, key: &'static str) {
-    until(&format!("{} acknowledges a put", site.name), || try_put(site, key).then_some(()));
+    until_true(&format!("{} acknowledges a put", site.name), || try_put(site, key));
 }
 
 /// Returns whether a linearizable read finds the key, if the member answers at the first attempt.
@@ -70,6 +77,13 @@ pub(super) fn has(site: &Site, key: &'static str) -> bool {
     until(&format!("{} answers a read", site.name), || try_has(site, key))
 }
 
+/// Starts raftwire, which must end with an error. Returns its last words.
+#[track_caller]
+pub(super) fn refusal(site: &Site) -> String {
+    site.start(Program::Raftwire);
+    ending(site)
+}
+
 /// Waits until the member ends with an error, and returns its last words.
 #[track_caller]
 pub(super) fn ending(site: &Site) -> String {
@@ -79,19 +93,6 @@ pub(super) fn ending(site: &Site) -> String {
 
 pub(super) fn last_words(site: &Site) -> String {
     site.log().rsplit_once("the member ends").map(|(_, words)| words.to_owned()).unwrap_or_default()
-}
-
-/// Copies the files in `from` over those in `to`.
-pub(super) fn copy(from: &Path, to: &Path) {
-    let mut copy = process::command("cp");
-    assert!(
-        copy.args(["-a", "--sparse=always"])
-            .arg(from.join("."))
-            .arg(to)
-            .status()
-            .unwrap()
-            .success()
-    );
 }
 
 /// Writes to `to` what `etcdutl snapshot restore` writes for the name and the address of `site`.

@@ -54,10 +54,10 @@ pub(crate) fn tunnel(address: String, tls: Tls) -> Client {
 /// Calls a method of the package `etcdserverpb`, such as `KV/Put`, once.
 pub(crate) fn call<A: Message + Default + 'static>(
     client: &Client,
-    method: &str,
+    method: &'static str,
     request: impl Message + 'static,
 ) -> Result<A, Status> {
-    call_within(ANSWER, client, format!("/etcdserverpb.{method}").leak(), request)
+    call_within(ANSWER, client, method, request)
 }
 
 /// Sends a request once, and waits at most `time` for its answer.

@@ -2,11 +2,10 @@
 
 use super::cluster::Cluster;
 use super::load::Running;
-use super::until;
 use fastrand::Rng;
 use rustix::process::Signal;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The minimum number of requests that the cluster must answer during a run.
 ///
@@ -152,10 +151,4 @@ pub(crate) fn members(default: usize) -> usize {
 pub(crate) fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
-}
-
-/// Waits. Tests use it before they check that something has not happened.
-pub(crate) fn wait(time: Duration) {
-    let begin = Instant::now();
-    until("time passes", || (begin.elapsed() >= time).then_some(()));
 }

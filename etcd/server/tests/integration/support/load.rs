@@ -8,17 +8,16 @@
 //! | `register-N`, N odd | put, delete, get | many clients write |
 //! | `once-CLIENT-N` | one put | must never be lost |
 
-use super::{Cluster, call_within};
+use super::{Cluster, call_within, decode_pair, put_request, range_request, until_true};
 use fastrand::Rng;
 use prost::Message;
 use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    ResponseHeader,
+    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeResponse, ResponseHeader,
 };
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, Scope, ScopedJoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 use tonic::Status;
 
@@ -121,7 +120,9 @@ impl<'a> Running<'a> {
     /// Runs the clients while `during` runs, and returns their requests.
     pub(crate) fn run(self, during: impl FnOnce(&Self)) -> Vec<Request> {
         thread::scope(|scope| {
-            let clients = self.spawn(scope);
+            let running = &self;
+            let client = |number| scope.spawn(move || Client::new(running, number).run());
+            let clients: Vec<_> = (0..self.load.clients).map(client).collect();
             // The clients must also stop if `during` panics.
             let guard = StopOnDrop(&self.is_over);
             during(&self);
@@ -133,14 +134,6 @@ impl<'a> Running<'a> {
         self.requests.into_inner().unwrap()
     }
 
-    fn spawn<'scope>(
-        &'scope self,
-        scope: &'scope Scope<'scope, '_>,
-    ) -> Vec<ScopedJoinHandle<'scope, ()>> {
-        let client = |number| scope.spawn(move || Client::new(self, number).run());
-        (0..self.load.clients).map(client).collect()
-    }
-
     /// Returns the number of answered requests.
     pub(crate) fn answered(&self) -> u64 {
         self.answered.load(Ordering::Relaxed)
@@ -150,7 +143,7 @@ impl<'a> Running<'a> {
     #[track_caller]
     pub(crate) fn await_answers(&self, count: u64) {
         let before = self.answered();
-        super::until("clients get answers", || (self.answered() >= before + count).then_some(()));
+        until_true("clients get answers", || self.answered() >= before + count);
     }
 
     /// Nanoseconds since the load began.
@@ -216,13 +209,10 @@ impl<'a> Client<'a> {
             _ => self.rng.usize(..VALUE_BYTES_MAX),
         };
         let text = format!("{value} {}", "x".repeat(bytes));
-        let (key_text, value_text) = (key.text().into(), text.into());
-        let put =
-            PutRequest { key: key_text, value: value_text, prev_kv: true, ..Default::default() };
-        let exchange = self.ask("/etcdserverpb.KV/Put", put)?;
+        let put = PutRequest { prev_kv: true, ..put_request(key.text(), text) };
+        let exchange = self.ask("KV/Put", put)?;
         let write = exchange.write(|PutResponse { header, prev_kv }| {
-            let previous = prev_kv.clone().map(|pair| KeyValue::decode(pair).unwrap());
-            (header, 1 + previous.map_or(0, |pair| pair.version))
+            (header, 1 + prev_kv.as_ref().map_or(0, |pair| decode_pair(pair).version))
         });
         self.record(key, Answer::Put(value, write), &exchange);
         Some(write)
@@ -230,7 +220,7 @@ impl<'a> Client<'a> {
 
     fn delete(&mut self, key: Key) {
         let delete = DeleteRangeRequest { key: key.text().into(), ..Default::default() };
-        let Some(exchange) = self.ask("/etcdserverpb.KV/DeleteRange", delete) else { return };
+        let Some(exchange) = self.ask("KV/DeleteRange", delete) else { return };
         let write = exchange.write(|DeleteRangeResponse { header, deleted, .. }| match deleted {
             0 => (&None, 0),
             _ => (header, 0),
@@ -239,13 +229,12 @@ impl<'a> Client<'a> {
     }
 
     fn read(&mut self, key: Key) {
-        let range = RangeRequest { key: key.text().into(), ..Default::default() };
-        let exchange = self.ask::<_, RangeResponse>("/etcdserverpb.KV/Range", range);
+        let exchange = self.ask::<_, RangeResponse>("KV/Range", range_request(key.text(), ""));
         // Reads without an answer are not recorded.
         if let Some(exchange) = exchange
             && let Ok(response) = &exchange.outcome
         {
-            let pair = response.kvs.first().map(|pair| KeyValue::decode(pair.clone()).unwrap());
+            let pair = response.kvs.first().map(decode_pair);
             self.record(key, Answer::Read(pair.as_ref().map(found)), &exchange);
         }
     }

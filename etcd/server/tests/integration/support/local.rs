@@ -1,6 +1,6 @@
 //! Members in the process of the test. The id of such a member is its number.
 
-use super::{Cluster, Member, View, soon, until, wait};
+use super::{Cluster, Member, View, soon, until, until_true, wait};
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{
@@ -155,7 +155,7 @@ impl Cluster<Local> {
     pub(crate) fn elect(self, id: u64) -> Self {
         let streams = 4 * (self.members.len() - 1);
         let is_connected = |member: &Local| member.server().node.open_streams() == streams;
-        until("all streams are open", || self.members.iter().all(is_connected).then_some(()));
+        until_true("all streams are open", || self.members.iter().all(is_connected));
         self[id].server().node.campaign();
         // Another member may have won an earlier election.
         self.lead(id);
@@ -178,6 +178,10 @@ impl Cluster<Local> {
         self[id].config.members = members.iter().map(|id| self.founder(*id)).collect();
         self[id].config.join = true;
         self.start_member(id);
+    }
+
+    pub(crate) fn stop_all(&self) {
+        self.running().into_iter().for_each(|id| self.stop_member(id));
     }
 
     pub(crate) fn stop_member(&self, id: u64) {

@@ -15,7 +15,7 @@
 //! | `checks.rs` | checks of the clients' requests |
 //! | `faults.rs` | random faults |
 
-#![allow(dead_code, unused_imports, reason = "each test program uses only a part")]
+#![allow(dead_code, unused_imports, unused_macros, reason = "each test program uses only a part")]
 #![allow(clippy::disallowed_methods, reason = "tests use the clock, threads and sleep")]
 
 pub(crate) mod checks;
@@ -28,6 +28,7 @@ mod local;
 mod process;
 mod site;
 
+pub(crate) use raftwire_memberkit::requests::*;
 pub(crate) use {client::*, cluster::*, local::*, process::*, site::*};
 
 use std::thread;
@@ -50,3 +51,21 @@ pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         thread::sleep(POLL);
     }
 }
+
+/// Polls until a condition holds.
+#[track_caller]
+pub(crate) fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
+    until(what, || holds().then_some(()));
+}
+
+/// Declares a test for each `name: call;`. They need etcd's programs, so `cargo test` ignores them.
+macro_rules! tests_with_etcd {
+    ($($name:ident: $call:expr;)*) => {$(
+        #[test]
+        #[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+        fn $name() {
+            $call;
+        }
+    )*};
+}
+pub(crate) use tests_with_etcd;

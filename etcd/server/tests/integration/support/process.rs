@@ -2,7 +2,7 @@
 //!
 //! The programs of etcd come from the folder `RAFTWIRE_PEERS`. `RAFTWIRE_SERVER` selects another build of raftwire.
 
-use super::{connect, until};
+use super::{connect, until, until_true};
 use raftwire_memberkit::client::Client;
 use raftwire_testkit::process::{self, Killed};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -10,12 +10,15 @@ use serde_json::Value;
 use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::{Arc, Mutex, OnceLock};
 use tempfile::NamedTempFile;
 
 pub(super) const SERVING: &str = "serving client traffic";
+/// The flags with which a member listens on ports that no other program has.
+pub(crate) const FREE_PORTS: [&str; 2] =
+    ["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"];
 /// How many lines of each log a failed test prints.
 const LOG_LINES_SHOWN: usize = 200;
 
@@ -32,10 +35,22 @@ impl Program {
             let built = || env!("CARGO_BIN_EXE_raftwire-etcd").into();
             return vec![env::var_os("RAFTWIRE_SERVER").unwrap_or_else(built)];
         };
-        let folder = env::var_os("RAFTWIRE_PEERS")
-            .expect("set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh");
-        vec![Path::new(&folder).join(format!("member-{release}")).into(), "etcd".into()]
+        vec![peer_program(&format!("member-{release}")).into(), "etcd".into()]
     }
+}
+
+/// Returns the path of a program of etcd, such as `wal-3.7`.
+pub(crate) fn peer_program(name: &str) -> PathBuf {
+    let folder = env::var_os("RAFTWIRE_PEERS")
+        .expect("set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh");
+    Path::new(&folder).join(name)
+}
+
+/// Copies the files in `from` over those in `to`, with their modes and times.
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
+    let sparse = cfg!(target_os = "linux").then_some("--sparse=always");
+    let status = process::command("cp").arg("-a").args(sparse).arg(from.join(".")).arg(to).status();
+    assert!(status.unwrap().success());
 }
 
 /// Returns `raftwire-etcd` without arguments.
@@ -52,11 +67,9 @@ pub(crate) fn run_check(command: &mut Command) -> (bool, String) {
 
 /// Runs `check` on a data directory, with ports that no other program has.
 pub(crate) fn check_dir(dir: &Path, flags: &[&str]) -> (bool, String) {
-    let ports =
-        ["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"];
-    run_check(
-        our_program().env_clear().arg("check").args(ports).arg("--data-dir").arg(dir).args(flags),
-    )
+    let mut command = our_program();
+    command.env_clear().arg("check").args(FREE_PORTS).arg("--data-dir").arg(dir);
+    run_check(command.args(flags))
 }
 
 /// The log of one or more processes. A test that fails gets its end.
@@ -111,8 +124,8 @@ impl Process {
     /// Starts a member, and waits until it serves clients or has ended.
     pub(crate) fn settled(command: &mut Command) -> Self {
         let member = Self::new(command);
-        until("the member serves or ends", || {
-            (member.status().is_some() || member.logged_address(SERVING).is_some()).then_some(())
+        until_true("the member serves or ends", || {
+            member.status().is_some() || member.logged_address(SERVING).is_some()
         });
         member
     }
@@ -159,14 +172,14 @@ impl Process {
     /// Waits until the member logs `text`. It must not end before.
     #[track_caller]
     pub(crate) fn wait_for_log(&self, text: &str) {
-        until(text, || {
+        until_true(text, || {
             // Read the status first, because a member may end right after the line.
             let (status, has_logged) = (self.status(), self.log().contains(text));
             assert!(
                 has_logged || status.is_none(),
                 "the member has ended without {text:?}: {status:?}"
             );
-            has_logged.then_some(())
+            has_logged
         });
     }
 

@@ -1,16 +1,15 @@
 //! The directory and the addresses of a member, at which raftwire or any release of etcd can run.
 
-use super::{Cluster, Log, Member, Process, Program, SERVING, View};
-use super::{call, connect, http_send, memory_bytes, until};
-use prost::Message;
-use raftwire_etcd::messages::{
-    ClusterMember, HashKvRequest, HashKvResponse, MemberListRequest, MembersResponse,
-    MoveLeaderRequest, StatusRequest, StatusResponse,
+use super::{
+    Cluster, Log, Member, Process, Program, SERVING, View, call, connect, decode_pair, http_send,
+    memory_bytes, put_request, range_request, until, until_true,
 };
+use prost::Message;
+use raftwire_etcd::messages::*;
 use raftwire_etcd::program::member_id;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::{PutResponse, RangeResponse};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
@@ -72,7 +71,13 @@ impl Site {
 
     /// Starts raftwire as the only member of a cluster, and waits until it serves clients.
     pub(crate) fn alone(flags: &[&str]) -> Self {
-        let [site] = Self::founders(["a"], flags);
+        Self::alone_with(flags, |_| {})
+    }
+
+    /// Does what [`alone`](Self::alone) does, after `change` has adapted the site.
+    pub(crate) fn alone_with(flags: &[&str], change: impl FnOnce(&mut Self)) -> Self {
+        let [mut site] = Self::founders(["a"], flags);
+        change(&mut site);
         site.serve(Program::Raftwire);
         site
     }
@@ -81,6 +86,11 @@ impl Site {
     pub(crate) fn prepare_join<'a>(&mut self, members: impl IntoIterator<Item = &'a Self>) {
         let all = format!("{},{}={}", initial_cluster(members), self.name, self.peer_url());
         self.flags.extend([all, "--initial-cluster-state=existing".into()]);
+    }
+
+    /// Sets `RAFTWIRE_CLUSTER_VERSION` for the next starts.
+    pub(crate) fn choose_version(&mut self, release: &str) {
+        self.wrapper = vec!["env".into(), format!("RAFTWIRE_CLUSTER_VERSION={release}").into()];
     }
 
     pub(crate) fn peer_url(&self) -> String {
@@ -209,17 +219,14 @@ impl Site {
 
     /// Returns a client with a connection of its own.
     pub(crate) fn client(&self) -> Client {
-        let mut client = connect(&self.client_address);
-        if let Some(token) = &self.token {
-            client.metadata.insert("token", token.parse().unwrap());
-        }
-        client
+        let client = connect(&self.client_address);
+        self.token.as_ref().map(|token| client.with("token", token)).unwrap_or(client)
     }
 
     /// Calls a method such as `KV/Put` once, on a new connection.
     pub(crate) fn call<A: Message + Default + 'static>(
         &self,
-        method: &str,
+        method: &'static str,
         request: impl Message + 'static,
     ) -> Result<A, Status> {
         call(&self.client(), method, request)
@@ -229,7 +236,7 @@ impl Site {
     #[track_caller]
     pub(crate) fn ask<A: Message + Default + 'static>(
         &self,
-        method: &str,
+        method: &'static str,
         request: &(impl Message + Clone + 'static),
     ) -> A {
         until(&format!("{} answers {method}", self.name), || {
@@ -241,7 +248,7 @@ impl Site {
     #[track_caller]
     pub(crate) fn answer<A: Message + Default + 'static>(
         &self,
-        method: &str,
+        method: &'static str,
         request: &(impl Message + Clone + 'static),
     ) -> Result<A, Status> {
         let is_open = |it: &Status| matches!(it.code(), Code::Unavailable | Code::DeadlineExceeded);
@@ -252,27 +259,23 @@ impl Site {
 
     /// Repeats a call until its change has taken effect. During an election, a successful call may get no answer.
     #[track_caller]
-    pub(crate) fn change(&self, method: &str, request: impl Message + Clone + 'static) {
+    pub(crate) fn change(&self, method: &'static str, request: impl Message + Clone + 'static) {
         let is_done = |it: Status| {
             ["already exists", "compacted"].iter().any(|text| it.message().contains(text))
         };
-        until(method, || {
-            self.call::<()>(method, request.clone()).err().is_none_or(is_done).then_some(())
-        });
+        until_true(method, || self.call::<()>(method, request.clone()).err().is_none_or(is_done));
     }
 
     #[track_caller]
     pub(crate) fn put(&self, key: &str, value: impl Into<Vec<u8>>) {
-        let (key, value) = (key.to_owned().into(), value.into().into());
-        self.ask::<PutResponse>("KV/Put", &PutRequest { key, value, ..Default::default() });
+        self.ask::<PutResponse>("KV/Put", &put_request(key.to_owned(), value.into()));
     }
 
     /// Waits until the member has applied each acknowledged write, and reads all keys.
     #[track_caller]
     pub(crate) fn pairs(&self) -> BTreeMap<String, KeyValue> {
-        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-        let found: RangeResponse = self.ask("KV/Range", &all);
-        let pairs = found.kvs.into_iter().map(|pair| KeyValue::decode(pair).unwrap());
+        let found: RangeResponse = self.ask("KV/Range", &range_request("\0", "\0"));
+        let pairs = found.kvs.iter().map(decode_pair);
         pairs.map(|pair| (String::from_utf8(pair.key.to_vec()).unwrap(), pair)).collect()
     }
 

@@ -1,9 +1,10 @@
 //! The v2 API in a cluster that has only raftwire.
 
-use super::{FORM, JSON, Watcher, ask, basic, dump, index, insist, must, restart};
+use super::{FORM, JSON, ask, basic, dump, index, insist, must, restart};
+use crate::gateway::errors::add_root;
 use crate::gateway::web::Web;
 use crate::support::Program::Raftwire;
-use crate::support::{Cluster, Site, check_dir, http_status, tls_flags, until};
+use crate::support::{Cluster, Site, check_dir, http_status, tls_flags, until, until_true};
 use raftwire::tls::Tls;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
@@ -34,10 +35,9 @@ fn keys_history_and_ttls_survive_a_kill_with_and_without_a_snapshot() {
         let (keys, before) = (must(&site, ALL, ""), index(&site));
         must(&site, "PUT /v2/keys/short", "ttl=2");
         restart(&site, Signal::KILL, Raftwire);
-        let mut history =
-            Watcher::new(&Web::of(&site), "/v2/keys/dir/3?wait=true&waitIndex=8", &[]);
+        let mut history = Web::of(&site).watch("/v2/keys/dir/3?wait=true&waitIndex=8");
         assert!(history.next().unwrap().contains("compareAndDelete"));
-        until("the key expires", || (must(&site, ALL, "") == keys).then_some(()));
+        until_true("the key expires", || must(&site, ALL, "") == keys);
         // The put, the attributes of the member, and the expiry. The last two come in any order.
         let after = until("all is applied", || Some(index(&site)).filter(|it| *it >= before + 3));
         assert_eq!(after, before + 3);
@@ -53,10 +53,8 @@ fn a_snapshot_brings_the_keys_to_a_follower_that_does_not_serve_them() {
     cluster.wait_for_version("3.5");
     cluster.lead(1);
     assert_eq!(ask(&cluster[2], "GET /v2/stats/leader", "").status(), 403);
-    assert_eq!(
-        must(&cluster[1], "GET /v2/stats/leader", "")["followers"].as_object().unwrap().len(),
-        2
-    );
+    let stats = must(&cluster[1], "GET /v2/stats/leader", "");
+    assert_eq!(stats["followers"].as_object().unwrap().len(), 2);
     cluster[3].end(Signal::TERM);
     (0..30).for_each(|_| drop(insist(&cluster[2], "POST /v2/keys/queue", "value=v")));
     // Change the leader. The old one still has the entries for the stopped follower, and would send no snapshot.
@@ -79,7 +77,7 @@ fn the_version_rises_only_without_keys_and_without_the_flag() {
     let mut site = alone(&[]);
     must(&site, "PUT /v2/keys/_hidden", "value=v");
     remove_flag(&mut site);
-    site.wrapper = vec!["env".into(), "RAFTWIRE_CLUSTER_VERSION=3.7".into()];
+    site.choose_version("3.7");
     restart(&site, Signal::TERM, Raftwire);
     site.wait_for_log("stays below the version 3.6, because it has keys or users of the v2 API");
     let (_, report) = check_dir(&site.data_dir(), &[]);
@@ -132,13 +130,7 @@ fn with_a_made_up_index_only_a_member_alone_takes_writes_that_depend_on_it() {
 #[test]
 fn the_users_of_v3_protect_the_members_but_not_the_keys() {
     let site = alone(&[]);
-    for (route, body) in [
-        ("auth/user/add", r#"{"name":"root","password":"p"}"#),
-        ("auth/user/grant", r#"{"user":"root","role":"root"}"#),
-        ("auth/enable", "{}"),
-    ] {
-        assert_eq!(Web::of(&site).post(route, body).0, 200, "{route}");
-    }
+    add_root(&Web::of(&site), "p");
     assert!(!site.log().contains("the v2 API is open"));
     restart(&site, Signal::TERM, Raftwire);
     site.wait_for_log("the v2 API is open");
@@ -228,7 +220,7 @@ fn limits_have_clear_errors_and_long_responses_arrive_whole() {
         assert!(response.status() == 400 && response.body().contains(cause), "{response:?}");
     }
     for web in [Web::of(&site), Web { is_http2: true, ..Web::of(&site) }] {
-        let mut watcher = Watcher::new(&web, "/v2/keys/long?wait=true&recursive=true", &[]);
+        let mut watcher = web.watch("/v2/keys/long?wait=true&recursive=true");
         let put =
             web.ask("POST /v2/keys/long", &[FORM, ("origin", "http://page")], &value(1 << 20));
         assert_eq!(put.headers()["access-control-allow-origin"], "http://page");
@@ -251,15 +243,12 @@ fn ten_thousand_watchers_take_bounded_memory_and_a_slow_one_delays_nobody() {
     let site = alone(&[]);
     let kib = || site.anonymous_bytes() >> 10;
     let wait_for_watchers = |count: usize| {
-        until("the watchers", || {
-            (must(&site, "GET /v2/stats/store", "")["watchers"] == count).then_some(())
-        });
+        until_true("the watchers", || must(&site, "GET /v2/stats/store", "")["watchers"] == count);
     };
     let watch = |target: &str| {
         let mut socket = TcpStream::connect(&site.client_address).unwrap();
-        socket
-            .write_all(format!("GET /v2/keys{target} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())
-            .unwrap();
+        let request = format!("GET /v2/keys{target} HTTP/1.1\r\nHost: a\r\n\r\n");
+        socket.write_all(request.as_bytes()).unwrap();
         // The head says that the member has accepted the connection, so its backlog cannot overflow.
         socket.peek(&mut [0]).unwrap();
         socket
@@ -273,7 +262,7 @@ fn ten_thousand_watchers_take_bounded_memory_and_a_slow_one_delays_nobody() {
 
     // The first stream is never read. It ends when it has fallen behind.
     let _slow = watch("/busy?wait=true&stream=true");
-    let mut fast = Watcher::new(&Web::of(&site), "/v2/keys/busy?wait=true&stream=true", &[]);
+    let mut fast = Web::of(&site).watch("/v2/keys/busy?wait=true&stream=true");
     for _ in 0..40 {
         let put = ask(&site, "PUT /v2/keys/busy", &format!("value={}", "v".repeat(1 << 20)));
         assert!(fast.next().as_ref() == Some(put.body()));

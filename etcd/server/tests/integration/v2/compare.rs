@@ -1,14 +1,14 @@
 //! etcd and raftwire get the same requests on copies of one directory. `RAFTWIRE_SEED` repeats a run.
 
-use super::{FORM, JSON, Watcher, basic, dump, index, restart, timeless};
-use crate::gateway::web::{Fields, Web};
-use crate::support::{Program, Site};
+use super::{FORM, JSON, basic, dump, index, restart, timeless};
+use crate::gateway::web::{Fields, Lines, Web};
+use crate::support::faults::number;
+use crate::support::{Program, Site, copy_dir, tests_with_etcd};
 use fastrand::Rng;
 use hyper::Response;
 use rustix::process::Signal;
 use serde_json::Value;
-use std::process::Command;
-use std::{env, fs};
+use std::fs;
 
 const REQUESTS_PER_ROUND: usize = 150;
 /// From this round on keys have TTLs. The leader then proposes its time, so the indexes of the log vary.
@@ -217,14 +217,14 @@ impl Run {
     }
 
     /// Starts a watcher. Returns it with its key, and whether it is a stream.
-    fn random_watcher(&mut self) -> (String, bool, Watcher) {
+    fn random_watcher(&mut self) -> (String, bool, Lines) {
         let (key, is_recursive, is_stream) = (self.key(1), self.random.bool(), self.random.bool());
         let back = [0, 3, 5, 50, 1003, 1100][self.random.usize(..6)];
         let since = if is_stream || back == 0 { 0 } else { (self.index + 4).saturating_sub(back) };
         let target = format!(
             "/v2/keys{key}?wait=true&recursive={is_recursive}&stream={is_stream}&waitIndex={since}"
         );
-        let watcher = Watcher::new(&self.web, &target, &[]);
+        let watcher = self.web.watch(&target);
         self.note(&target, &watcher.response, "");
         (key, is_stream, watcher)
     }
@@ -276,12 +276,8 @@ impl Run {
         let names = |json: &Value| Vec::from_iter(json.as_object().unwrap().keys().cloned());
         let known = ["name", "id", "state"].map(|name| &stats[name]);
         let leader = &stats["leaderInfo"];
-        self.notes.push(format!(
-            "{known:?} {:?} {:?} {}",
-            names(&stats),
-            names(leader),
-            leader["leader"]
-        ));
+        let (own_names, leader_names) = (names(&stats), names(leader));
+        self.notes.push(format!("{known:?} {own_names:?} {leader_names:?} {}", leader["leader"]));
     }
 }
 
@@ -312,11 +308,7 @@ fn run(site: &mut Site, program: Program, release: &str, seed: u64) -> Vec<Strin
         run.round();
     }
     run.ask("PUT /v2/keys/short?dir=true&ttl=1", &[], "");
-    let expired = Watcher::new(
-        &run.web,
-        &format!("/v2/keys/short?wait=true&waitIndex={}", run.index + 1),
-        &[],
-    );
+    let expired = run.web.watch(&format!("/v2/keys/short?wait=true&waitIndex={}", run.index + 1));
     run.notes.extend(expired.map(|line| timeless(&line)));
     let counted = run.counters().into_iter().zip(before);
     run.notes
@@ -331,14 +323,13 @@ fn run(site: &mut Site, program: Program, release: &str, seed: u64) -> Vec<Strin
 }
 
 fn compare(release: &'static str) {
-    let seed =
-        env::var("RAFTWIRE_SEED").map_or_else(|_| fastrand::u64(..), |it| it.parse().unwrap());
+    let seed = number("RAFTWIRE_SEED").unwrap_or_else(|| fastrand::u64(..));
     let [mut site] = Site::founders(["a"], &["--enable-v2"]);
     site.serve(Program::Etcd(release));
     site.wait_for_version(release);
     site.end(Signal::TERM);
     let (dir, copy) = (site.data_dir(), site.data_dir().with_extension("copy"));
-    assert!(Command::new("cp").arg("-a").args([&dir, &copy]).status().unwrap().success());
+    copy_dir(&dir, &copy);
 
     let theirs = run(&mut site, Program::Etcd(release), release, seed);
     fs::remove_dir_all(&dir).and_then(|()| fs::rename(copy, dir)).unwrap();
@@ -353,14 +344,7 @@ fn compare(release: &'static str) {
     assert_eq!(theirs.len(), ours.len());
 }
 
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn the_responses_and_the_store_equal_those_of_3_5() {
-    compare("3.5");
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn the_keys_and_the_store_equal_those_of_3_4() {
-    compare("3.4");
+tests_with_etcd! {
+    the_responses_and_the_store_equal_those_of_3_5: compare("3.5");
+    the_keys_and_the_store_equal_those_of_3_4: compare("3.4");
 }

@@ -1,13 +1,12 @@
 //! etcdctl 3.4 prints the same for etcd and for raftwire.
 
 use super::{index, must};
-use crate::support::{Program, Site, until};
+use crate::support::{Program, Site, peer_program, until_true};
 use raftwire_testkit::process;
 use rustix::process::Signal;
+use std::fs;
 use std::io::{BufRead, BufReader};
-use std::path::Path;
 use std::process::{Command, Stdio};
-use std::{env, fs};
 
 const COMMANDS: &str = "
     set /a one
@@ -58,12 +57,9 @@ const COMMANDS: &str = "
 ";
 
 fn etcdctl(site: &Site, words: &str) -> Command {
-    let folder = env::var_os("RAFTWIRE_PEERS").expect("RAFTWIRE_PEERS has etcdctl-3.4");
-    let mut command = process::command(Path::new(&folder).join("etcdctl-3.4"));
-    command
-        .env_clear()
-        .env("ETCDCTL_API", "2")
-        .arg(format!("--endpoints=http://{}", site.client_address));
+    let mut command = process::command(peer_program("etcdctl-3.4"));
+    command.env_clear().env("ETCDCTL_API", "2");
+    command.arg(format!("--endpoints=http://{}", site.client_address));
     // A busy machine may take longer than the default of a second.
     command.args(["--timeout=30s", "--total-timeout=30s"]);
     command.args(words.split_whitespace());
@@ -73,9 +69,9 @@ fn etcdctl(site: &Site, words: &str) -> Command {
 /// Returns the first `count` lines of a command that watches the keys under `/w`, while they change.
 fn watch(site: &Site, mut command: Command, count: usize) -> Vec<String> {
     let watchers = || must(site, "GET /v2/stats/store", "")["watchers"].as_u64();
-    until("no watcher", || (watchers() == Some(0)).then_some(()));
+    until_true("no watcher", || watchers() == Some(0));
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-    until("etcdctl watches", || (watchers() == Some(1)).then_some(()));
+    until_true("etcdctl watches", || watchers() == Some(1));
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut all = Vec::new();
     for change in ["PUT /v2/keys/w/a?value=1", "PUT /v2/keys/w/a?value=2", "DELETE /v2/keys/w/a"] {

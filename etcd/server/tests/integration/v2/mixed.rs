@@ -1,10 +1,9 @@
 //! A cluster with etcd serves the same v2 keys from each member, and both programs take turns on the directories.
 
-use super::{JSON, Watcher, dump, index, insist, restart, timeless};
+use super::{JSON, dump, index, insist, restart, timeless};
 use crate::gateway::web::Web;
 use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, Site, until};
-use raftwire_etcd::messages::MemberAddRequest;
+use crate::support::{Cluster, Site, learner_request, tests_with_etcd, until_true};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -13,11 +12,8 @@ use serde_json::Value;
 fn write(sites: &[Site], count: usize) {
     for site in sites.iter().filter(|site| site.program().is_some()).cycle().take(count) {
         let posted = insist(site, "POST /v2/keys/queue", "value=<a>&ttl=1000");
-        insist(
-            site,
-            &format!("PUT /v2/keys/last/{}", site.name),
-            &format!("value={}", posted["node"]["key"]),
-        );
+        let form = format!("value={}", posted["node"]["key"]);
+        insist(site, &format!("PUT /v2/keys/last/{}", site.name), &form);
     }
 }
 
@@ -38,12 +34,11 @@ fn take_turns(release: &'static str) {
     for leader in [1, 2] {
         cluster.lead(leader);
         write(&cluster.members, 6);
-        let since = insist(&cluster[3], "PUT /v2/keys/short", "ttl=1")["node"]["modifiedIndex"]
-            .as_u64()
-            .unwrap();
+        let put = insist(&cluster[3], "PUT /v2/keys/short", "ttl=1");
+        let since = put["node"]["modifiedIndex"].as_u64().unwrap();
         for site in &cluster.members {
             let target = format!("/v2/keys/short?wait=true&waitIndex={}", since + 1);
-            assert!(Watcher::new(&Web::of(site), &target, &[]).next().unwrap().contains("expire"));
+            assert!(Web::of(site).watch(&target).next().unwrap().contains("expire"));
         }
     }
 
@@ -61,10 +56,7 @@ fn take_turns(release: &'static str) {
     ] {
         assert_eq!(ours.ask(&line, &[JSON], &urls).status(), status, "{line}");
     }
-    let learner = MemberAddRequest {
-        peer_urls: vec![format!("http://{}", other.address())],
-        is_learner: true,
-    };
+    let learner = learner_request(format!("http://{}", other.address()));
     cluster[1].call::<()>("Cluster/MemberAdd", learner).unwrap();
     assert_equal(&cluster.members);
 
@@ -89,7 +81,7 @@ fn take_turns(release: &'static str) {
     let before = sent(&cluster.members);
     cluster[3].serve(Etcd(release));
     assert_equal(&cluster.members);
-    until("the snapshot is sent", || (sent(&cluster.members) > before).then_some(()));
+    until_true("the snapshot is sent", || sent(&cluster.members) > before);
 
     // After a restart etcd has no entries before its snapshot. So it sends raftwire a snapshot.
     cluster[1].end(Signal::TERM);
@@ -103,14 +95,7 @@ fn take_turns(release: &'static str) {
     assert!(cluster[1].log().contains("installed a snapshot"));
 }
 
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn all_members_have_the_same_store_beside_3_4() {
-    take_turns("3.4");
-}
-
-#[test]
-#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
-fn all_members_have_the_same_store_beside_3_5() {
-    take_turns("3.5");
+tests_with_etcd! {
+    all_members_have_the_same_store_beside_3_4: take_turns("3.4");
+    all_members_have_the_same_store_beside_3_5: take_turns("3.5");
 }

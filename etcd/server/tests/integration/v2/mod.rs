@@ -16,18 +16,14 @@ mod cost;
 mod etcdctl;
 mod mixed;
 
-use crate::gateway::web::{Fields, Web};
-use crate::support::{Program, Site, soon, until};
+use crate::gateway::web::Web;
+use crate::support::{Program, Site, until};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use http_body_util::BodyExt;
 use hyper::Response;
-use hyper::body::Incoming;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use rustix::process::Signal;
 use serde_json::Value;
-use std::io::BufRead;
-use tonic::body::Body;
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -60,10 +56,8 @@ fn insist(site: &Site, line: &str, form: &str) -> Value {
 
 /// Returns the index of the store, once the member has all that was written.
 fn index(site: &Site) -> u64 {
-    let response = until("a read", || {
-        Some(ask(site, "GET /v2/keys/?quorum=true", "")).filter(|it| it.status() == 200)
-    });
-    response.headers()["x-etcd-index"].to_str().unwrap().parse().unwrap()
+    let read = || Some(ask(site, "GET /v2/keys/?quorum=true", "")).filter(|it| it.status() == 200);
+    until("a read", read).headers()["x-etcd-index"].to_str().unwrap().parse().unwrap()
 }
 
 fn basic(user_and_password: &str) -> String {
@@ -109,38 +103,4 @@ fn timeless(json: &str) -> String {
         });
     }
     text
-}
-
-/// The lines of a watcher.
-struct Watcher {
-    response: Response<Incoming>,
-    text: Vec<u8>,
-}
-
-impl Watcher {
-    /// Waits for the head of the response.
-    fn new(web: &Web, target: &str, fields: Fields<'_>) -> Self {
-        Self {
-            response: soon(web.send(&format!("GET {target}"), fields, Body::empty())),
-            text: Vec::new(),
-        }
-    }
-}
-
-impl Iterator for Watcher {
-    type Item = String;
-
-    fn next(&mut self) -> Option<String> {
-        // A search from the beginning after each chunk would be slow for a long line.
-        let mut has_line = self.text.contains(&b'\n');
-        while !has_line {
-            let chunk = soon(self.response.body_mut().frame())?.unwrap().into_data().unwrap();
-            has_line = chunk.contains(&b'\n');
-            self.text.extend_from_slice(&chunk);
-        }
-        let mut line = String::new();
-        let length = self.text.as_slice().read_line(&mut line).unwrap();
-        self.text.drain(..length);
-        Some(line)
-    }
 }
