@@ -362,10 +362,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::tests::only_voter;
     use crate::messages::CompactionRequest;
     use crate::state::{InternalRaftRequest, Operation, RequestHeader};
-    use raftwire::{ClusterId, MemberId};
-    use raftwire_consensus::{Founder, Member, NodeConfig};
+    use raftwire_consensus::Member;
     use raftwire_mvcc::messages::PutRequest;
     use raftwire_storage::disk::OsDisk;
 
@@ -379,14 +379,12 @@ mod tests {
     }
 
     fn only_member(dir: &Path, work: Duration) -> Member<Applier> {
-        let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
-        config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
         let open = |dir: &Path| {
             let pace = CommitPace { work, ..CommitPace::default() };
             Ok(Applier { pace, ..Applier::open(disk.clone(), dir, Options::default())? })
         };
-        let mut member = Member::open(config, open, &disk, 1).unwrap();
+        let mut member = Member::open(only_voter(dir), open, &disk, 1).unwrap();
         turns(&mut member);
         member.campaign();
         turns(&mut member);

@@ -34,7 +34,7 @@ pub(crate) mod quorum;
 mod release;
 mod server;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod turns;
 pub(crate) mod v2;
 

@@ -10,31 +10,54 @@ use raftwire_consensus::{Founder, NodeConfig, StartOptions};
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::OsDisk;
 use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::time::{self, timeout};
 
-fn start(dir: &Path, service: &ServiceConfig) -> Server {
+/// Returns the settings of the only member of a cluster.
+pub(crate) fn only_voter(dir: &Path) -> NodeConfig {
     let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
     config.members = vec![Founder { id: config.id, urls: Vec::new(), is_learner: false }];
+    config
+}
+
+/// Starts a member that listens for its peers on a free port.
+pub(crate) fn listen(config: NodeConfig) -> Server {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    Server::start(config, listener, Arc::new(OsDisk::new())).unwrap()
+}
+
+pub(crate) async fn until(holds: impl Fn() -> bool) {
+    let poll = async {
+        while !holds() {
+            time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), poll).await.unwrap();
+}
+
+fn start(dir: &Path, service: &ServiceConfig) -> Server {
+    let mut config = only_voter(dir);
     config.request_timeout = Duration::from_secs(3600);
     let disk = Arc::new(OsDisk::new());
     Server::start_with(config, &StartOptions::default(), service, disk, |_, _| {}, |_| {}).unwrap()
 }
 
-/// Returns a leader and its term. It counts the time of the lease 7, which has 60 s.
-async fn lead(dir: &Path) -> (Member, u64) {
+/// Returns a leader with its directory and its term. It counts the time of the lease 7, which has 60 s.
+async fn lead() -> (TempDir, Member, u64) {
+    let dir = tempfile::tempdir().unwrap();
     let service = Values::default().service;
-    let member = Member::new(start(dir, &service), service, &Host::detect());
-    propose(&member, None, Operation::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }))
-        .await
-        .unwrap();
+    let member = Member::new(start(dir.path(), &service), service, &Host::detect());
+    let grant = Operation::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 });
+    propose(&member, None, grant).await.unwrap();
     member.server.node.wait_for(|status| status.leader.is_some()).await;
     let term = member.status().term;
     member.store().start_leases_in(term, member.server.node.machine().now(), Duration::ZERO);
-    (member, term)
+    (dir, member, term)
 }
 
 fn checkpoint() -> Vec<LeaseCheckpoint> {
@@ -43,8 +66,7 @@ fn checkpoint() -> Vec<LeaseCheckpoint> {
 
 #[tokio::test]
 async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
-    let dir = tempfile::tempdir().unwrap();
-    let (member, _) = lead(dir.path()).await;
+    let (dir, member, _) = lead().await;
     let version = ClusterVersionSetRequest { version: "3.5.0".into() };
     propose(&member, None, Operation::ClusterVersion(version)).await.unwrap();
     let before = member.store().freeze().snapshot().unwrap();
@@ -72,8 +94,7 @@ async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
 
 #[tokio::test]
 async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
-    let dir = tempfile::tempdir().unwrap();
-    let (member, _) = lead(dir.path()).await;
+    let (_dir, member, _) = lead().await;
     let ((stalled, has_stalled), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
     member.server.node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
     has_stalled.recv().unwrap();
@@ -89,8 +110,7 @@ async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
 
 #[tokio::test]
 async fn a_renewal_removes_a_checkpoint_that_was_on_its_way() {
-    let dir = tempfile::tempdir().unwrap();
-    let (member, term) = lead(dir.path()).await;
+    let (_dir, member, term) = lead().await;
     member.store().confirm_leases(term, Duration::ZERO, Duration::from_secs(9999));
     member.is_checkpointing.send_replace(true);
     let mut renewal = pin!(leases::renew(&member, &[7]));
@@ -104,17 +124,9 @@ async fn a_renewal_removes_a_checkpoint_that_was_on_its_way() {
 
 #[tokio::test]
 async fn a_member_that_cannot_save_its_database_sends_watches_elsewhere() {
-    let dir = tempfile::tempdir().unwrap();
-    let member = Member { timeout: Duration::ZERO, ..lead(dir.path()).await.0 };
+    let (_dir, mut member, _) = lead().await;
+    member.timeout = Duration::ZERO;
     let server = &member.server;
-    let until = async |holds: &dyn Fn() -> bool| {
-        let poll = async {
-            while !holds() {
-                time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(Duration::from_secs(60), poll).await.unwrap();
-    };
     // No commit can begin during an entry.
     let (status, store) = (member.status(), member.store());
     let entry = store.begin_entry(status.applied, status.term);
@@ -122,18 +134,17 @@ async fn a_member_that_cannot_save_its_database_sends_watches_elsewhere() {
     store.put(&PutRequest { key: "large".into(), value, ..Default::default() }).unwrap();
     let mut put = pin!(server.put("a".into(), "b".into()));
     assert!((&mut put).now_or_never().is_none());
-    until(&|| !server.node.machine().stalled_for().is_zero()).await;
+    until(|| !server.node.machine().stalled_for().is_zero()).await;
     assert!(!leadership::has_leader(&member));
     drop(entry);
     put.await.unwrap();
-    until(&|| leadership::has_leader(&member)).await;
+    until(|| leadership::has_leader(&member)).await;
     server.node.stop().await;
 }
 
 #[tokio::test]
 async fn the_thread_of_raft_has_its_mark() {
-    let dir = tempfile::tempdir().unwrap();
-    let (member, _) = lead(dir.path()).await;
+    let (_dir, member, _) = lead().await;
     let node = &member.server.node;
     assert!(node.handle().spawn(async { raftwire_mvcc::is_raft_thread() }).await.unwrap());
     node.stop().await;

@@ -3,6 +3,7 @@ use super::{LeaderClient, PeerClient, PeerHandler, learn_patch};
 use crate::auth::Connection;
 use crate::config::{Host, Values};
 use crate::error::Error;
+use crate::member::tests::{listen, until};
 use crate::member::{Member, Server, propose};
 use crate::messages::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions,
@@ -17,7 +18,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -73,10 +74,9 @@ impl Cluster {
             members.push(member);
         }
         let node = &members[0].server.node;
-        until(|| {
-            members.iter().all(|it| it.server.node.open_streams() == 8 && it.status().applied > 0)
-        })
-        .await;
+        let is_ready =
+            |it: &Arc<Member>| it.server.node.open_streams() == 8 && it.status().applied > 0;
+        until(|| members.iter().all(is_ready)).await;
         node.campaign();
         until(|| node.status().role == Role::Leader && node.status().ready_learners == [3]).await;
         Self { members, ports, _dir: dir }
@@ -94,15 +94,6 @@ impl Cluster {
             member.server.node.stop().await;
         }
     }
-}
-
-async fn until(holds: impl Fn() -> bool) {
-    let poll = async {
-        while !holds() {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(DEADLINE, poll).await.unwrap();
 }
 
 #[tokio::test]
@@ -164,8 +155,7 @@ async fn a_member_follows_the_patch_release_of_etcd_and_remembers_it() {
     for member in members {
         member.server.node.stop().await;
     }
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let restarted = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
+    let restarted = listen(config);
     assert_eq!(restarted.state().patch(), expected);
     restarted.node.stop().await;
 }

@@ -3,7 +3,8 @@ use super::{Dispatcher, Encoded, Input, Metadata, PREFIX_BYTES};
 use crate::auth::{Caller, Connection, Permission, login};
 use crate::config::{Host, Values};
 use crate::error::Error;
-use crate::member::{Member, Server};
+use crate::member::Member;
+use crate::member::tests::{listen, only_voter};
 use crate::messages::tests::pool;
 use crate::messages::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, LeaderRequest,
@@ -14,25 +15,20 @@ use crate::state::Operation;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use prost::Message;
-use raftwire::{ClusterId, MemberId};
-use raftwire_consensus::{Founder, NodeConfig};
 use raftwire_mvcc::messages::{PutRequest, WatchResponse};
-use raftwire_storage::disk::OsDisk;
-use std::net::TcpListener;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 fn start(dir: &Path, memory_bytes: Option<u64>) -> Dispatcher {
-    let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir);
-    config.members = vec![Founder { id: MemberId(1), urls: Vec::new(), is_learner: false }];
+    let mut config = only_voter(dir);
     config.request_timeout = Duration::from_secs(60);
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let server = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
     let host = Host { processors: 2, memory_bytes };
     let mut service = Values::default().service;
     service.auth.bcrypt_cost = 4;
-    let member = Arc::new(Member::new(server, service, &host));
+    let member = Arc::new(Member::new(listen(config), service, &host));
     let leader = LeaderClient::new(member.clone(), Arc::new(PeerClient::of(&member)));
     Dispatcher::new(member, Arc::new(leader))
 }
@@ -108,17 +104,10 @@ async fn each_method_refuses_a_caller_without_a_token_with_an_expired_one_or_wit
         let (name, password) = (name.to_owned(), "pw".to_owned());
         change(to, "UserAdd", &AuthUserAddRequest { name, password, ..Default::default() }).await;
     }
-    change(
-        to,
-        "UserGrantRole",
-        &AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() },
-    )
-    .await;
-    member
-        .server
-        .propose(Operation::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 600 }))
-        .await
-        .unwrap();
+    let role = AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
+    change(to, "UserGrantRole", &role).await;
+    let grant = LeaseGrantRequest { id: 7, ttl: 600 };
+    member.server.propose(Operation::LeaseGrant(grant)).await.unwrap();
     let put = PutRequest { key: "secret".into(), lease: 7, ..Default::default() };
     member.server.propose(Operation::Put(put)).await.unwrap();
     change(to, "AuthEnable", &AuthEnableRequest {}).await;
@@ -179,11 +168,9 @@ async fn the_entries_of_a_lock_name_its_caller() {
     let request = LockRequest { name: "door".into(), lease: 0 };
     call(&dispatcher, caller, "/v3lockpb.Lock/Lock", &request).await.unwrap();
     dispatcher.member.server.node.stop().await;
-    let log =
-        std::fs::File::open(dir.path().join("member/wal/0000000000000000-0000000000000000.wal"));
+    let log = File::open(dir.path().join("member/wal/0000000000000000-0000000000000000.wal"));
     let mut begin = Vec::new();
-    std::io::Read::read_to_end(&mut std::io::Read::take(log.unwrap(), 1 << 16), &mut begin)
-        .unwrap();
+    log.unwrap().take(1 << 16).read_to_end(&mut begin).unwrap();
     // Locking writes two entries: a lease grant and a put. Each header has the user and auth revision 1.
     assert_eq!(begin.windows(7).filter(|bytes| bytes == b"\x12\x03ann\x18\x01").count(), 2);
 }

@@ -21,6 +21,13 @@ pub(super) fn open(dir: &Path) -> State {
     try_open(dir).unwrap()
 }
 
+/// Returns an empty state, and its directory.
+pub(super) fn fresh() -> (tempfile::TempDir, State) {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open(dir.path());
+    (dir, state)
+}
+
 pub(super) fn apply(
     state: &State,
     index: u64,
@@ -53,8 +60,7 @@ fn publish(id: u8, name: &str) -> Vec<u8> {
 #[test]
 fn the_storage_version_changes_only_with_a_migration() {
     for (from, to) in [(5, 6), (5, 7), (6, 7), (7, 6), (6, 5)] {
-        let dir = tempfile::tempdir().unwrap();
-        let state = open(dir.path());
+        let (_dir, state) = fresh();
         let [from, to] = [from, to].map(ClusterVersion::of_minor);
         for (index, release) in [(1, from), (2, to)] {
             apply(&state, index, &version(&release.to_string()), false).unwrap();
@@ -101,8 +107,7 @@ fn a_damaged_record_of_the_cluster_is_refused() {
         ("authRoles", "a"),
         ("alarm", "{"),
     ] {
-        let dir = tempfile::tempdir().unwrap();
-        let state = open(dir.path());
+        let (dir, state) = fresh();
         state.store.set_value(bucket, key.into(), Some("{".into()));
         state.store.commit().unwrap();
         drop(state);
@@ -113,8 +118,7 @@ fn a_damaged_record_of_the_cluster_is_refused() {
 
 #[test]
 fn a_transaction_with_a_failed_range_writes_in_older_clusters() {
-    let dir = tempfile::tempdir().unwrap();
-    let state = open(dir.path());
+    let (_dir, state) = fresh();
     let success = [
         Request::Range(RangeRequest { key: "a".into(), revision: 99, ..Default::default() }),
         Request::Put(PutRequest { key: "a".into(), ..Default::default() }),
@@ -144,8 +148,7 @@ fn alarm(action: u8, member: u8, kind: u8) -> Vec<u8> {
 fn before_3_6_only_the_last_change_of_the_alarms_counts() {
     let (put, delete) = (field(4, &field(1, b"a")), field(5, &field(1, b"a")));
     for text in ["3.5.0", "3.6.0"] {
-        let dir = tempfile::tempdir().unwrap();
-        let state = open(dir.path());
+        let (_dir, state) = fresh();
         apply(&state, 1, &version(text), false).unwrap();
         // Each change, and how many of the put and the deletion then succeed in etcd 3.5 and in etcd 3.6.
         let changes = [
@@ -169,13 +172,12 @@ fn before_3_6_only_the_last_change_of_the_alarms_counts() {
 #[test]
 fn etcd_3_4_overlooks_a_nested_put_and_stores_an_alarm_without_a_type() {
     for (text, revision, alarms) in [("3.4.0", 2, 2), ("3.5.0", 1, 1)] {
-        let dir = tempfile::tempdir().unwrap();
-        let state = open(dir.path());
-        let txns = [field(6, &nested(1)), field(6, &nested(2))];
+        let (_dir, state) = fresh();
+        let [outer, inner] = [1, 2].map(|levels| field(6, &nested(levels)));
         for (index, entry) in
-            (1..).zip([version(text), alarm(1, 7, 1), alarm(1, 7, 0)].iter().chain(&txns))
+            (1..).zip([version(text), alarm(1, 7, 1), alarm(1, 7, 0), outer, inner])
         {
-            apply(&state, index, entry, false).unwrap();
+            apply(&state, index, &entry, false).unwrap();
         }
         assert_eq!(state.store.revision(), revision, "{text}");
         assert_eq!(state.cluster().alarms.list().count(), alarms, "{text}");
@@ -187,8 +189,7 @@ fn before_3_6_a_checkpoint_is_stored_only_on_request() {
     for (text, is_requested, is_stored) in
         [("3.5.0", false, false), ("3.5.0", true, true), ("3.6.0", false, true)]
     {
-        let dir = tempfile::tempdir().unwrap();
-        let state = open(dir.path());
+        let (dir, state) = fresh();
         state.set_stores_checkpoints(is_requested);
         let (grant, checkpoint) =
             (field(8, b"\x08\x64\x10\x07"), field(11, &field(1, b"\x08\x07\x10\x09")));
@@ -198,18 +199,14 @@ fn before_3_6_a_checkpoint_is_stored_only_on_request() {
         assert_eq!(state.store.checkpointed_leases(&[7]), [7]);
         state.store.commit().unwrap();
         drop(state);
-        assert_eq!(
-            open(dir.path()).store.checkpointed_leases(&[7]).len(),
-            usize::from(is_stored),
-            "{text}"
-        );
+        let stored = open(dir.path()).store.checkpointed_leases(&[7]);
+        assert_eq!(stored.len(), usize::from(is_stored), "{text}");
     }
 }
 
 #[test]
 fn applies_transactions_of_any_depth_that_etcd_decodes() {
-    let dir = tempfile::tempdir().unwrap();
-    let state = open(dir.path());
+    let (_dir, state) = fresh();
     for (version, levels) in (1..).zip([60, LEVELS_USUAL, LEVELS_USUAL + 1, LEVELS_MAX]) {
         apply(&state, version, &field(6, &nested(levels)), false).unwrap();
         assert_eq!(state.store.revision().unsigned_abs(), 1 + version);
@@ -220,8 +217,7 @@ fn applies_transactions_of_any_depth_that_etcd_decodes() {
 
 #[test]
 fn the_database_never_passes_a_refused_entry() {
-    let dir = tempfile::tempdir().unwrap();
-    let state = open(dir.path());
+    let (_dir, state) = fresh();
     // Listing the alarms, and enabling the authentication without the user root.
     apply(&state, 1, &field(10, b""), false).unwrap();
     apply(&state, 2, &field(1000, b""), false).unwrap();
@@ -235,8 +231,7 @@ fn the_database_never_passes_a_refused_entry() {
 
 #[test]
 fn a_member_that_sends_no_response_reads_no_values() {
-    let dir = tempfile::tempdir().unwrap();
-    let state = open(dir.path());
+    let (dir, state) = fresh();
     let put =
         |key: &'static str| PutRequest { key: key.into(), prev_kv: true, ..Default::default() };
     let value = Bytes::from(vec![7; 100_000]);

@@ -58,24 +58,17 @@ fn remaining(member: &Member, term: u64, id: i64) -> Option<(i64, i64)> {
 mod tests {
     use super::*;
     use crate::config::{Host, Values};
-    use crate::member::{Server, propose};
+    use crate::member::propose;
+    use crate::member::tests::{listen, only_voter};
     use crate::messages::LeaseGrantRequest;
     use crate::state::Operation;
-    use raftwire::{ClusterId, MemberId};
-    use raftwire_consensus::{Founder, NodeConfig};
-    use raftwire_storage::disk::OsDisk;
-    use std::net::TcpListener;
-    use std::sync::Arc;
 
     #[tokio::test]
     async fn the_next_leader_goes_on_with_the_time_unless_the_lease_was_renewed() {
-        let (dir, id) = (tempfile::tempdir().unwrap(), MemberId(1));
-        let mut config = NodeConfig::new(id, ClusterId(1), dir.path());
-        config.members = vec![Founder { id, urls: Vec::new(), is_learner: false }];
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = only_voter(dir.path());
         (config.tick, config.request_timeout) = (Duration::from_millis(10), 2 * PERIOD);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let server = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
-        let member = Member::new(server, Values::default().service, &Host::detect());
+        let member = Member::new(listen(config), Values::default().service, &Host::detect());
         let (store, ids) = (member.store(), [1, 2, 3]);
         let begin_term = || {
             let now = member.server.node.machine().now();

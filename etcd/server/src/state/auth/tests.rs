@@ -1,6 +1,6 @@
 use crate::error::Error;
 use crate::state::tags::*;
-use crate::state::tests::{apply, open, version};
+use crate::state::tests::{apply, fresh, open, version};
 use crate::state::txn::tests::field;
 use crate::state::{Operation, State, User};
 use base64::Engine;
@@ -29,8 +29,8 @@ fn permission(kind: u8, key: &str, end: &str) -> Vec<u8> {
 
 impl Log {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let log = Self { state: open(dir.path()), index: Cell::new(0), dir };
+        let (dir, state) = fresh();
+        let log = Self { state, index: Cell::new(0), dir };
         assert_eq!(log.by("", ENABLE, &[]), Err(Error::NoRootUser));
         let hash = BASE64_STANDARD.encode("hash");
         for name in [&b"root"[..], b"ann"] {
@@ -122,12 +122,9 @@ fn a_refused_change_leaves_the_revision() {
 fn each_member_checks_an_entry_whether_or_not_its_client_waits() {
     let put = |key: &str, more: &[u8]| [&field(1, key.as_bytes()), more].concat();
     let (previous, leased) = (b"\x20\x01", b"\x18\x07");
-    let nested = |op: Vec<u8>| {
-        field(
-            6,
-            &[field(2, &field(2, &put("a", b""))), field(3, &field(4, &field(3, &op)))].concat(),
-        )
-    };
+    let success = field(2, &field(2, &put("a", b"")));
+    let nested =
+        |op: Vec<u8>| field(6, &[&success[..], &field(3, &field(4, &field(3, &op)))].concat());
     for is_awaited in [true, false] {
         let log = Log::new();
         log.at("root", 9, &field(8, b"\x08\x64\x10\x07"), true).unwrap();
@@ -231,16 +228,11 @@ fn an_entry_is_refused_by_the_rules_of_the_patch_release() {
     let put = |key: &[u8], more: &[u8]| field(2, &field(2, &[&field(1, key), more].concat()));
     let nested = |key| field(6, &field(2, &field(4, &put(key, b""))));
     let no_keys = field(GRANT_PERMISSION, &message(&[b"ann", &permission(2, "z", "y")]));
+    let previous = field(6, &put(b"a", b"\x20\x01"));
     // The user, the request, whether NOSPACE is raised, and releases that apply and that refuse the request.
     for (user, request, is_full, applying, refusing) in [
         ("ann", nested(b"y"), false, "3.4.41 3.5.27 3.6.8", "3.4.42 3.5.28 3.6.9 3.7.0"),
-        (
-            "ann",
-            field(6, &put(b"a", b"\x20\x01")),
-            false,
-            "3.4.43 3.5.29 3.6.10",
-            "3.4.44 3.5.30 3.6.11",
-        ),
+        ("ann", previous, false, "3.4.43 3.5.29 3.6.10", "3.4.44 3.5.30 3.6.11"),
         ("ann", nested(b"a"), true, "3.4.45 3.5.32 3.6.13 3.7.0", "3.5.33 3.6.14 3.7.1"),
         ("ann", field(5, &field(1, b"z")), true, "3.4.45 3.5.35", "3.5.36 3.6.0"),
         ("root", no_keys, false, "3.4.24 3.5.7", "3.4.25 3.5.8 3.6.0"),
