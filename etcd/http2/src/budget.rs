@@ -32,7 +32,7 @@ const STEP_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug)]
 pub struct Budget {
     part_bytes: usize,
-    /// Half of the bytes for long messages. Each connection has at most one message here, and waits for its turn.
+    /// Half of the bytes for long messages. Each connection has at most one message here, and waits in line.
     first: Arc<Semaphore>,
     /// The other half, for any messages. No connection waits for it.
     further: Arc<Semaphore>,
@@ -40,7 +40,7 @@ pub struct Budget {
     unsent: Arc<AtomicUsize>,
     /// The bytes of responses whose clients have stalled.
     stalled: Arc<AtomicUsize>,
-    /// How many connections have more calls than they may begin in a turn.
+    /// How many connections have more calls than they may begin in one poll.
     pub(crate) busy_connections: Arc<AtomicUsize>,
 }
 
@@ -197,7 +197,7 @@ impl Account {
         Some(Reservation { bytes, is_first: false, _permit })
     }
 
-    /// Waits in line with other connections. Returns `None` if the connection has had its turn.
+    /// Waits in line with other connections. Returns `None` if this connection already holds such a reservation.
     pub(crate) fn reserve(&self, bytes: usize) -> Option<BoxFuture<'static, Option<Reservation>>> {
         let first = (!self.has_first).then(|| self.budget.first.clone())?;
         let reserving = first.acquire_many_owned(self.budget.permits(bytes));

@@ -1,6 +1,6 @@
 //! A network in memory whose links have a rate and a delay, for tests on tokio's paused clock.
 //!
-//! Each node has one outgoing link. Its connections take turns on it, as TCP connections do.
+//! Each node has one outgoing link. Its connections share it, as TCP connections do.
 
 use raftwire::raftpb::Message;
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportConfig};
@@ -106,7 +106,7 @@ impl Links {
         let (sender, mut travelling) = mpsc::channel(1024);
         let mut held = self.0.held.subscribe();
         let send = async move {
-            // A turn takes 2 ms. tokio's timers have whole milliseconds, so the next turn is reserved 1 ms early.
+            // A time slot takes 2 ms. tokio's timers have whole milliseconds, so the next slot is reserved 1 ms early.
             let mut buffer = vec![0; self.0.bytes_per_second as usize / 500];
             while let Ok(len @ 1..) = input.read(&mut buffer).await {
                 let sent = self.reserve(from, len);

@@ -1,4 +1,4 @@
-//! Takes answers from the handler, in turns.
+//! Takes answers from the handler, in rounds.
 //!
 //! A round begins when half of the output is free. In each round, the data that has waited, the streams and the calls
 //! all get a part of the output. So none of them can keep the others waiting.
@@ -53,7 +53,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 self.send(id);
             }
         }
-        // The calls have their turn even if the streams take the last memory.
+        // The calls get their part even if the streams take the last memory.
         let may_answer_calls = self.may_answer_calls();
         let mut has_more = self.collect_parts(cx);
         if may_answer_calls {
@@ -63,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         has_more || (self.window > 0 && !self.queue.is_empty())
     }
 
-    /// Returns whether the turn has ended for lack of room in the output.
+    /// Returns whether it has stopped for lack of room in the output.
     fn collect_parts(&mut self, cx: &mut Context<'_>) -> bool {
         let end = (self.output.len() + TURN_BYTES).max(OUTPUT_BYTES_MAX - TURN_BYTES);
         while self.output.len() < end

@@ -4,9 +4,9 @@
 //! receive   processes frames
 //! messages  passes the bodies of requests to the handler
 //! flow      decides how much the client may send
-//! collect   takes answers from the handler, in turns
+//! collect   takes answers from the handler, in rounds
 //! streams   limits how many streams are open
-//! quota     limits the calls of a turn
+//! quota     limits the calls of a poll
 //! send      writes them
 //! output    holds them until the socket takes them
 //! pings     answers pings
@@ -183,7 +183,7 @@ struct Connection<S, H: Handler> {
     decoder: hpack::Decoder,
     /// An empty list, whose memory the next request uses.
     fields: Vec<hpack::Field>,
-    /// How many bytes may still be unpacked in this turn.
+    /// How many bytes may still be unpacked in this poll.
     work_bytes_left: usize,
     /// A HEADERS frame that CONTINUATION frames complete.
     unfinished: Option<(Head, BytesMut)>,
@@ -230,7 +230,7 @@ struct Connection<S, H: Handler> {
     window: i64,
     /// How much data the client accepts on a new stream.
     stream_window: i64,
-    /// Streams with data that the client accepts. They take turns.
+    /// Streams with data that the client accepts. They send one after the other, each a part.
     queue: VecDeque<u32>,
     /// How many responses to calls the client has not read completely.
     unread_responses: usize,

@@ -1,7 +1,7 @@
-//! Limits how many calls a connection begins in a turn, so that an overloaded thread still notices other clients.
+//! Limits how many calls a connection begins in one poll, so that an overloaded thread still notices other clients.
 //!
 //! Without the limit, a new request waits until all connections have worked off their backlog, many times over:
-//! tokio looks at the sockets only after 61 turns, as long as any task is ready.
+//! tokio looks at the sockets only after 61 polls, as long as any task is ready.
 
 use crate::Budget;
 use futures_util::future::BoxFuture;
@@ -12,21 +12,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Context;
 use tokio::task::yield_now;
 
-/// How many calls all busy connections begin together, before each has its next turn. They take a few milliseconds.
+/// How many calls all busy connections begin together, before each is polled again. They take a few milliseconds.
 const CALLS_PER_ROUND: usize = 512;
 
-/// The limits for one turn. With fewer calls, the system calls of the turn would cost more than its calls.
+/// The limits for one poll. With fewer calls, the system calls of the poll would cost more than its calls.
 pub(super) const CALLS_PER_TURN_MAX: usize = 512;
 const CALLS_PER_TURN_MIN: usize = 16;
 
-/// How many requests a turn reads for each call that it may begin. Reading ahead finds the calls that go first.
+/// How many requests a poll reads for each call that it may begin. Reading ahead finds the calls that go first.
 const REQUESTS_PER_CALL: usize = 2;
 
 /// The calls that a connection may still begin, and the requests that it may still read.
 pub(super) struct Quota {
     calls_left: usize,
     requests_left: usize,
-    /// Whether `busy_connections` counts this one. It does if the last turn has used up its quota.
+    /// Whether `busy_connections` counts this one. It does if the last poll has used up its quota.
     is_busy: bool,
     busy_connections: Arc<AtomicUsize>,
     /// Ends after the runtime has looked at the sockets. The set ignores other wake-ups of the connection.

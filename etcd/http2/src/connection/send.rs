@@ -18,7 +18,7 @@ const CALL_HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
 /// The trailers of a successful call.
 const CALL_TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 
-/// How much data a stream sends before the others have their turn.
+/// How much data a stream sends before the next one sends.
 pub(super) const TURN_BYTES: usize = 64 << 10;
 
 /// How much of a response the account counts. Otherwise one very long response would stop all others until its end.
@@ -218,7 +218,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         if stream.is_endless {
             self.stream_limit.remove_subscription();
         }
-        // Streams that have ended stay in the lists until their turn.
+        // Streams that have ended stay in the lists until they reach the front.
         for list in [&mut self.waiting_calls, &mut self.waiting_for_memory, &mut self.queue] {
             if list.len() > 2 * self.streams.len() + ENDED_IN_LIST_MAX {
                 list.retain(|id| self.streams.contains_key(id));

@@ -174,7 +174,7 @@ impl WatchStream {
 
     fn poll(&self, context: &Context<'_>, on_miss: OnMiss) -> Poll<Result<WatchResponse, Error>> {
         let mut response = self.take(on_miss)?;
-        // Other tasks get their turn after each part of the history.
+        // Other tasks may run after each part of the history.
         if response.is_none() && self.catch_up(on_miss)? {
             self.answer_progress();
             response = self.take(on_miss)?;

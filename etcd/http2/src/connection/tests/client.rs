@@ -259,7 +259,7 @@ impl Client {
         }
     }
 
-    /// Sends one frame of each request in turn, as Go does. Returns whether there was anything to send.
+    /// Sends one frame of each request, as Go does. Returns whether there was anything to send.
     pub(super) async fn flush(&mut self) -> bool {
         self.uploads.retain(|&stream, (data, is_last)| {
             let credit = self.credits.entry(stream).or_default();
