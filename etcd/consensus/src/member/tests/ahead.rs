@@ -4,15 +4,12 @@ use super::*;
 use raftwire_storage::wal::{Metadata, Wal};
 
 /// Leaves a log with entries of term 2 up to `last`, committed up to 5, and a state up to entry 20.
-fn killed(dir: &Path, last: u64) -> NodeConfig {
-    let config = config(1, 3, dir);
-    let mut member = open(&config);
-    member.receive(append(2, (3, 1), last, 5)).unwrap();
-    turns(&mut member);
+fn killed(last: u64) -> Home {
+    let (home, member) = follower_after(append(2, (3, 1), last, 5));
     member.close().unwrap();
     let state = TallyState { index: 20, requests: 17 };
-    std::fs::write(dir.join("member/snap/tally"), state.text()).unwrap();
-    config
+    std::fs::write(home.snap().join("tally"), state.text()).unwrap();
+    home
 }
 
 /// Starts a member whose state ends with an entry of term 3.
@@ -22,44 +19,41 @@ fn start(config: &NodeConfig, force_new_cluster: bool) -> Result<Member, NodeErr
     open_told(config, &options, Told { durable_term: Some(3), ..Told::default() })
 }
 
-fn state(member: &Member) -> TallyState {
-    *member.machine().state.lock().unwrap()
+/// Starts a member whose log ends at entry 10.
+fn with_short_log() -> (Home, Member) {
+    let home = killed(10);
+    let mut member = start(&home.config, false).unwrap();
+    turns(&mut member);
+    (home, member)
 }
 
 #[test]
 fn the_leader_fills_a_short_log_or_replaces_its_old_end() {
     for last in [10, 25] {
-        let dir = TempDir::new().unwrap();
-        let config = killed(dir.path(), last);
-        assert!(matches!(start(&config, true), Err(NodeError::EntriesLost { last: 20, .. })));
-        let mut member = start(&config, false).unwrap();
+        let home = killed(last);
+        assert!(matches!(start(&home.config, true), Err(NodeError::EntriesLost { last: 20, .. })));
+        let mut member = start(&home.config, false).unwrap();
         turns(&mut member);
         assert_eq!(member.applied.index, 5);
-        member.receive(append(3, (5, 2), 22, 22)).unwrap();
-        turns(&mut member);
+        deliver(&mut member, append(3, (5, 2), 22, 22));
         assert_eq!(state(&member), TallyState { index: 22, requests: 19 });
     }
 }
 
 #[test]
 fn no_member_without_the_entries_of_the_state_gets_a_vote() {
-    let dir = TempDir::new().unwrap();
-    let mut member = start(&killed(dir.path(), 10), false).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = with_short_log();
     member.campaign();
     assert_eq!(turns(&mut member), []);
     for (term, index, is_refused) in [(4, 19, true), (5, 20, false)] {
         let vote = Message { index, log_term: 3, ..message(MessageType::VOTE, 3, 1, term) };
-        member.receive(vote).unwrap();
-        assert_eq!(turns(&mut member)[0].reject, is_refused);
+        assert_eq!(deliver(&mut member, vote)[0].reject, is_refused);
     }
 }
 
 #[test]
 fn the_member_ends_if_the_cluster_commits_another_entry() {
-    let dir = TempDir::new().unwrap();
-    let mut member = start(&killed(dir.path(), 10), false).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = with_short_log();
     member.receive(append(4, (10, 2), 22, 22)).unwrap();
     member.persist(&mut |_| {}).unwrap();
     assert!(matches!(member.end_turn(), Err(NodeError::Conflict { index: 20 })));
@@ -68,26 +62,22 @@ fn the_member_ends_if_the_cluster_commits_another_entry() {
 
 #[test]
 fn the_entries_after_an_older_snapshot_are_applied() {
-    let dir = TempDir::new().unwrap();
-    let mut member = start(&killed(dir.path(), 10), false).unwrap();
-    receive_snapshot(&mut member, snapshot(15, 3));
-    turns(&mut member);
-    member.receive(append(3, (15, 3), 22, 22)).unwrap();
-    turns(&mut member);
+    let home = killed(10);
+    let mut member = start(&home.config, false).unwrap();
+    deliver_snapshot(&mut member, snapshot(15, 3));
+    deliver(&mut member, append(3, (15, 3), 22, 22));
     assert_eq!(state(&member), TallyState { index: 22, requests: 7 });
 }
 
 #[test]
 fn the_only_founder_completes_an_empty_log() {
-    let dir = TempDir::new().unwrap();
-    let config = config(1, 1, dir.path());
+    let Home { config, dir } = Home::new(1);
     std::fs::create_dir(dir.path().join("member")).unwrap();
     let (wal, owner) = (dir.path().join("member/wal"), Metadata { member: 1, cluster: 1 });
     Wal::create(Arc::new(OsDisk::new()), &wal, owner, config.wal).unwrap().close().unwrap();
     let options = StartOptions { is_only_founder: true, ..Default::default() };
     let mut member = open_told(&config, &options, Told::default()).unwrap();
     turns(&mut member);
-    member.campaign();
-    turns(&mut member);
+    campaign(&mut member);
     assert_eq!(member.raft.role(), Role::Leader);
 }

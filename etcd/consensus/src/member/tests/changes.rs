@@ -1,9 +1,6 @@
 //! Membership changes.
 
-use super::{
-    ChangeRefused, Cluster, MemberChange, PeerChange, ProposeError, Updates, put, turns, urls,
-};
-use raftwire::MemberId;
+use super::*;
 
 #[test]
 fn a_leader_that_removes_itself_handles_the_remaining_answers() {
@@ -15,17 +12,12 @@ fn a_leader_that_removes_itself_handles_the_remaining_answers() {
     leader.propose([put(3)]).unwrap();
     let mut answers = Vec::new();
     for message in turns(leader) {
-        if let Some(follower) = cluster.members.get_mut(usize::try_from(message.to.0).unwrap() - 1)
-        {
-            follower.receive(message).unwrap();
-            answers.extend(turns(follower));
-        }
+        answers.extend(deliver(cluster.member(message.to), message));
     }
     // One turn for each answer, as under load.
     let leader = &mut cluster.members[0];
     for answer in answers {
-        leader.receive(answer).unwrap();
-        turns(leader);
+        deliver(leader, answer);
     }
     assert!(leader.is_removed());
     assert_eq!(leader.take_updates().changed, [(7, Ok(()))]);
@@ -40,10 +32,8 @@ fn a_removed_leader_confirms_no_reads() {
     let mut removed = cluster.members.remove(0);
     assert!(removed.is_removed());
     let other = &mut cluster.members[0];
-    other.campaign();
-    turns(other);
-    other.propose([put(9)]).unwrap();
-    turns(other);
+    campaign(other);
+    propose(other, put(9));
     assert!(other.applied.index > removed.applied.index);
     removed.take_updates();
     removed.read(55);
@@ -63,7 +53,7 @@ fn only_one_change_is_pending_at_a_time() {
     // There is no member 4 in this test.
     let sent: Vec<_> = turns(leader).into_iter().filter(|message| message.to.0 <= 3).collect();
     for message in sent {
-        cluster.members[usize::try_from(message.to.0).unwrap() - 1].receive(message).unwrap();
+        cluster.member(message.to).receive(message).unwrap();
     }
     let answers: Vec<_> = cluster.members[1..].iter_mut().flat_map(turns).collect();
     let leader = &mut cluster.members[0];

@@ -30,12 +30,11 @@ fn a_candidate_ends_the_only_voter_only_if_that_has_just_founded_its_cluster() {
 
 #[test]
 fn a_founder_that_has_applied_only_its_own_addition_follows_a_leader() {
-    let dir = TempDir::new().unwrap();
-    let mut member = try_open(&config(1, 3, dir.path())).unwrap();
+    let home = Home::new(3);
+    let mut member = try_open(&home.config).unwrap();
     member.end_turn().unwrap();
     assert!(member.is_only_voter());
-    member.receive(append(2, (3, 1), 4, 4)).unwrap();
-    turns(&mut member);
+    deliver(&mut member, append(2, (3, 1), 4, 4));
     assert_eq!(member.applied.index, 4);
 }
 
@@ -64,10 +63,7 @@ fn a_follower_ends_if_the_leader_lacks_its_committed_entries() {
         (append(4, (6, 3), 8, 8), None),
         (append(2, (3, 1), 5, 3), None),
     ] {
-        let dir = TempDir::new().unwrap();
-        let mut member = open(&config(1, 3, dir.path()));
-        member.receive(append(3, (3, 1), 7, 6)).unwrap();
-        turns(&mut member);
+        let (_home, mut member) = follower_after(append(3, (3, 1), 7, 6));
         let found = member.receive(append_of_leader).err().map(|error| match error {
             NodeError::Conflict { index } => index,
             other => panic!("{other}"),
@@ -77,14 +73,14 @@ fn a_follower_ends_if_the_leader_lacks_its_committed_entries() {
 }
 
 /// Returns a cluster that member 1 has founded alone, and that members 2 and 3 have joined.
-fn grown_cluster(dirs: &mut Vec<TempDir>) -> Cluster {
+fn grown_cluster() -> Cluster {
     let mut cluster = Cluster::new(1);
     for id in 2..=3 {
         let dir = TempDir::new().unwrap();
         let mut config = config(id, id, dir.path());
         (config.join, config.election_seed) = (true, Some(id));
         cluster.members.push(open(&config));
-        dirs.push(dir);
+        cluster.dirs.push(dir);
         let (leader, id, urls) = (&mut cluster.members[0], MemberId(id), urls(id));
         leader.change(leader.ids().next(), &MemberChange::AddVoter { id, urls }).unwrap();
         for _ in 0..5 {
@@ -101,8 +97,7 @@ fn grown_cluster(dirs: &mut Vec<TempDir>) -> Cluster {
 fn a_first_member_without_data_ends_at_the_first_word_of_its_cluster_in_any_order() {
     for seed in 0..30 {
         let (mut random, dir) = (fastrand::Rng::with_seed(seed), TempDir::new().unwrap());
-        let mut dirs = Vec::new();
-        let mut cluster = grown_cluster(&mut dirs);
+        let mut cluster = grown_cluster();
         if random.bool() {
             cluster.members[0].transfer_leader(MemberId(2));
             cluster.settle();
@@ -121,12 +116,12 @@ fn a_first_member_without_data_ends_at_the_first_word_of_its_cluster_in_any_orde
                 continue;
             }
             let message = sent.swap_remove(random.usize(..sent.len()));
-            let to = usize::try_from(message.to.0).unwrap() - 1;
+            let to = message.to;
             if random.u32(..5) == 0 {
                 continue;
             }
-            let received = cluster.members[to].receive(message);
-            if to == 0 {
+            let received = cluster.member(to).receive(message);
+            if to == MemberId(1) {
                 assert!(is_other_voter(received), "seed {seed}");
                 break;
             }

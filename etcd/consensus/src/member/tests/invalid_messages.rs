@@ -1,12 +1,7 @@
 //! Messages of faulty peers. No message may make a member panic or stop it for good.
 
-use super::{Cluster, NodeError, assert_commits, message, put, receive_snapshot, snapshot, turns};
-use bytes::Bytes;
-use raftwire::MemberId;
-use raftwire::raftpb::{
-    ConfChange, ConfChangeSingle, ConfChangeV2, Dialect, Entry, EntryType, Message, MessageType,
-    Wire as _,
-};
+use super::*;
+use raftwire::raftpb::{ConfChange, ConfChangeSingle, ConfChangeV2, Dialect, EntryType, Wire as _};
 
 #[test]
 fn a_leader_refuses_an_invalid_change() {
@@ -17,7 +12,7 @@ fn a_leader_refuses_an_invalid_change() {
     garbage.entries.push(Entry { data: data.clone(), ..Entry::default() });
     leader.receive(garbage).unwrap();
     cluster.settle();
-    assert_commits(&mut cluster);
+    cluster.assert_commits();
     // Raft refuses what is not a membership change. Only its context may be invalid.
     for entry_type in [EntryType::CONF_CHANGE, EntryType::CONF_CHANGE_V2] {
         let invalid = Entry { entry_type, data: data.clone(), ..Entry::default() };
@@ -43,7 +38,7 @@ fn a_leader_refuses_an_invalid_change() {
         let commit = leader.raft.log().committed();
         assert!(cluster.members.iter().all(|member| member.applied.index == commit));
         assert_eq!(leader.raft.conf_state().voters.len(), 3);
-        assert_commits(&mut cluster);
+        cluster.assert_commits();
     }
 }
 
@@ -73,8 +68,7 @@ fn a_follower_forwards_a_read_with_a_term_and_drops_such_a_proposal() {
     for (kind, term) in [(MessageType::PROP, None), (MessageType::READ_INDEX, Some(0))] {
         let mut forwarded = message(kind, 3, 2, follower.raft.term());
         forwarded.entries.push(Entry { data: Some(put(1)), ..Entry::default() });
-        follower.receive(forwarded).unwrap();
-        let sent = turns(follower).into_iter().find(|sent| sent.message_type == kind);
+        let sent = deliver(follower, forwarded).into_iter().find(|sent| sent.message_type == kind);
         assert_eq!(sent.map(|sent| sent.term), term);
     }
 }
@@ -83,8 +77,7 @@ fn a_follower_forwards_a_read_with_a_term_and_drops_such_a_proposal() {
 fn an_answer_after_the_end_of_the_log_is_not_counted() {
     let mut cluster = Cluster::new(3);
     let leader = &mut cluster.members[0];
-    leader.propose([put(1)]).unwrap();
-    turns(leader);
+    propose(leader, put(1));
     let commit = leader.raft.log().committed();
     for from in [2, 3] {
         for index in [commit + 2, u64::MAX] {
@@ -107,13 +100,12 @@ fn no_term_in_a_message_stops_the_cluster() {
         (MessageType::HEARTBEAT, false),
     ] {
         let mut cluster = Cluster::new(3);
-        // First to each member in turn, then only to member 3, which gets far ahead.
+        // First to each member, then only to member 3, which gets far ahead.
         for (to, term) in [(1, u64::MAX), (2, 1 << 62), (3, 1 << 40), (3, 1 << 62), (3, 1 << 62)] {
-            let member = &mut cluster.members[to - 1];
+            let member = cluster.member(MemberId(to));
             let from = if to == 1 { 2 } else { 1 };
-            let far = message(kind, from, to as u64, term);
-            member.receive(Message { reject, ..far }).unwrap();
-            turns(member);
+            let far = message(kind, from, to, term);
+            deliver(member, Message { reject, ..far });
             member.tick();
         }
         cluster.assert_recovers();
@@ -135,7 +127,7 @@ fn no_index_in_a_message_stops_a_member() {
         ] {
             for reject in [false, true] {
                 for to in 1..=3_u64 {
-                    let member = &mut cluster.members[usize::try_from(to).unwrap() - 1];
+                    let member = cluster.member(MemberId(to));
                     let (from, term) = (to % 3 + 1, member.raft.term());
                     let mut far = message(kind, from, to, term);
                     (far.index, far.commit, far.reject_hint) = (index, index, index);

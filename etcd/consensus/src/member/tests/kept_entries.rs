@@ -2,16 +2,16 @@
 
 use super::*;
 
-/// Commits 40 entries of 100 KB while `absent` gets no message. Returns how many entries each member keeps.
-fn commit_large(cluster: &mut Cluster, absent: u64) -> Vec<u64> {
+/// Commits 40 entries of 100 KB while `absent` gets no message.
+fn commit_large(cluster: &mut Cluster, absent: u64) {
     for _ in 0..40 {
         let id = cluster.members[0].ids().next();
         cluster.members[0].propose([request(id, &"x".repeat(100_000))]).unwrap();
         cluster.settle_without(absent);
     }
-    kept_after_ticks(cluster, absent)
 }
 
+/// Returns how many entries each member keeps after some ticks.
 fn kept_after_ticks(cluster: &mut Cluster, absent: u64) -> Vec<u64> {
     for _ in 0..5 {
         cluster.members.iter_mut().for_each(Member::tick);
@@ -27,7 +27,8 @@ fn kept_after_ticks(cluster: &mut Cluster, absent: u64) -> Vec<u64> {
 #[test]
 fn all_members_keep_the_entries_that_one_of_them_lacks() {
     let mut cluster = Cluster::new(3);
-    assert_eq!(commit_large(&mut cluster, 3)[..2], [40, 40]);
+    commit_large(&mut cluster, 3);
+    assert_eq!(kept_after_ticks(&mut cluster, 3)[..2], [40, 40]);
     // Once member 3 has caught up, each member keeps only 2 MiB of entries.
     assert_eq!(kept_after_ticks(&mut cluster, 0), [20; 3]);
 }
@@ -36,11 +37,8 @@ fn all_members_keep_the_entries_that_one_of_them_lacks() {
 fn a_follower_of_etcd_keeps_its_entries() {
     let mut cluster = Cluster::new(3);
     commit_large(&mut cluster, 0);
-    for _ in 0..40 {
-        let id = cluster.members[0].ids().next();
-        cluster.members[0].propose([request(id, &"x".repeat(100_000))]).unwrap();
-        cluster.settle();
-    }
+    kept_after_ticks(&mut cluster, 0);
+    commit_large(&mut cluster, 0);
     let follower = &mut cluster.members[1];
     follower.receive(message(MessageType::HEARTBEAT, 1, 2, follower.raft.term())).unwrap();
     follower.tick();
@@ -72,6 +70,7 @@ fn a_leader_learns_of_a_lost_answer_although_notices_get_none() {
 fn a_raised_setting_keeps_the_entries_that_all_members_have() {
     let mut cluster = Cluster::new(3);
     cluster.members[1].config.catch_up_entries += 1;
-    let kept = commit_large(&mut cluster, 0);
+    commit_large(&mut cluster, 0);
+    let kept = kept_after_ticks(&mut cluster, 0);
     assert!(kept[1] > 40 && kept[2] == 20, "{kept:?}");
 }

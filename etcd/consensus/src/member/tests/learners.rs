@@ -24,8 +24,7 @@ fn commit(member: &mut Member, change: &MemberChange) -> Result<(), ChangeRefuse
     let index = last.index + 1;
     let entry = Entry { index, term: 2, ..crate::conf_change::propose(7, change).unwrap() };
     let append = append(2, (last.index, last.term), last.index, index);
-    member.receive(Message { entries: vec![entry].into(), ..append }).unwrap();
-    turns(member);
+    deliver(member, Message { entries: vec![entry].into(), ..append });
     member.take_updates().changed.pop().unwrap().1
 }
 

@@ -23,7 +23,7 @@ use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_raft::Role;
 use raftwire_storage::disk::{Disk, OsDisk};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -40,6 +40,44 @@ fn config(id: u64, members: u64, dir: &Path) -> NodeConfig {
         .map(|id| Founder { id: MemberId(id), urls: urls(id), is_learner: false })
         .collect();
     config
+}
+
+/// The configuration of member 1, and its folder.
+struct Home {
+    config: NodeConfig,
+    dir: TempDir,
+}
+
+impl Home {
+    fn new(members: u64) -> Self {
+        let dir = TempDir::new().unwrap();
+        Self { config: config(1, members, dir.path()), dir }
+    }
+
+    /// Returns the folder with the snapshots and the state.
+    fn snap(&self) -> PathBuf {
+        self.dir.path().join("member/snap")
+    }
+}
+
+/// Starts member 1 of a new cluster. The test plays the other members.
+fn start_with(members: u64, adjust: impl FnOnce(&mut NodeConfig)) -> (Home, Member) {
+    let mut home = Home::new(members);
+    adjust(&mut home.config);
+    let member = open(&home.config);
+    (home, member)
+}
+
+/// Starts member 1 of three.
+fn follower() -> (Home, Member) {
+    start_with(3, |_| {})
+}
+
+/// Starts member 1 of three, and delivers a message to it.
+fn follower_after(message: Message) -> (Home, Member) {
+    let (home, mut member) = follower();
+    deliver(&mut member, message);
+    (home, member)
 }
 
 fn open(config: &NodeConfig) -> Member {
@@ -72,7 +110,7 @@ fn turns(member: &mut Member) -> Vec<Message> {
         assert!(turn < 10_000, "the member does not run out of work");
         // Load and drop received snapshots. The tests run all other jobs themselves.
         while let Some(job) = member.load_job().or_else(|| member.drop_job()) {
-            member.finish_job(Job(job).run().unwrap()).unwrap();
+            run(member, Job(job));
         }
         if !member.has_work() {
             break;
@@ -86,11 +124,45 @@ fn turns(member: &mut Member) -> Vec<Message> {
     sent
 }
 
+/// Receives a message and makes turns. Returns the sent messages.
+fn deliver(member: &mut Member, message: Message) -> Vec<Message> {
+    member.receive(message).unwrap();
+    turns(member)
+}
+
+/// Delivers a message of the leader. The leader receives the answers, but makes no turn.
+fn exchange(leader: &mut Member, follower: &mut Member, message: Message) {
+    deliver(follower, message).into_iter().for_each(|answer| leader.receive(answer).unwrap());
+}
+
+fn campaign(member: &mut Member) {
+    member.campaign();
+    turns(member);
+}
+
+fn propose(member: &mut Member, request: Bytes) {
+    member.propose([request]).unwrap();
+    turns(member);
+}
+
+fn run(member: &mut Member, job: Job<Tally>) {
+    member.finish_job(job.run().unwrap()).unwrap();
+}
+
+fn run_next_job(member: &mut Member) {
+    let job = member.take_job().expect("a job");
+    run(member, job);
+}
+
+fn state(member: &Member) -> TallyState {
+    *member.machine().state.lock().unwrap()
+}
+
 /// Runs the jobs that drop states. There must be no others.
 fn drop_states(member: &mut Member) {
     while let Some(job) = member.take_job() {
         assert_eq!(format!("{job:?}"), "Job(drop)");
-        member.finish_job(job.run().unwrap()).unwrap();
+        run(member, job);
     }
 }
 
@@ -105,6 +177,13 @@ fn append(term: u64, before: (u64, u64), last: u64, commit: u64) -> Message {
     let entry = |index| Entry { index, term, data: Some(put(index)), ..Entry::default() };
     let entries = (index + 1..=last).map(entry).collect();
     Message { log_term, index, commit, entries, ..message(MessageType::APP, 2, 1, term) }
+}
+
+/// Returns an append that commits slow requests from entry 4 up to `last`.
+fn slow_append(last: u64) -> Message {
+    let mut slow = append(2, (3, 1), last, last);
+    slow.entries.iter_mut().for_each(|entry| entry.data = Some(request(1, "slow")));
+    slow
 }
 
 /// Returns a message without entries.
@@ -130,7 +209,13 @@ fn members(ids: impl Iterator<Item = u64>) -> Members {
     Members::new(ids.map(|id| (MemberId(id), info(id))), [])
 }
 
-/// Delivers a snapshot with an empty state.
+/// Receives a snapshot with an empty state, and makes turns.
+fn deliver_snapshot(member: &mut Member, snapshot: Message) {
+    receive_snapshot(member, snapshot);
+    turns(member);
+}
+
+/// Receives a snapshot with an empty state.
 fn receive_snapshot(member: &mut Member, snapshot: Message) {
     let index = snapshot.snapshot.as_ref().unwrap().metadata.index;
     receive_state(member, snapshot, TallyState { index, requests: 0 });
@@ -145,7 +230,7 @@ fn receive_state(member: &mut Member, snapshot: Message, state: TallyState) {
 /// A cluster without delays.
 struct Cluster {
     members: Vec<Member>,
-    _dirs: Vec<TempDir>,
+    dirs: Vec<TempDir>,
 }
 
 impl Cluster {
@@ -154,7 +239,7 @@ impl Cluster {
         let dirs: Vec<_> = (0..count).map(|_| tempfile::tempdir().unwrap()).collect();
         let members =
             (1..).zip(&dirs).map(|(id, dir)| open(&config(id, count, dir.path()))).collect();
-        let mut cluster = Self { members, _dirs: dirs };
+        let mut cluster = Self { members, dirs };
         cluster.members[0].campaign();
         cluster.settle();
         assert_eq!(cluster.members[0].raft.role(), Role::Leader);
@@ -162,6 +247,10 @@ impl Cluster {
             member.take_updates();
         }
         cluster
+    }
+
+    fn member(&mut self, id: MemberId) -> &mut Member {
+        &mut self.members[usize::try_from(id.0).unwrap() - 1]
     }
 
     /// Delivers messages until there are none left.
@@ -179,30 +268,26 @@ impl Cluster {
                 return lost;
             }
             for message in sent {
-                let at = |id: MemberId| usize::try_from(id.0).unwrap() - 1;
-                let (to, from) = (at(message.to), at(message.from));
+                let (to, from) = (message.to, message.from);
                 if message.message_type != MessageType::SNAP {
-                    self.members[to].receive(message).unwrap();
+                    self.member(to).receive(message).unwrap();
                     continue;
                 }
-                let state = self.members[from].sent_state(&message).unwrap();
-                self.members[from].report_snapshot(MemberId(to as u64 + 1), true);
-                receive_state(&mut self.members[to], message, *state);
+                let state = self.member(from).sent_state(&message).unwrap();
+                self.member(from).report_snapshot(to, true);
+                receive_state(self.member(to), message, *state);
             }
         }
     }
-}
 
-/// Asserts that the leader can commit another entry.
-fn assert_commits(cluster: &mut Cluster) {
-    let leader = &mut cluster.members[0];
-    let request = leader.ids().next();
-    leader.propose([put(request)]).unwrap();
-    cluster.settle();
-    assert_eq!(cluster.members[0].take_updates().applied.len(), 1);
-}
+    /// Asserts that the leader can commit another entry.
+    fn assert_commits(&mut self) {
+        let leader = &mut self.members[0];
+        leader.propose([put(leader.ids().next())]).unwrap();
+        self.settle();
+        assert_eq!(self.members[0].take_updates().applied.len(), 1);
+    }
 
-impl Cluster {
     /// Asserts that the cluster elects a leader and commits another entry.
     fn assert_recovers(&mut self) {
         for _ in 0..200 {

@@ -1,13 +1,6 @@
 //! Requests: answers, limits, and slow ones.
 
-use super::{
-    Cluster, ProposeError, TallyState, Updates, append, assert_commits, config, open, put, request,
-    try_open, turns,
-};
-use raftwire::MemberId;
-use raftwire::raftpb::MessageType;
-use raftwire_raft::Role;
-use std::fs;
+use super::*;
 
 #[test]
 fn answers_clients_of_this_member_only() {
@@ -43,21 +36,14 @@ fn a_leader_keeps_a_limited_size_of_proposals_during_a_handover() {
 
 #[test]
 fn an_old_answer_does_not_replace_a_new_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    member.receive(append(2, (3, 1), 20, 20)).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = follower_after(append(2, (3, 1), 20, 20));
     member.receive(append(2, (20, 2), 30, 20)).unwrap();
     // The first append arrives again.
-    member.receive(append(2, (3, 1), 5, 20)).unwrap();
-    let answers = turns(&mut member);
+    let answers = deliver(&mut member, append(2, (3, 1), 5, 20));
     assert_eq!(answers.iter().map(|answer| answer.index).collect::<Vec<_>>(), [30]);
     member.receive(append(2, (30, 2), 40, 30)).unwrap();
     // An append of an old leader arrives.
-    let mut old = append(1, (3, 1), 3, 3);
-    old.from = MemberId(3);
-    member.receive(old).unwrap();
-    let answers = turns(&mut member);
+    let answers = deliver(&mut member, Message { from: MemberId(3), ..append(1, (3, 1), 3, 3) });
     assert!(answers.iter().any(|answer| (answer.to.0, answer.index) == (2, 40)), "{answers:?}");
 }
 
@@ -77,19 +63,17 @@ fn a_leader_refuses_requests_while_its_log_is_too_large() {
     let log_bytes = leader.raft.log().bytes();
     assert!((20_000..21_000).contains(&log_bytes), "{log_bytes}");
     for message in sent {
-        let to = usize::try_from(message.to.0).unwrap() - 1;
-        cluster.members[to].receive(message).unwrap();
+        cluster.member(message.to).receive(message).unwrap();
     }
     cluster.settle();
     cluster.members[0].take_updates();
-    assert_commits(&mut cluster);
+    cluster.assert_commits();
     assert!(cluster.members[0].raft.log().bytes() <= 10_000);
 }
 
 #[test]
 fn limits_the_entries_that_wait_to_be_applied() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
+    let (_home, mut member) = follower();
     member.receive(append(2, (3, 1), 30_000, 30_000)).unwrap();
     member.begin_turn(&mut |_| {});
     member.persist(&mut |_| {}).unwrap();
@@ -121,7 +105,7 @@ fn a_slow_request_delays_only_the_requests_after_it() {
     leader.tick();
     assert!(turns(leader).iter().any(|sent| sent.message_type == MessageType::HEARTBEAT));
 
-    leader.finish_job(job.run().unwrap()).unwrap();
+    run(leader, job);
     turns(leader);
     assert_eq!(leader.take_updates().applied, [(ids[1], 2), (ids[2], 3)]);
     assert_eq!(leader.applied.index, before + 3);
@@ -137,16 +121,15 @@ fn a_job_applies_a_batch_up_to_the_next_slow_request() {
     leader.apply_batches_from(3);
     let ids = [(); 13].map(|()| leader.ids().next());
     let outcomes: Vec<_> = ids.into_iter().zip(1..).collect();
-    leader
-        .propose(ids.map(|id| if id == ids[10] { request(id, "slow") } else { put(id) }))
-        .unwrap();
+    let requests = ids.map(|id| if id == ids[10] { request(id, "slow") } else { put(id) });
+    leader.propose(requests).unwrap();
     cluster.settle();
     let leader = &mut cluster.members[0];
     assert!(leader.take_updates().applied.is_empty() && !leader.has_work());
     for expected in [&outcomes[..10], &outcomes[10..11]] {
         let job = leader.take_job().unwrap();
         assert!(leader.take_job().is_none());
-        leader.finish_job(job.run().unwrap()).unwrap();
+        run(leader, job);
         assert_eq!(leader.take_updates().applied, expected);
     }
     // The last two are no batch.
@@ -159,22 +142,15 @@ fn a_job_applies_a_batch_up_to_the_next_slow_request() {
 
 #[test]
 fn drops_entries_while_a_slow_request_is_applied_and_the_log_is_full() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = config(1, 3, dir.path());
-    config.catch_up_bytes = 10_000;
-    let mut member = open(&config);
-    let mut slow = append(2, (3, 1), 4, 4);
-    slow.entries[0].data = Some(request(1, "slow"));
-    member.receive(slow).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = start_with(3, |config| config.catch_up_bytes = 10_000);
+    deliver(&mut member, slow_append(4));
     let job = member.take_job().unwrap();
     for index in 4..1000 {
-        member.receive(append(2, (index, 2), index + 1, index)).unwrap();
-        turns(&mut member);
+        deliver(&mut member, append(2, (index, 2), index + 1, index));
     }
     let log_bytes = member.raft.log().bytes();
     assert!((20_000..21_000).contains(&log_bytes), "{log_bytes}");
-    member.finish_job(job.run().unwrap()).unwrap();
+    run(&mut member, job);
     turns(&mut member);
     let last = member.raft.log().last().index;
     member.receive(append(2, (last, 2), last + 1, last)).unwrap();
@@ -183,44 +159,31 @@ fn drops_entries_while_a_slow_request_is_applied_and_the_log_is_full() {
 
 #[test]
 fn skips_entries_that_the_state_machine_has_already() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 1, dir.path());
-    let mut member = open(&config);
-    member.campaign();
-    turns(&mut member);
-    member.propose([request(10, "slow")]).unwrap();
-    turns(&mut member);
-    let slow = member.take_job().unwrap();
-    member.finish_job(slow.run().unwrap()).unwrap();
-    for id in 0..10 {
-        member.propose([put(id)]).unwrap();
-        turns(&mut member);
-    }
+    let (home, mut member) = start_with(1, |_| {});
+    campaign(&mut member);
+    propose(&mut member, request(10, "slow"));
+    run_next_job(&mut member);
+    (0..10).for_each(|id| propose(&mut member, put(id)));
     let last = member.applied.index;
     drop(member);
-    let state = TallyState { index: last - 3, requests: 0 };
-    fs::write(dir.path().join("member/snap/tally"), state.text()).unwrap();
-    let mut member = open(&config);
-    member.campaign();
-    turns(&mut member);
+    let saved = TallyState { index: last - 3, requests: 0 };
+    std::fs::write(home.snap().join("tally"), saved.text()).unwrap();
+    let mut member = open(&home.config);
+    campaign(&mut member);
     assert_eq!(member.applied.index, last + 1);
-    assert_eq!(member.machine().state.lock().unwrap().requests, 3);
+    assert_eq!(state(&member).requests, 3);
     assert_eq!(member.raft.conf_state().voters, [MemberId(1)]);
 }
 
 #[test]
 fn the_only_voter_answers_reads_after_its_first_commit() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 1, dir.path());
-    let mut member = open(&config);
-    member.campaign();
-    turns(&mut member);
-    member.propose([put(9)]).unwrap();
-    turns(&mut member);
+    let (home, mut member) = start_with(1, |_| {});
+    campaign(&mut member);
+    propose(&mut member, put(9));
     let applied = member.applied.index;
     // The member is killed. Its last commit index was not synced.
     drop(member);
-    let mut member = try_open(&config).unwrap();
+    let mut member = try_open(&home.config).unwrap();
     assert!(member.raft.log().committed() < applied);
     member.read(55);
     while member.take_updates().readable.is_empty() {

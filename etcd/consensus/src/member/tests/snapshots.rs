@@ -1,106 +1,77 @@
 //! Snapshots across crashes, and together with slow requests.
 
-use super::{
-    Cluster, append, config, drop_states, ids, members, message, open, put, receive_snapshot,
-    request, snapshot, try_open, turns,
-};
-use crate::member::NodeError;
-use raftwire::MemberId;
-use raftwire::raftpb::{Message, MessageType};
-use std::sync::Arc;
+use super::*;
+use std::sync::atomic::Ordering::Relaxed;
 
 #[test]
 fn a_written_snapshot_commits_no_entries_that_are_not_on_disk() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = config(1, 3, dir.path());
-    config.snapshot_entries = 5;
-    let mut member = open(&config);
-    member.receive(append(2, (3, 1), 20, 20)).unwrap();
-    turns(&mut member);
+    let (home, mut member) = start_with(3, |config| config.snapshot_entries = 5);
+    deliver(&mut member, append(2, (3, 1), 20, 20));
     let written = member.take_job().expect("due").run().unwrap();
     member.receive(append(2, (20, 2), 30, 20)).unwrap();
     member.receive(append(2, (30, 2), 31, 30)).unwrap();
     member.finish_job(written).unwrap();
     // The member is killed before the new entries are persisted.
     drop(member);
-    let member = open(&config);
+    let member = open(&home.config);
     assert_eq!((member.applied.index, member.raft.log().last().index), (20, 20));
 }
 
 #[test]
 fn a_requested_snapshot_waits_until_the_log_has_reached_the_state() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 3, dir.path());
-    let mut member = open(&config);
-    member.receive(append(2, (3, 1), 20, 20)).unwrap();
-    turns(&mut member);
-    crate::StateMachine::commit(&**member.machine()).unwrap();
+    let (home, member) = follower_after(append(2, (3, 1), 20, 20));
+    member.machine().commit().unwrap();
     member.close().unwrap();
-    let mut member = try_open(&config).unwrap();
+    let mut member = try_open(&home.config).unwrap();
     member.snapshot_now();
     member.end_turn().unwrap();
     assert!(member.applied.index > 0 && member.take_job().is_none());
     turns(&mut member);
-    let written = member.take_job().expect("requested").run().unwrap();
-    member.finish_job(written).unwrap();
+    run_next_job(&mut member);
     assert_eq!(member.snapshot.index, 20);
-    member.receive(append(2, (20, 2), 21, 21)).unwrap();
-    turns(&mut member);
+    deliver(&mut member, append(2, (20, 2), 21, 21));
     assert!(member.take_job().is_none());
 }
 
 #[test]
 fn a_received_snapshot_commits_no_entries_after_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 3, dir.path());
-    let mut member = open(&config);
+    let (home, mut member) = follower();
     receive_snapshot(&mut member, snapshot(100, 2));
     // The entries after it do not fit the log yet.
     member.receive(append(2, (100, 2), 110, 110)).unwrap();
-    let loaded = member.take_job().unwrap().run().unwrap();
-    member.finish_job(loaded).unwrap();
+    run_next_job(&mut member);
     member.receive(append(2, (100, 2), 110, 110)).unwrap();
     member.install().unwrap();
     // The member is killed between the two fsyncs of one turn.
     drop(member);
-    let member = open(&config);
+    let member = open(&home.config);
     assert_eq!((member.applied.index, member.raft.log().last().index), (100, 100));
 }
 
 #[test]
 fn entries_that_a_received_snapshot_replaced_stay_away() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 3, dir.path());
-    let mut member = open(&config);
+    let (home, mut member) = follower();
     // Entries of a leader that reached no other member.
-    member.receive(append(3, (3, 1), 120, 3)).unwrap();
-    turns(&mut member);
-    receive_snapshot(&mut member, snapshot(100, 5));
-    turns(&mut member);
+    deliver(&mut member, append(3, (3, 1), 120, 3));
+    deliver_snapshot(&mut member, snapshot(100, 5));
     drop(member);
-    let mut member = open(&config);
+    let mut member = open(&home.config);
     assert_eq!(member.raft.log().last().index, 100);
     // The member must not vote for a candidate without the committed entry 100.
     let vote = message(MessageType::VOTE, 3, 1, 7);
-    member.receive(Message { index: 99, log_term: 4, ..vote }).unwrap();
-    let answers = turns(&mut member);
+    let answers = deliver(&mut member, Message { index: 99, log_term: 4, ..vote });
     assert!(answers.iter().all(|answer| answer.reject), "{answers:?}");
     assert!(!answers.is_empty());
 }
 
 #[test]
 fn unusable_snapshots_do_not_displace_usable_ones() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = config(1, 1, dir.path());
-    config.snapshot_entries = 1;
+    let mut home = Home::new(1);
+    home.config.snapshot_entries = 1;
     for life in 0..8 {
-        let mut member = open(&config);
-        member.campaign();
-        turns(&mut member);
-        for id in 0..5 {
-            member.propose([put(id)]).unwrap();
-            turns(&mut member);
-        }
+        let mut member = open(&home.config);
+        campaign(&mut member);
+        (0..5).for_each(|id| propose(&mut member, put(id)));
         let written = member.take_job().unwrap().run().unwrap();
         // After the first start, the member is always killed before the log has a record of the
         // snapshot.
@@ -108,41 +79,29 @@ fn unusable_snapshots_do_not_displace_usable_ones() {
             member.finish_job(written).unwrap();
         }
     }
-    assert!(open(&config).snapshot.index > 0, "no usable snapshot is left");
+    assert!(open(&home.config).snapshot.index > 0, "no usable snapshot is left");
 }
 
 #[test]
 fn a_snapshot_waits_until_a_slow_request_is_applied() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    let mut slow = append(2, (3, 1), 4, 4);
-    slow.entries[0].data = Some(request(1, "slow"));
-    member.receive(slow).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = follower_after(slow_append(4));
     let job = member.take_job().unwrap();
     receive_snapshot(&mut member, snapshot(100, 2));
-    let load = member.take_job().unwrap();
-    member.finish_job(load.run().unwrap()).unwrap();
+    run_next_job(&mut member);
     turns(&mut member);
     assert_eq!(member.applied.index, 3);
-    member.finish_job(job.run().unwrap()).unwrap();
+    run(&mut member, job);
     turns(&mut member);
     assert_eq!(member.applied.index, 100);
 }
 
 #[test]
 fn no_slow_request_is_applied_between_accepting_and_installing_a_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    let mut slow = append(2, (3, 1), 5, 5);
-    slow.entries.iter_mut().for_each(|entry| entry.data = Some(request(1, "slow")));
-    member.receive(slow).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = follower_after(slow_append(5));
     let first = member.take_job().unwrap();
     receive_snapshot(&mut member, snapshot(100, 2));
-    let load = member.take_job().unwrap();
-    member.finish_job(load.run().unwrap()).unwrap();
-    member.finish_job(first.run().unwrap()).unwrap();
+    run_next_job(&mut member);
+    run(&mut member, first);
     // The second slow request is in the snapshot.
     assert!(member.take_job().is_none());
     turns(&mut member);
@@ -151,30 +110,21 @@ fn no_slow_request_is_applied_between_accepting_and_installing_a_snapshot() {
 
 #[test]
 fn a_snapshot_is_taken_between_two_slow_requests() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = config(1, 3, dir.path());
-    config.snapshot_entries = 4;
-    let mut member = open(&config);
-    let mut slow = append(2, (3, 1), 5, 5);
-    slow.entries.iter_mut().for_each(|entry| entry.data = Some(request(1, "slow")));
-    member.receive(slow).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = start_with(3, |config| config.snapshot_entries = 4);
+    deliver(&mut member, slow_append(5));
     let first = member.take_job().unwrap();
     assert!(member.take_job().is_none());
-    member.finish_job(first.run().unwrap()).unwrap();
+    run(&mut member, first);
     let (save, second) = (member.take_job().unwrap(), member.take_job().unwrap());
     assert!(save.is_save() && !second.is_save());
-    member.finish_job(second.run().unwrap()).unwrap();
-    member.finish_job(save.run().unwrap()).unwrap();
+    run(&mut member, second);
+    run(&mut member, save);
     assert_eq!((member.snapshot.index, member.applied.index), (4, 5));
 }
 
 #[test]
 fn a_snapshot_of_known_entries_is_not_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    member.receive(append(2, (3, 1), 20, 15)).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = follower_after(append(2, (3, 1), 20, 15));
     for (index, committed) in [(10, 15), (18, 18)] {
         receive_snapshot(&mut member, snapshot(index, 2));
         drop_states(&mut member);
@@ -185,47 +135,38 @@ fn a_snapshot_of_known_entries_is_not_loaded() {
 
 #[test]
 fn a_restart_keeps_a_durable_state_that_is_newer_than_the_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 3, dir.path());
-    let mut member = open(&config);
-    receive_snapshot(&mut member, snapshot(100, 2));
-    turns(&mut member);
-    member.receive(append(2, (100, 2), 110, 105)).unwrap();
-    turns(&mut member);
+    let (home, mut member) = follower();
+    deliver_snapshot(&mut member, snapshot(100, 2));
+    deliver(&mut member, append(2, (100, 2), 110, 105));
     // The job commits what was applied when it runs.
     member.tick();
     let commit = member.take_job().unwrap();
     assert!(member.take_job().is_none());
-    let committed = commit.run().unwrap();
-    member.finish_job(committed).unwrap();
-    member.receive(append(2, (110, 2), 110, 110)).unwrap();
-    turns(&mut member);
+    run(&mut member, commit);
+    deliver(&mut member, append(2, (110, 2), 110, 110));
     drop(member);
-    let mut member = try_open(&config).unwrap();
-    assert_eq!(member.machine().state.lock().unwrap().index, 105);
-    member.receive(append(2, (110, 2), 111, 111)).unwrap();
-    turns(&mut member);
-    assert_eq!(member.machine().state.lock().unwrap().requests, 11);
+    let mut member = try_open(&home.config).unwrap();
+    assert_eq!(state(&member).index, 105);
+    deliver(&mut member, append(2, (110, 2), 111, 111));
+    assert_eq!(state(&member).requests, 11);
     drop(member);
     // A log that ends before the durable state has lost entries.
-    std::fs::write(dir.path().join("member/snap/tally"), "112 7").unwrap();
-    assert!(matches!(try_open(&config), Err(NodeError::EntriesLost { first: 112, last: 112 })));
+    std::fs::write(home.snap().join("tally"), "112 7").unwrap();
+    let opened = try_open(&home.config);
+    assert!(matches!(opened, Err(NodeError::EntriesLost { first: 112, last: 112 })));
 }
 
 #[test]
 fn a_restart_installs_the_state_of_a_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 3, dir.path());
-    let mut member = open(&config);
-    receive_snapshot(&mut member, snapshot(100, 2));
-    turns(&mut member);
+    let (home, mut member) = follower();
+    deliver_snapshot(&mut member, snapshot(100, 2));
     drop(member);
     // The member was killed before it had moved the file.
-    let snap = dir.path().join("member/snap");
+    let snap = home.snap();
     std::fs::rename(snap.join("tally"), snap.join("0000000000000064.snap.db")).unwrap();
     std::fs::write(snap.join("0000000000000063.snap.db"), "an older one").unwrap();
-    let member = open(&config);
-    assert_eq!(member.machine().state.lock().unwrap().index, 100);
+    let member = open(&home.config);
+    assert_eq!(state(&member).index, 100);
     assert!(snap.join("tally").exists());
     let left = std::fs::read_dir(snap).unwrap().count();
     assert_eq!(left, 2, "the state and the snapshot file");
@@ -233,27 +174,20 @@ fn a_restart_installs_the_state_of_a_leader() {
 
 #[test]
 fn a_restart_without_the_state_names_the_missing_entries() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = config(1, 3, dir.path());
-    let mut member = open(&config);
-    receive_snapshot(&mut member, snapshot(100, 2));
-    turns(&mut member);
+    let (home, mut member) = follower();
+    deliver_snapshot(&mut member, snapshot(100, 2));
     drop(member);
-    std::fs::remove_file(dir.path().join("member/snap/tally")).unwrap();
-    let error = try_open(&config).unwrap_err();
+    std::fs::remove_file(home.snap().join("tally")).unwrap();
+    let error = try_open(&home.config).unwrap_err();
     assert!(matches!(error, NodeError::OpenState(_)));
-    let error = error.to_string();
     let lost = "cannot open the state: it ends at entry 0, but the newest snapshot is at 100";
-    assert_eq!(error, lost);
+    assert_eq!(error.to_string(), lost);
 }
 
 #[test]
 fn a_job_drops_the_states_that_are_not_needed() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    member.receive(append(2, (3, 1), 20, 15)).unwrap();
-    turns(&mut member);
-    let snap = dir.path().join("member/snap");
+    let (home, mut member) = follower_after(append(2, (3, 1), 20, 15));
+    let snap = home.snap();
     let states = || {
         let names = std::fs::read_dir(&snap).unwrap().map(|entry| entry.unwrap().file_name());
         let names = names.map(|name| name.into_string().unwrap());
@@ -273,9 +207,8 @@ fn a_job_drops_the_states_that_are_not_needed() {
     receive_snapshot(&mut member, snapshot(100, 3));
     let dropped = member.take_job().unwrap();
     assert!(member.take_job().is_none());
-    member.finish_job(dropped.run().unwrap()).unwrap();
-    let loaded = member.take_job().unwrap().run().unwrap();
-    member.finish_job(loaded).unwrap();
+    run(&mut member, dropped);
+    run_next_job(&mut member);
     turns(&mut member);
     assert_eq!((member.applied.index, states()), (100, 0));
 }
@@ -284,12 +217,16 @@ fn a_job_drops_the_states_that_are_not_needed() {
 fn cluster_with_member_3_far_behind() -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.members[0].config.catch_up_entries = 0;
+    leave_member_3_behind(&mut cluster);
+    cluster
+}
+
+fn leave_member_3_behind(cluster: &mut Cluster) {
     for id in 0..30 {
         cluster.members[0].propose([put(id)]).unwrap();
         cluster.members[0].tick();
         cluster.settle_without(3);
     }
-    cluster
 }
 
 #[test]
@@ -306,8 +243,7 @@ fn a_snapshot_for_a_follower_stays_in_memory_for_a_while() {
                 snapshot = Some(sent);
                 continue;
             }
-            follower.receive(sent).unwrap();
-            turns(follower).into_iter().for_each(|answer| leader.receive(answer).unwrap());
+            exchange(leader, follower, sent);
         }
     }
     let sent = snapshot.unwrap();
@@ -338,8 +274,7 @@ fn fail_snapshots(cluster: &mut Cluster, ticks: u64, is_received: bool) -> Vec<(
                 assert_eq!(state.strong_count(), 0, "the leader keeps the state");
                 continue;
             }
-            follower.receive(message).unwrap();
-            turns(follower).into_iter().for_each(|answer| leader.receive(answer).unwrap());
+            exchange(leader, follower, message);
             leader.offer_snapshot();
             sent.extend(cluster.settle_without(3));
         }
@@ -364,11 +299,7 @@ fn snapshots_that_do_not_help_are_new_ones_and_become_rare() {
         }
         assert_eq!(cluster.members[2].applied, cluster.members[0].applied);
         // The next time, it does not wait.
-        for id in 0..30 {
-            cluster.members[0].propose([put(id)]).unwrap();
-            cluster.members[0].tick();
-            cluster.settle_without(3);
-        }
+        leave_member_3_behind(&mut cluster);
         cluster.members[0].report_unreachable(MemberId(3));
         assert!(fail_snapshots(&mut cluster, 15, is_received).len() >= 3);
     }
@@ -377,18 +308,15 @@ fn snapshots_that_do_not_help_are_new_ones_and_become_rare() {
 #[test]
 fn a_job_encodes_a_long_snapshot_while_the_leader_commits() {
     let mut cluster = cluster_with_member_3_far_behind();
-    cluster.members[0]
-        .machine()
-        .is_slow_to_encode
-        .store(true, std::sync::atomic::Ordering::Relaxed);
+    cluster.members[0].machine().is_slow_to_encode.store(true, Relaxed);
     // Returns the jobs that encode, and runs all others.
     let round = |cluster: &mut Cluster| {
-        cluster.members.iter_mut().for_each(super::Member::tick);
+        cluster.members.iter_mut().for_each(Member::tick);
         cluster.settle();
         let leader = &mut cluster.members[0];
         let mut jobs: Vec<_> = std::iter::from_fn(|| leader.take_job()).collect();
         for job in jobs.extract_if(.., |job| format!("{job:?}") != "Job(encode)") {
-            leader.finish_job(job.run().unwrap()).unwrap();
+            run(leader, job);
         }
         jobs
     };
@@ -402,7 +330,7 @@ fn a_job_encodes_a_long_snapshot_while_the_leader_commits() {
         assert!(round(&mut cluster).is_empty());
     }
     assert!(cluster.members[2].applied.index < index);
-    cluster.members[0].finish_job(job.run().unwrap()).unwrap();
+    run(&mut cluster.members[0], job);
     assert!(cluster.members[0].offer_snapshot().is_none());
     (0..10).for_each(|_| assert!(round(&mut cluster).is_empty()));
     let follower = &cluster.members[2];
@@ -424,34 +352,32 @@ fn a_follower_gets_a_snapshot_although_it_asks_only_during_batches() {
         for _ in 0..3 {
             for sent in turns(leader).into_iter().filter(|sent| sent.to.0 == 3) {
                 is_sent |= sent.message_type == MessageType::SNAP;
-                follower.receive(sent).unwrap();
-                turns(follower).into_iter().for_each(|answer| leader.receive(answer).unwrap());
+                exchange(leader, follower, sent);
             }
             leader.offer_snapshot();
         }
-        jobs.into_iter().for_each(|job| leader.finish_job(job.run().unwrap()).unwrap());
+        jobs.into_iter().for_each(|job| run(leader, job));
     }
     assert!(is_sent);
 }
 
 #[test]
 fn a_newer_snapshot_waits_while_another_is_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
+    let (_home, mut member) = follower();
     receive_snapshot(&mut member, snapshot(100, 2));
     let load = member.take_job().unwrap();
     for index in [200, 300] {
         receive_snapshot(&mut member, snapshot(index, 3));
     }
     assert!(member.load_job().is_none());
-    member.finish_job(load.run().unwrap()).unwrap();
+    run(&mut member, load);
     turns(&mut member);
     assert_eq!((member.applied.index, member.awaits_snapshot()), (300, false));
     // The leader repeats a snapshot that was not answered in time.
     receive_snapshot(&mut member, snapshot(400, 3));
     let load = member.take_job().unwrap();
     receive_snapshot(&mut member, snapshot(400, 3));
-    member.finish_job(load.run().unwrap()).unwrap();
+    run(&mut member, load);
     member.begin_turn(&mut |_| {});
     member.persist(&mut |_| {}).unwrap();
     drop_states(&mut member);
@@ -460,10 +386,7 @@ fn a_newer_snapshot_waits_while_another_is_loaded() {
 
 #[test]
 fn a_snapshot_of_an_old_term_or_of_other_members_is_not_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    member.receive(append(3, (3, 1), 20, 10)).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = follower_after(append(3, (3, 1), 20, 10));
     let mut of_others = snapshot(100, 3);
     of_others.snapshot.as_mut().unwrap().metadata.conf_state.voters = ids(&[2, 3]);
     for ignored in [snapshot(100, 2), of_others] {
@@ -477,42 +400,34 @@ fn a_snapshot_of_an_old_term_or_of_other_members_is_not_loaded() {
 
 #[test]
 fn refuses_a_snapshot_that_lacks_a_member() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
+    let (_home, mut member) = follower();
     let mut incomplete = snapshot(100, 2);
     incomplete.snapshot.as_mut().unwrap().data = Some(crate::members_tree::encode(&members(1..=2)));
-    receive_snapshot(&mut member, incomplete);
-    turns(&mut member);
+    deliver_snapshot(&mut member, incomplete);
     assert_eq!((member.applied.index, member.awaits_snapshot()), (3, false));
-    receive_snapshot(&mut member, snapshot(100, 2));
-    turns(&mut member);
+    deliver_snapshot(&mut member, snapshot(100, 2));
     assert_eq!(member.applied.index, 100);
 }
 
 #[test]
 fn a_commit_overlaps_neither_another_one_nor_an_install() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut member = open(&config(1, 3, dir.path()));
-    member.receive(append(2, (3, 1), 20, 20)).unwrap();
-    turns(&mut member);
+    let (_home, mut member) = follower_after(append(2, (3, 1), 20, 20));
     member.tick();
     let commit = member.take_job().unwrap();
     member.snapshot_now();
     assert!(!commit.is_save() && member.take_job().is_none());
-    member.finish_job(commit.run().unwrap()).unwrap();
+    run(&mut member, commit);
 
     let save = member.take_job().unwrap();
-    member.receive(append(2, (20, 2), 21, 21)).unwrap();
-    turns(&mut member);
+    deliver(&mut member, append(2, (20, 2), 21, 21));
     member.tick();
     assert!(save.is_save() && member.take_job().is_none());
 
     receive_snapshot(&mut member, snapshot(100, 2));
-    let load = member.take_job().unwrap();
-    member.finish_job(load.run().unwrap()).unwrap();
+    run_next_job(&mut member);
     turns(&mut member);
     assert_eq!(member.applied.index, 21);
-    member.finish_job(save.run().unwrap()).unwrap();
+    run(&mut member, save);
     turns(&mut member);
     assert_eq!(member.applied.index, 100);
 }
