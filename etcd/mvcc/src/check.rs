@@ -136,21 +136,11 @@ impl<'a> Changes<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::{delete_op as delete, put_op as put, txn};
     use std::time::{Duration, Instant};
 
-    fn put(key: &'static str) -> RequestOp {
-        let put = PutRequest { key: key.into(), ..Default::default() };
-        RequestOp { request: Some(Request::Put(put)) }
-    }
-
-    fn delete(key: &'static str, end: &'static str) -> RequestOp {
-        let range = DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false };
-        RequestOp { request: Some(Request::DeleteRange(range)) }
-    }
-
-    fn txn(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> RequestOp {
-        let txn = TxnRequest { success, failure, ..Default::default() };
-        RequestOp { request: Some(Request::Txn(txn)) }
+    fn inner(success: &[Request], failure: &[Request]) -> Request {
+        Request::Txn(txn(success, failure))
     }
 
     #[test]
@@ -162,16 +152,15 @@ mod tests {
             (vec![delete("a", "c"), put("b")], false),
             (vec![delete("a", "\0"), put("b")], false),
             (vec![delete("a", "c"), delete("b", "d"), put("d")], true),
-            (vec![put("a"), txn(vec![put("a")], vec![])], false),
-            (vec![txn(vec![put("a")], vec![put("a")])], true),
-            (vec![txn(vec![put("a")], vec![]), txn(vec![], vec![put("a")])], false),
-            (vec![txn(vec![delete("a", "")], vec![]), put("a")], false),
-            (vec![txn(vec![delete("a", "")], vec![]), txn(vec![put("a")], vec![])], false),
-            (vec![txn(vec![put("a")], vec![]), txn(vec![delete("a", "")], vec![])], true),
+            (vec![put("a"), inner(&[put("a")], &[])], false),
+            (vec![inner(&[put("a")], &[put("a")])], true),
+            (vec![inner(&[put("a")], &[]), inner(&[], &[put("a")])], false),
+            (vec![inner(&[delete("a", "")], &[]), put("a")], false),
+            (vec![inner(&[delete("a", "")], &[]), inner(&[put("a")], &[])], false),
+            (vec![inner(&[put("a")], &[]), inner(&[delete("a", "")], &[])], true),
         ];
         for (success, is_valid) in cases {
-            let txn = TxnRequest { success, ..Default::default() };
-            assert_eq!(txn.check(TXN_OPS_MAX).is_ok(), is_valid, "{txn:?}");
+            assert_eq!(txn(&success, &[]).check(TXN_OPS_MAX).is_ok(), is_valid, "{success:?}");
         }
     }
 
@@ -195,8 +184,7 @@ mod tests {
 
     #[test]
     fn inner_transactions_share_the_maximum() {
-        let inner = txn(vec![put("a"), put("b")], vec![]);
-        let outer = TxnRequest { success: vec![inner, put("c")], ..Default::default() };
+        let outer = txn(&[inner(&[put("a"), put("b")], &[]), put("c")], &[]);
         assert!(outer.check(4).is_ok());
         assert!(matches!(outer.check(3), Err(Error::TooManyOperations)));
         let empty = TxnRequest { success: vec![RequestOp::default()], ..Default::default() };

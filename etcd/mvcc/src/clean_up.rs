@@ -107,16 +107,14 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{PutRequest, RangeRequest};
+    use crate::fixtures::{empty_store, put, range};
+    use crate::messages::RangeRequest;
     use crate::read;
-    use crate::store::tests::empty_store;
 
     #[test]
     fn goes_no_further_than_it_is_allowed() {
         let store = empty_store();
-        for _ in 0..10 {
-            store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
-        }
+        (0..10).for_each(|_| put(&store, "a", 0));
         store.commit().unwrap();
         store.compact(11).unwrap();
         // The first change is the revision of the compaction. The last step adds another one.
@@ -131,17 +129,16 @@ mod tests {
     #[test]
     fn waits_for_earlier_readers() {
         let store = empty_store();
-        let put = || store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
-        let range = |revision| RangeRequest { key: "a".into(), revision, ..Default::default() };
-        put();
+        let at_2 = RangeRequest { revision: 2, ..range("a", "") };
+        put(&store, "a", 0);
         let reader = store.view();
-        put();
+        put(&store, "a", 0);
         store.commit().unwrap();
         store.compact(3).unwrap();
         while store.clean_up() {}
         assert!(store.is_compacting(), "a reader may need revision 2");
-        assert!(matches!(store.range(&range(2)), Err(Error::Compacted)));
-        let found = read::range(&reader, &range(2)).unwrap();
+        assert!(matches!(store.range(&at_2), Err(Error::Compacted)));
+        let found = read::range(&reader, &at_2).unwrap();
         assert!(found.kvs[0].is_unique(), "a pair keeps its page in memory");
 
         drop(reader);

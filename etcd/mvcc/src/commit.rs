@@ -250,9 +250,9 @@ impl Read for FrozenReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{PutRequest, RangeRequest};
+    use crate::fixtures::{empty_store, put, range};
+    use crate::messages::PutRequest;
     use crate::store::Options;
-    use crate::store::tests::empty_store;
     use raftwire_bolt::Database;
     use std::fs::File;
 
@@ -264,20 +264,19 @@ mod tests {
             Store::open(database, Options::default()).unwrap()
         };
         let store = open("db");
-        let put = |index: u64| {
+        let apply = |index: u64| {
             let _entry = store.begin_entry(index, 1);
-            let key = index.to_string().into();
-            store.put(&PutRequest { key, ..Default::default() }).unwrap();
+            put(&store, index.to_string(), 0);
         };
-        put(1);
+        apply(1);
         let first = store.freeze();
-        put(2);
+        apply(2);
         let second = store.freeze();
-        put(3);
+        apply(3);
         assert_eq!(store.unsaved().0, 3);
         store.commit().unwrap();
         assert_eq!(store.unsaved().0, 0);
-        put(4);
+        apply(4);
         let third = store.freeze();
         for (frozen, index) in [(third, 4), (first, 1), (second, 2)] {
             let name = format!("copy-{index}");
@@ -286,8 +285,7 @@ mod tests {
             let copy = open(&name);
             assert_eq!(copy.saved_index().unwrap(), (index, 1));
             assert_eq!(copy.running_hash(copy.revision()), store.running_hash(copy.revision()));
-            let all = RangeRequest { key: "1".into(), range_end: "9".into(), ..Default::default() };
-            assert_eq!(copy.range(&all).unwrap().count, index as i64);
+            assert_eq!(copy.range(&range("1", "9")).unwrap().count, index as i64);
         }
     }
 
@@ -310,9 +308,8 @@ mod tests {
             scope.spawn(|| {
                 for index in 1..=ENTRIES {
                     let _entry = store.begin_entry(index, 1);
-                    for key in ["a", "b"] {
-                        store.put(&PutRequest { key: key.into(), ..Default::default() }).unwrap();
-                    }
+                    put(&store, "a", 0);
+                    put(&store, "b", 0);
                 }
             });
             let mut saved = 0;

@@ -83,21 +83,16 @@ fn is_read_directly(found: &Found) -> Result<bool, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::PutRequest;
-    use crate::store::tests::empty_store;
+    use crate::fixtures::{empty_store, put, range};
     use prost::Message;
 
     #[test]
     fn many_or_small_pairs_are_left_to_the_reader() {
         for (keys, bytes) in [(DIRECT_PAIRS_MAX + 1, DIRECT_BYTES_MIN), (9, 10)] {
             let store = empty_store();
-            for key in 0..keys {
-                let (key, value) = (format!("{key:05}").into(), vec![7; bytes].into());
-                store.put(&PutRequest { key, value, ..Default::default() }).unwrap();
-            }
+            (0..keys).for_each(|key| put(&store, format!("{key:05}"), bytes));
             store.commit().unwrap();
-            let all = RangeRequest { key: "0".into(), range_end: "1".into(), ..Default::default() };
-            assert!(store.encoded_range(&all, usize::MAX).unwrap().is_none());
+            assert!(store.encoded_range(&range("0", "1"), usize::MAX).unwrap().is_none());
         }
     }
 
@@ -107,15 +102,12 @@ mod tests {
             let store = empty_store();
             // The order of the file is not that of the keys, and a third of the pairs is not in the file.
             for (number, bytes) in (0..keys).zip(sizes.iter().cycle()) {
-                let key = format!("{:05}", number * 7 % keys).into();
-                store
-                    .put(&PutRequest { key, value: vec![7; *bytes].into(), ..Default::default() })
-                    .unwrap();
+                put(&store, format!("{:05}", number * 7 % keys), *bytes);
                 if number == keys * 2 / 3 {
                     store.commit().unwrap();
                 }
             }
-            let all = RangeRequest { key: "0".into(), range_end: "1".into(), ..Default::default() };
+            let all = range("0", "1");
             for (limit, revision) in
                 [(0, 0), (1, 0), (keys - 1, 0), (keys, 0), (-1, keys / 2), (9, 1)]
             {

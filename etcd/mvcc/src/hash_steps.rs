@@ -184,16 +184,25 @@ impl Hashing {
 
 #[cfg(test)]
 mod tests {
-    use crate::messages::{DeleteRangeRequest, PutRequest};
-    use crate::store::tests::empty_store;
-    use crate::store::{Options, Store};
-    use raftwire_bolt::Database;
+    use crate::fixtures::{delete, empty_store, finish, store_in};
+    use crate::messages::PutRequest;
     use std::os::unix::fs::FileExt;
     use std::time::Duration;
 
-    fn finish(store: &Store) {
-        store.commit().unwrap();
-        while store.clean_up() {}
+    /// Makes a random change of the keys.
+    fn change(store: &crate::Store, random: &mut fastrand::Rng) {
+        let key = bytes::Bytes::from(vec![random.u8(1..100)]);
+        match random.u8(..100) {
+            0 => drop(store.revoke_lease(7)),
+            // This leaves no key.
+            1 => delete(store, "\0", "\0"),
+            2..15 => delete(store, key, ""),
+            _ => {
+                let value = vec![random.u8(..); [5, 5, 60, 5000][random.usize(..4)]].into();
+                let lease = if random.bool() { 7 } else { 0 };
+                let _ = store.put(&PutRequest { key, value, lease, ..Default::default() });
+            }
+        }
     }
 
     #[test]
@@ -203,29 +212,7 @@ mod tests {
             let (mut expected, mut reader) = (Vec::new(), None);
             for _ in 0..25 {
                 let _ = store.grant_lease(7, 100, Duration::ZERO);
-                for _ in 0..random.usize(1..40) {
-                    let key = vec![random.u8(1..100)].into();
-                    match random.u8(..100) {
-                        0 => drop(store.revoke_lease(7)),
-                        choice @ 1..15 => {
-                            // Some of these leave no key.
-                            let (key, range_end) = if choice == 1 {
-                                ("\0".into(), "\0".into())
-                            } else {
-                                (key, "".into())
-                            };
-                            let request = DeleteRangeRequest { key, range_end, prev_kv: false };
-                            store.delete_range(&request).unwrap();
-                        }
-                        _ => {
-                            let value =
-                                vec![random.u8(..); [5, 5, 60, 5000][random.usize(..4)]].into();
-                            let lease = if random.bool() { 7 } else { 0 };
-                            let _ =
-                                store.put(&PutRequest { key, value, lease, ..Default::default() });
-                        }
-                    }
-                }
+                (0..random.usize(1..40)).for_each(|_| change(&store, &mut random));
                 // A reader keeps the old records of several compactions in the file.
                 if random.u8(..4) == 0 {
                     reader = reader.xor(Some(store.view()));
@@ -249,9 +236,7 @@ mod tests {
     #[test]
     fn a_later_compaction_does_not_read_old_records() {
         let file = tempfile::tempfile().unwrap();
-        let database =
-            Database::with_file(Box::new(file.try_clone().unwrap()), &Default::default());
-        let store = Store::open(database.unwrap(), Options::default()).unwrap();
+        let store = store_in(file.try_clone().unwrap());
         let put_and_compact = |first: u8| {
             for key in first..first + 10 {
                 let (key, value) = (vec![key].into(), vec![key; 5000].into());

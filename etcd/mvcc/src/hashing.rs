@@ -150,15 +150,13 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::PutRequest;
-    use crate::store::tests::empty_store;
+    use crate::fixtures::{empty_store, finish, put};
 
     #[test]
     fn a_compaction_keeps_its_hash() {
         let store = empty_store();
-        let put = || store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
         // This takes more than one step.
-        (0..3000).for_each(|_| drop(put()));
+        (0..3000).for_each(|_| put(&store, "a", 0));
         let revision = store.revision() - 1;
         let before = store.hash_kv(revision).unwrap();
         store.compact(revision).unwrap();
@@ -172,7 +170,7 @@ mod tests {
         }
         assert!(steps > 3 && !store.is_compacting());
         // The next hash also contains records of compacted revisions.
-        put();
+        put(&store, "a", 0);
         let before = store.hash_kv(revision + 1).unwrap();
         store.compact(revision + 1).unwrap();
         assert_eq!(store.hash_kv(revision + 1).unwrap().hash, before.hash);
@@ -185,7 +183,7 @@ mod tests {
         let store = empty_store();
         let hash = store.hash_database().unwrap();
         assert_eq!(store.hash_database().unwrap(), hash);
-        store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
+        put(&store, "a", 0);
         assert_ne!(store.hash_database().unwrap(), hash);
     }
 
@@ -193,12 +191,11 @@ mod tests {
     fn frequent_compactions_finish() {
         let store = empty_store();
         for _ in 0..3 * COMPACTIONS_MAX {
-            store.put(&PutRequest { key: "a".into(), ..Default::default() }).unwrap();
+            put(&store, "a", 0);
             store.compact(store.revision()).unwrap();
         }
         assert!(!store.clean_up(), "the records are not in the file");
-        store.commit().unwrap();
-        while store.clean_up() {}
+        finish(&store);
         assert!(!store.is_compacting());
     }
 }

@@ -181,8 +181,8 @@ fn bucket_key(id: i64) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::{empty_store, range};
     use crate::messages::{PutRequest, RangeRequest};
-    use crate::store::tests::empty_store;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -232,16 +232,14 @@ mod tests {
         let store = empty_store();
         store.grant_lease(7, 9, SECOND).unwrap();
         let put = |number: i32, lease| {
-            let put =
-                PutRequest { key: format!("{number:05}").into(), lease, ..Default::default() };
-            store.put(&put).unwrap();
+            let key = format!("{number:05}").into();
+            store.put(&PutRequest { key, lease, ..Default::default() }).unwrap();
         };
         (0..2000).for_each(|number| put(number, 7));
         put(0, 0);
         assert_eq!(store.lease(7, true, SECOND).unwrap().keys.len(), 1999);
         let count = |revision| {
-            let (key, range_end) = ("0".into(), "1".into());
-            let range = RangeRequest { key, range_end, revision, ..Default::default() };
+            let range = RangeRequest { revision, ..range("0", "1") };
             (store.range(&range).unwrap().count, store.running_hash(store.revision()))
         };
         let revoked = store.revoke_lease(7).unwrap();

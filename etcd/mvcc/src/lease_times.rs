@@ -151,7 +151,7 @@ fn in_term(clock: &mut Option<LeaseClock>, term: Option<u64>) -> Result<&mut Lea
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::tests::empty_store;
+    use crate::fixtures::empty_store;
     use std::cell::Cell;
 
     const SECOND: Duration = Duration::from_secs(1);

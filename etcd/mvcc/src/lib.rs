@@ -85,6 +85,8 @@ mod damage;
 mod deletions;
 mod encoded_range;
 mod error;
+#[cfg(test)]
+mod fixtures;
 mod hash;
 mod hash_steps;
 mod hashing;

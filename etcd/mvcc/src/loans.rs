@@ -196,8 +196,8 @@ impl Loan {
 
 #[cfg(test)]
 mod tests {
+    use crate::fixtures::empty_store;
     use crate::store::Store;
-    use crate::store::tests::empty_store;
     use std::io::{self, ErrorKind, Read};
 
     const MIB: u64 = 1 << 20;

@@ -50,17 +50,15 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::txn;
 
     #[test]
     fn counts_the_larger_branch() {
         let put = |value: &'static str| {
-            let put = PutRequest { key: "key".into(), value: value.into(), ..Default::default() };
-            RequestOp { request: Some(Request::Put(put)) }
+            let (key, value) = ("key".into(), value.into());
+            Request::Put(PutRequest { key, value, ..Default::default() })
         };
-        let inner = TxnRequest { success: vec![put("1234")], ..Default::default() };
-        let inner = RequestOp { request: Some(Request::Txn(inner)) };
-        let txn =
-            TxnRequest { success: vec![put("1"), inner], failure: vec![put("")], compare: vec![] };
+        let txn = txn(&[put("1"), Request::Txn(txn(&[put("1234")], &[]))], &[put("")]);
         assert_eq!(txn.cost(), 256 + 3 + 1 + 256 + 3 + 4);
         assert_eq!(TxnRequest::default().cost(), 0);
     }

@@ -259,17 +259,16 @@ impl RangeReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{PutRequest, SortOrder};
-    use crate::store::tests::empty_store;
+    use crate::fixtures::{self, delete, empty_store, range};
+    use crate::messages::SortOrder;
     use prost::Message;
 
     fn put(store: &Store, key: u32, value_bytes: usize) {
-        let (key, value) = (format!("{key:05}").into(), vec![7; value_bytes].into());
-        store.put(&PutRequest { key, value, ..Default::default() }).unwrap();
+        fixtures::put(store, format!("{key:05}"), value_bytes);
     }
 
     fn all() -> RangeRequest {
-        RangeRequest { key: "0".into(), range_end: "1".into(), ..Default::default() }
+        range("0", "1")
     }
 
     fn read(mut reader: RangeReader) -> Result<Vec<Vec<Bytes>>, Error> {
@@ -327,12 +326,7 @@ mod tests {
                 store.commit().unwrap();
             }
         }
-        let deleted = crate::messages::DeleteRangeRequest {
-            key: "00100".into(),
-            range_end: "01400".into(),
-            ..Default::default()
-        };
-        store.delete_range(&deleted).unwrap();
+        delete(&store, "00100", "01400");
         let old = store.revision() - 1;
         for request in [
             all(),
@@ -345,8 +339,8 @@ mod tests {
             RangeRequest { count_only: true, ..all() },
             RangeRequest { max_mod_revision: 2000, ..all() },
             RangeRequest { sort_order: SortOrder::Descend.into(), limit: 100, ..all() },
-            RangeRequest { key: "00001".into(), ..Default::default() },
-            RangeRequest { key: "x".into(), ..Default::default() },
+            range("00001", ""),
+            range("x", ""),
         ] {
             let expected = store.range(&request).unwrap();
             for bytes_max in [0, 1 << 20, usize::MAX] {

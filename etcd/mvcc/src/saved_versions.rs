@@ -1,6 +1,6 @@
 //! Reads the versions of all keys from the file, on several threads.
 //!
-//! The threads take the parts of the file in turns. The caller gets their results in the order of the parts.
+//! The threads take the parts of the file in rotation. The caller gets their results in the order of the parts.
 
 use crate::error::Error;
 use crate::index::{Latest, Version};
@@ -140,8 +140,7 @@ fn read_part(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{DeleteRangeRequest, PutRequest};
-    use crate::store::tests::empty_store;
+    use crate::fixtures::{delete, empty_store, put};
     use std::collections::BTreeMap;
 
     #[test]
@@ -151,12 +150,9 @@ mod tests {
         for _ in 0..3000 {
             let (key, before) = (Bytes::from(vec![random.u8(..40)]), store.revision());
             if random.u8(..5) == 0 {
-                store
-                    .delete_range(&DeleteRangeRequest { key: key.clone(), ..Default::default() })
-                    .unwrap();
+                delete(&store, key.clone(), "");
             } else {
-                let value = vec![0; if random.u8(..50) == 0 { 5000 } else { 10 }].into();
-                store.put(&PutRequest { key: key.clone(), value, ..Default::default() }).unwrap();
+                put(&store, key.clone(), if random.u8(..50) == 0 { 5000 } else { 10 });
             }
             if store.revision() > before {
                 expected.entry(key.to_vec()).or_default().push(store.revision());

@@ -500,14 +500,9 @@ impl Shared {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
-
-    pub(crate) fn empty_store() -> Store {
-        let file = Box::new(tempfile::tempfile().unwrap());
-        let database = Database::with_file(file, &Default::default()).unwrap();
-        Store::open(database, Options::default()).unwrap()
-    }
+    use crate::fixtures::{empty_store, put, range};
 
     #[test]
     #[cfg(debug_assertions)]
@@ -530,7 +525,7 @@ pub(crate) mod tests {
     fn a_reader_notices_that_the_store_was_replaced() {
         let store = empty_store();
         let view = store.view();
-        let request = RangeRequest { key: "a".into(), ..Default::default() };
+        let request = range("a", "");
         assert_eq!(read::range(&view, &request).unwrap().count, 0);
         drop(store.replace(empty_store()));
         assert!(matches!(read::range(&view, &request), Err(Error::Replaced)));
@@ -541,11 +536,10 @@ pub(crate) mod tests {
     fn only_a_cached_read_guesses_that_a_range_is_long() {
         let store = empty_store();
         for key in 1..=200 {
-            let value = vec![0; if key <= 40 { 20_000 } else { 10 }].into();
-            store.put(&PutRequest { key: vec![key].into(), value, ..Default::default() }).unwrap();
+            put(&store, vec![key], if key <= 40 { 20_000 } else { 10 });
         }
         store.commit().unwrap();
-        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        let all = range("\0", "\0");
         assert_eq!(store.range_if_short(&all).unwrap().count, 200);
         assert!(matches!(store.range_if_cached(&all), Err(Error::TooLong)));
         let page = store.range_if_cached(&RangeRequest { limit: 90, ..all });

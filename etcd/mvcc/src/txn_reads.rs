@@ -103,41 +103,21 @@ fn changes(request: &Request, keys: &KeyRange<&[u8]>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-    use crate::store::tests::empty_store;
-
-    fn put(key: &'static str) -> Request {
-        Request::Put(PutRequest { key: key.into(), ..Default::default() })
-    }
-
-    fn delete(key: &'static str, end: &'static str) -> Request {
-        let (key, range_end) = (key.into(), end.into());
-        Request::DeleteRange(DeleteRangeRequest { key, range_end, ..Default::default() })
-    }
-
-    fn range(key: &'static str, end: &'static str) -> Request {
-        let (key, range_end) = (key.into(), end.into());
-        Request::Range(RangeRequest { key, range_end, ..Default::default() })
-    }
-
-    fn txn(requests: &[Request]) -> TxnRequest {
-        let success = requests.iter().map(|it| RequestOp { request: Some(it.clone()) }).collect();
-        TxnRequest { success, ..Default::default() }
-    }
+    use crate::fixtures::{delete_op, empty_store, put_op, range, txn};
 
     #[test]
     fn only_a_range_between_two_changes_of_its_keys_is_read_under_the_lock() {
         let store = empty_store();
-        store.txn(&txn(&[put("a"), put("b"), put("c")])).unwrap();
-        let (all, first) = (range("a", "\0"), range("a", "c"));
-        let requests = [all.clone(), put("d"), first.clone(), all, delete("0", "b"), first];
+        store.txn(&txn(&[put_op("a"), put_op("b"), put_op("c")], &[])).unwrap();
+        let [all, first] = [range("a", "\0"), range("a", "c")].map(Request::Range);
+        let requests = [all.clone(), put_op("d"), first.clone(), all, delete_op("0", "b"), first];
         let reads = TxnReads::begin(&store.view(), &requests.each_ref()).unwrap();
         assert!(matches!(
             reads.0[..],
             [Read::Before(_), Read::Before(_), Read::Locked, Read::After(_)]
         ));
 
-        let responses = store.txn(&txn(&requests)).unwrap().responses;
+        let responses = store.txn(&txn(&requests, &[])).unwrap().responses;
         let found = responses.into_iter().filter_map(|op| match op.response? {
             Response::Range(found) => Some((found.header?.revision, found.kvs.len())),
             _ => None,

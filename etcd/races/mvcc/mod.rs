@@ -6,7 +6,8 @@ mod leases;
 mod store;
 mod watches;
 
-use crate::messages::{PutRequest, Request, RequestOp, TxnRequest};
+use crate::fixtures::txn;
+use crate::messages::{PutRequest, Request};
 use crate::{Options, Store};
 use explore::explore;
 use raftwire_bolt::Database;
@@ -41,11 +42,9 @@ fn apply(store: &Store, index: i64) {
 /// Puts the keys `a` and `b` in one transaction. Returns the revision.
 fn put_both(store: &Store, lease: i64) -> i64 {
     let put = |key: &'static str| {
-        let put = PutRequest { key: key.into(), lease, ..Default::default() };
-        RequestOp { request: Some(Request::Put(put)) }
+        Request::Put(PutRequest { key: key.into(), lease, ..Default::default() })
     };
-    let txn = TxnRequest { success: vec![put("a"), put("b")], ..Default::default() };
-    store.txn(&txn).unwrap().header.unwrap().revision
+    store.txn(&txn(&[put("a"), put("b")], &[])).unwrap().header.unwrap().revision
 }
 
 /// Returns one of the values. The choice follows from the seed.

@@ -1,16 +1,16 @@
 //! Reads, writes, commits, compactions and frozen states.
 
 use super::{apply, explore, open, store_at};
-use crate::messages::{PutRequest, RangeRequest};
+use crate::fixtures::{finish, range};
+use crate::messages::PutRequest;
 use crate::read::decode;
 use crate::{Error, Store};
 use shuttle::thread;
 
 /// Reads both keys, and checks that they are from the newest transaction. Returns its revision.
 fn read_both(store: &Store) -> Result<i64, Error> {
-    let both = RangeRequest { key: "a".into(), range_end: "c".into(), ..Default::default() };
     let earliest = store.revision();
-    let found = store.range(&both)?;
+    let found = store.range(&range("a", "c"))?;
     let revision = found.header.unwrap().revision;
     assert!((earliest..=store.revision()).contains(&revision), "the read is not linearizable");
     let revisions: Vec<_> = found.kvs.iter().map(|it| decode(it).unwrap().mod_revision).collect();
@@ -29,18 +29,12 @@ fn readers_see_whole_transactions_during_commits_and_compactions() {
                     store.compact(index).unwrap();
                 }
             });
-            scope.spawn(|| {
-                for _ in 0..2 {
-                    store.commit().unwrap();
-                    while store.clean_up() {}
-                }
-            });
+            scope.spawn(|| (0..2).for_each(|_| finish(&store)));
             for _ in 0..3 {
                 read_both(&store).unwrap();
             }
         });
-        store.commit().unwrap();
-        while store.clean_up() {}
+        finish(&store);
         assert_eq!((read_both(&store).unwrap(), store.finished_compaction()), (4, Some(4)));
     });
 }

@@ -3,6 +3,7 @@
 //! Each test has one stream. The hub orders streams by their addresses, so a seed would not repeat with several.
 
 use super::{apply, explore, one_of, put_both, store_at};
+use crate::fixtures::finish;
 use crate::messages::{WatchCreateRequest, WatchResponse};
 use crate::read::decode;
 use crate::{Store, WatchStream};
@@ -100,8 +101,7 @@ fn a_watch_that_falls_behind_gets_each_event_or_learns_of_the_compaction() {
                 store.revoke_lease(1).unwrap();
                 put_both(&store, 0);
                 store.compact(one_of(&[2, 4])).unwrap();
-                store.commit().unwrap();
-                while store.clean_up() {}
+                finish(&store);
                 store.commit().unwrap();
             });
             scope.spawn(|| {

@@ -30,9 +30,9 @@ impl WatchStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{PutRequest, WatchCreateRequest};
+    use crate::fixtures::{empty_store, put};
+    use crate::messages::WatchCreateRequest;
     use crate::read::decode;
-    use crate::store::tests::empty_store;
 
     /// Returns the watch and the revision of each event that the stream has now.
     fn events(stream: &WatchStream) -> Vec<(i64, i64)> {
@@ -50,10 +50,7 @@ mod tests {
         // With the larger values the queue is full, and the watches are behind already.
         for value_bytes in [10, 500_000] {
             let store = empty_store();
-            let put = |key: &'static str| {
-                let value = vec![0; value_bytes].into();
-                store.put(&PutRequest { key: key.into(), value, ..Default::default() }).unwrap();
-            };
+            let put = |key: &'static str| put(&store, key, value_bytes);
             let [stalled, other] = [(); 2].map(|()| store.watch_stream());
             for (key, end) in [("a", ""), ("a", "z"), ("silent", "")] {
                 let (key, range_end) = (key.into(), end.into());

@@ -1,6 +1,6 @@
 //! Reads that do not wait for the disk.
 
-use crate::support::{self, Generator, NOW, Operation};
+use crate::support::{self, Generator, NOW, Operation, put, range, watch, watch_range, watching};
 use raftwire_bolt::{Database, File};
 use raftwire_mvcc::messages::{
     Compare, CompareTarget, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
@@ -102,19 +102,18 @@ fn slow_store() -> (Store, Arc<Cache>) {
     (open(SlowFile(tempfile::tempfile().unwrap(), cache.clone())), cache)
 }
 
-/// Puts the keys `a` and `b` in turn, and commits.
+/// Puts the keys `a` and `b` alternately, and commits.
 ///
 /// The store keeps the root page in memory. So a test needs enough pairs for several leaves.
 fn fill(store: &Store, count: usize, value_bytes: usize) {
     for key in ["a", "b"].into_iter().cycle().take(count) {
-        let value = vec![7; value_bytes].into();
-        store.put(&PutRequest { key: key.into(), value, ..Default::default() }).unwrap();
+        put(store, key, vec![7; value_bytes]);
     }
     store.commit().unwrap();
 }
 
 fn both() -> RangeRequest {
-    RangeRequest { key: "a".into(), range_end: "c".into(), ..Default::default() }
+    range("a", "c")
 }
 
 fn reading(range: RangeRequest) -> TxnRequest {
@@ -246,16 +245,9 @@ fn a_watch_keeps_its_place_at_each_miss() {
     // The history of a key, that of a range, and the previous pairs of live events.
     for (range_end, start_revision) in [("", 2), ("c", 2), ("c", 0)] {
         let (store, cache) = slow_store();
-        let (key, range_end) = ("a".into(), range_end.into());
-        let prev_kv = true;
-        let watch =
-            WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
-        let [waiting, cached] = [(); 2].map(|()| {
-            let stream = store.watch_stream();
-            stream.create(&watch);
-            assert!(stream.next().unwrap().unwrap().created);
-            stream
-        });
+        let watches =
+            [WatchCreateRequest { prev_kv: true, ..watch_range("a", range_end, start_revision) }];
+        let [waiting, cached] = [(); 2].map(|()| watching(&store, &watches));
         fill(&store, 8, 3000);
         let expected = waiting.next().map(Option::unwrap);
         let read = || match poll(&cached) {
@@ -276,13 +268,7 @@ fn only_reads_of_pairs_need_the_file() {
     cache.without_waiting(0, || {
         let stream = store.watch_stream();
         for start_revision in [0, 2, 2] {
-            let (key, prev_kv) = ("a".into(), true);
-            stream.create(&WatchCreateRequest {
-                key,
-                start_revision,
-                prev_kv,
-                ..Default::default()
-            });
+            stream.create(&WatchCreateRequest { prev_kv: true, ..watch("a", start_revision) });
         }
         stream.request_progress();
         stream.notify_progress();
@@ -302,13 +288,8 @@ fn no_reader_locks_the_store_while_it_waits() {
     store.set_value("members", "a".into(), Some(vec![7; 3000].into()));
     fill(&store, 8, 3000);
     let watch = |range_end: &'static str| {
-        let (key, range_end, stream) = ("a".into(), range_end.into(), store.watch_stream());
-        stream.create(&WatchCreateRequest {
-            key,
-            range_end,
-            start_revision: 2,
-            ..Default::default()
-        });
+        let stream = store.watch_stream();
+        stream.create(&watch_range("a", range_end, 2));
         while stream.next().unwrap().is_some() {}
     };
     let put = PutRequest { key: "a".into(), prev_kv: true, ..Default::default() };

@@ -3,10 +3,10 @@
 //! After a crash, the database must have the state of the log entry that it names, no matter how
 //! far a commit or a compaction had come.
 
-use crate::support::{Generator, Operation, apply};
+use crate::support::{Generator, NOW, Operation, apply, options, range, records};
+use bytes::Bytes;
 use fastrand::Rng;
 use raftwire_bolt::Database;
-use raftwire_mvcc::messages::RangeRequest;
 use raftwire_mvcc::{HashKv, Store};
 use raftwire_testkit::{Disk, FaultDisk};
 use std::path::Path;
@@ -14,7 +14,7 @@ use std::path::Path;
 fn open(disk: &FaultDisk) -> Store {
     let file = disk.open_database(Path::new("/db")).unwrap();
     let database = Database::with_file(file, &raftwire_bolt::Options::default()).unwrap();
-    Store::open(database, crate::support::options()).unwrap()
+    Store::open(database, options()).unwrap()
 }
 
 /// Everything that clients can see.
@@ -22,35 +22,27 @@ fn open(disk: &FaultDisk) -> Store {
 struct Visible {
     hash: HashKv,
     running_hash: Option<u64>,
-    pairs: Vec<bytes::Bytes>,
+    pairs: Vec<Bytes>,
     leases: Vec<(i64, raftwire_mvcc::LeaseStatus)>,
 }
 
 impl Visible {
     fn new(store: &Store) -> Self {
-        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
         let leases = store.leases().into_iter();
         Self {
             hash: store.hash_kv(0).unwrap(),
             running_hash: store.running_hash(store.revision()),
-            pairs: store.range(&all).unwrap().kvs,
-            leases: leases
-                .map(|id| (id, store.lease(id, true, crate::support::NOW).unwrap()))
-                .collect(),
+            pairs: store.range(&range("\0", "\0")).unwrap().kvs,
+            leases: leases.map(|id| (id, store.lease(id, true, NOW).unwrap())).collect(),
         }
     }
 }
 
 /// Returns the database after all old versions were removed.
-fn dump(store: &Store) -> Vec<(&'static str, Vec<(bytes::Bytes, bytes::Bytes)>)> {
+fn dump(store: &Store) -> Vec<(&'static str, Bytes, Bytes)> {
     store.commit().unwrap();
     while store.clean_up() {}
-    let snapshot = store.freeze().snapshot().unwrap();
-    let bucket = |name: &'static str| {
-        let pairs = snapshot.bucket(name.as_bytes()).unwrap().unwrap().range(..);
-        (name, pairs.collect::<Result<_, _>>().unwrap())
-    };
-    ["key", "meta", "lease"].map(bucket).into()
+    records(store)
 }
 
 /// Applies entries from a position on, until the disk crashes. Returns how many must be durable.

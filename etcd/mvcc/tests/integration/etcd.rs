@@ -3,24 +3,24 @@
 //! The program `mvcc-3.7` of `perf/peers/go` runs these packages. Both sides execute the same random
 //! operations. All responses, errors, events and hashes must be equal, and so must the databases.
 
-use crate::support::{Generator, NOW, Operation, Watches};
+use crate::support::{Generator, NOW, Operation, Watches, compact, database, options, records};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
-use raftwire_bolt::Database;
 use raftwire_mvcc::{Error, Store};
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{ChildStdin, ChildStdout, Stdio};
 
 const WHY: &str = "set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh";
 
 /// etcd's packages in a process.
 struct Etcd {
-    process: Child,
-    input: Option<ChildStdin>,
+    _process: Killed,
+    input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
 
@@ -33,22 +33,15 @@ impl Etcd {
         let mut process =
             command.spawn().unwrap_or_else(|error| panic!("{}: {error}", program.display()));
         let output = BufReader::new(process.stdout.take().unwrap());
-        Self { input: process.stdin.take(), process, output }
+        Self { input: process.stdin.take().unwrap(), _process: Killed(process), output }
     }
 
     fn ask(&mut self, command: &Value) -> Value {
         let mut line = command.to_string();
-        writeln!(self.input.as_mut().unwrap(), "{line}").unwrap();
+        writeln!(self.input, "{line}").unwrap();
         line.clear();
         self.output.read_line(&mut line).unwrap();
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error} after {command}"))
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -89,8 +82,7 @@ struct Ours {
 
 impl Ours {
     fn open(file: &Path) -> Self {
-        let database = Database::open(file, &raftwire_bolt::Options::default()).unwrap();
-        let store = Store::open(database, crate::support::options()).unwrap();
+        let store = Store::open(database(file), options()).unwrap();
         Self { store, watches: Watches::default() }
     }
 
@@ -114,7 +106,7 @@ impl Ours {
                 json!({})
             }
             Operation::Compact(revision) => {
-                crate::support::compact(store, *revision)?;
+                compact(store, *revision)?;
                 json!({})
             }
             Operation::Hash(revision) => {
@@ -134,23 +126,15 @@ impl Ours {
                 json!({})
             }
             Operation::Events => {
-                let found = self.watches.events();
-                let events = found.events.into_iter().map(|(id, events)| {
+                let (found, mut answer) = (self.watches.events(), json!({}));
+                for (id, events) in found.events {
                     let events = events.iter().map(|event| encode(event.encode_to_vec()));
-                    (id.to_string(), events.collect())
-                });
-                let compacted =
-                    found.compacted.iter().map(|(id, at)| (id.to_string(), (*at).into()));
-                let mut answer = serde_json::Map::new();
-                for (name, map) in [
-                    ("events", events.collect::<serde_json::Map<_, _>>()),
-                    ("compacted", compacted.collect()),
-                ] {
-                    if !map.is_empty() {
-                        answer.insert(name.into(), map.into());
-                    }
+                    answer["events"][id.to_string()] = events.collect();
                 }
-                answer.into()
+                for (id, revision) in found.compacted {
+                    answer["compacted"][id.to_string()] = revision.into();
+                }
+                answer
             }
             Operation::Reopen => {
                 store.commit()?;
@@ -158,17 +142,9 @@ impl Ours {
             }
             Operation::Dump => {
                 store.commit()?;
-                let snapshot = store.freeze().snapshot()?;
-                let mut buckets = serde_json::Map::new();
-                for name in ["key", "meta", "lease"] {
-                    let bucket = snapshot.bucket(name.as_bytes())?.unwrap();
-                    let pairs: Vec<_> = bucket
-                        .range(..)
-                        .map(|pair| pair.map(|(key, value)| json!([encode(key), encode(value)])))
-                        .collect::<Result<_, _>>()?;
-                    if !pairs.is_empty() {
-                        buckets.insert(name.into(), pairs.into());
-                    }
+                let mut buckets = BTreeMap::<_, Vec<_>>::new();
+                for (name, key, value) in records(store) {
+                    buckets.entry(name).or_default().push([encode(key), encode(value)]);
                 }
                 // etcd's program leaves out empty fields.
                 if buckets.is_empty() { json!({}) } else { json!({ "buckets": buckets }) }
@@ -196,7 +172,7 @@ fn behaves_like_etcd() {
                 // After this, etcd answers a request for the current hash with the hash of this compaction.
                 Operation::Compact(0) => continue,
                 // etcd's watches read the history within 100 ms, before or after a compaction.
-                compact @ Operation::Compact(_) => vec![Operation::Events, compact],
+                compaction @ Operation::Compact(_) => vec![Operation::Events, compaction],
                 operation => vec![operation],
             };
             for operation in operations {

@@ -1,31 +1,23 @@
 //! Databases with invalid records. A snapshot comes from the network.
 
-use crate::support::{Generator, Operation, apply};
+use crate::support::{
+    Generator, Operation, apply, database, options, range, records, store_with, watch_range,
+};
 use bytes::Bytes;
-use raftwire_bolt::{Batch, Database};
-use raftwire_mvcc::messages::{RangeRequest, WatchCreateRequest};
+use raftwire_bolt::Batch;
+use raftwire_mvcc::messages::WatchCreateRequest;
 use raftwire_mvcc::{Error, Store};
-use tempfile::TempDir;
-
-fn database(dir: &TempDir, name: &str) -> Database {
-    Database::open(&dir.path().join(name), &Default::default()).unwrap()
-}
 
 /// Returns the records of a store after random operations.
-fn records(generator: &mut Generator, dir: &TempDir) -> Vec<(&'static str, Bytes, Bytes)> {
-    let store = Store::open(database(dir, "valid"), crate::support::options()).unwrap();
+fn random_records(generator: &mut Generator) -> Vec<(&'static str, Bytes, Bytes)> {
+    let (store, _dir) = store_with(options());
     for _ in 0..100 {
         let operation = generator.next(store.revision());
         if operation.is_entry() {
             apply(&store, &operation).unwrap();
         }
     }
-    let snapshot = store.freeze().snapshot().unwrap();
-    let bucket = |name: &'static str| {
-        let records = snapshot.bucket(name.as_bytes()).unwrap().unwrap().range(..);
-        records.map(move |record| record.map(|(key, value)| (name, key, value)).unwrap())
-    };
-    ["key", "meta", "lease"].into_iter().flat_map(bucket).collect()
+    records(&store)
 }
 
 /// Changes, removes or adds a few bytes.
@@ -48,7 +40,7 @@ fn an_invalid_database_is_refused_or_harmless() {
     for seed in 0..seeds {
         let (dir, mut generator) = (tempfile::tempdir().unwrap(), Generator::new(seed));
         let mut batch = Batch::new();
-        let records = records(&mut generator, &dir);
+        let records = random_records(&mut generator);
         let damaged = generator.random.usize(..records.len());
         for (position, (bucket, mut key, mut value)) in records.into_iter().enumerate() {
             if position == damaged {
@@ -62,9 +54,9 @@ fn an_invalid_database_is_refused_or_harmless() {
                 batch.put(bucket, key, value);
             }
         }
-        let database = database(&dir, "damaged");
+        let database = database(&dir.path().join("damaged"));
         database.commit(batch).unwrap();
-        let store = match Store::open(database, crate::support::options()) {
+        let store = match Store::open(database, options()) {
             Ok(store) => store,
             Err(Error::Invalid { .. }) => {
                 refused += 1;
@@ -76,8 +68,7 @@ fn an_invalid_database_is_refused_or_harmless() {
         // All of this may fail, but not panic.
         let watches = store.watch_stream();
         for start_revision in 0..9 {
-            let (key, range_end) = ("\0".into(), "\0".into());
-            let watch = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+            let watch = watch_range("\0", "\0", start_revision);
             watches.create(&WatchCreateRequest { prev_kv: true, ..watch });
         }
         while let Ok(Some(_)) = watches.next() {}
@@ -89,8 +80,7 @@ fn an_invalid_database_is_refused_or_harmless() {
                 _ => drop(store.clean_up()),
             }
         }
-        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-        let _ = store.range(&all);
+        let _ = store.range(&range("\0", "\0"));
         let _ = store.commit();
     }
     assert!(refused > 0 && opened > 0, "{refused} databases were refused, and {opened} opened");
@@ -101,9 +91,8 @@ fn an_empty_record_only_raises_the_revision() {
     let (dir, mut batch) = (tempfile::tempdir().unwrap(), Batch::new());
     batch.create_bucket("key");
     batch.put("key", [&1000_u64.to_be_bytes()[..], b"_", &[0; 8]].concat(), Bytes::new());
-    let bumped = database(&dir, "bumped");
+    let bumped = database(&dir.path().join("bumped"));
     bumped.commit(batch).unwrap();
-    let store = Store::open(bumped, crate::support::options()).unwrap();
-    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-    assert_eq!((store.revision(), store.range(&all).unwrap().count), (1000, 0));
+    let store = Store::open(bumped, options()).unwrap();
+    assert_eq!((store.revision(), store.range(&range("\0", "\0")).unwrap().count), (1000, 0));
 }

@@ -1,14 +1,13 @@
 //! Compares the store with a list of all changes.
 
-use crate::support::{Generator, Operation, Watches, apply};
+use crate::support::{Generator, Operation, Watches, apply, options, pair, range, store_with};
 use bytes::Bytes;
 use prost::Message;
-use raftwire_bolt::Database;
+use raftwire_mvcc::KeyValue;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, Event, EventType, Operand, PutRequest, RangeRequest, Request,
     RequestOp, TxnRequest, WatchCreateRequest,
 };
-use raftwire_mvcc::{KeyValue, Store};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,14 +60,9 @@ impl Model {
             }
             Operation::Grant { id, .. } if *id != 0 => drop(self.leases.insert(*id)),
             Operation::Revoke(id) => {
-                for pair in
-                    self.newest(b"", b"\0").iter().filter(|pair| pair.lease == *id && *id != 0)
-                {
-                    self.delete(
-                        &DeleteRangeRequest { key: pair.key.clone(), ..Default::default() },
-                        revision,
-                    );
-                }
+                let mut pairs = self.newest(b"", b"\0");
+                pairs.retain(|pair| pair.lease == *id && *id != 0);
+                self.delete_pairs(pairs, revision);
                 self.leases.remove(id);
             }
             _ => {}
@@ -95,7 +89,11 @@ impl Model {
     }
 
     fn delete(&mut self, range: &DeleteRangeRequest, revision: i64) {
-        for KeyValue { key, .. } in self.newest(&range.key, &range.range_end) {
+        self.delete_pairs(self.newest(&range.key, &range.range_end), revision);
+    }
+
+    fn delete_pairs(&mut self, pairs: Vec<KeyValue>, revision: i64) {
+        for KeyValue { key, .. } in pairs {
             self.changes.push(KeyValue { key, mod_revision: revision, ..KeyValue::default() });
         }
     }
@@ -168,9 +166,7 @@ fn contains(key: &[u8], range_end: &[u8], other: &[u8]) -> bool {
 fn has_the_keys_and_events_of_a_list_of_all_changes() {
     let seeds: u64 = std::env::var("RAFTWIRE_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
-        let dir = tempfile::tempdir().unwrap();
-        let database = Database::open(&dir.path().join("db"), &Default::default()).unwrap();
-        let store = Store::open(database, crate::support::options()).unwrap();
+        let (store, _dir) = store_with(options());
         let (mut model, mut generator) = (Model::default(), Generator::new(seed));
         let (mut watches, mut requests) = (Watches::default(), BTreeMap::new());
         for step in 0..300 {
@@ -178,11 +174,8 @@ fn has_the_keys_and_events_of_a_list_of_all_changes() {
             if let Operation::Watch(id, watch) = &operation {
                 // The others are compared with etcd's.
                 if watches.create(&store, *id, watch).is_ok() {
-                    let from = if watch.start_revision == 0 {
-                        store.revision() + 1
-                    } else {
-                        watch.start_revision
-                    };
+                    let start = watch.start_revision;
+                    let from = if start == 0 { store.revision() + 1 } else { start };
                     requests.insert(*id, (watch.clone(), from));
                 }
             } else if operation.is_entry() && !matches!(operation, Operation::Compact(_)) {
@@ -197,14 +190,8 @@ fn has_the_keys_and_events_of_a_list_of_all_changes() {
             assert_eq!(store.revision(), model.revision(), "seed {seed}, step {step}");
         }
         for revision in 1..=store.revision() {
-            let all = RangeRequest {
-                key: "\0".into(),
-                range_end: "\0".into(),
-                revision,
-                ..Default::default()
-            };
-            let found = store.range(&all).unwrap();
-            let found: Vec<_> = found.kvs.iter().map(crate::support::pair).collect();
+            let found = store.range(&RangeRequest { revision, ..range("\0", "\0") }).unwrap();
+            let found: Vec<_> = found.kvs.iter().map(pair).collect();
             assert_eq!(found, model.at(revision, b"", b"\0"), "seed {seed}, revision {revision}");
         }
         let mut found = watches.events().events;

@@ -1,11 +1,9 @@
 //! Reads, watches, commits and compactions beside writes.
 
+use crate::support::{NOW, options, pair, range, store_with, watch_range};
 use bytes::Bytes;
-use raftwire_bolt::Database;
-use raftwire_mvcc::messages::{
-    PutRequest, RangeRequest, Request, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
-};
-use raftwire_mvcc::{Store, WatchStream};
+use raftwire_mvcc::WatchStream;
+use raftwire_mvcc::messages::{PutRequest, Request, RequestOp, TxnRequest, WatchResponse};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -49,14 +47,10 @@ fn readers_and_watches_see_each_transaction_as_a_whole() {
         eprintln!("{failure}");
         std::process::exit(1);
     }));
-    let dir = tempfile::tempdir().unwrap();
-    let database = Database::open(&dir.path().join("db"), &Default::default()).unwrap();
-    let store = Store::open(database, crate::support::options()).unwrap();
-    let both =
-        || WatchCreateRequest { key: "a".into(), range_end: "c".into(), ..Default::default() };
-    store.grant_lease(1, 9, crate::support::NOW).unwrap();
+    let (store, _dir) = store_with(options());
+    store.grant_lease(1, 9, NOW).unwrap();
     let streams = [store.watch_stream(), store.watch_stream()];
-    streams.iter().for_each(|stream| stream.create(&both()));
+    streams.iter().for_each(|stream| stream.create(&watch_range("a", "c", 0)));
     // The last revision that each watch has seen.
     let seen = [AtomicI64::new(1), AtomicI64::new(1)];
     let seen_by_all = || seen.iter().map(|seen| seen.load(Ordering::Acquire)).min().unwrap();
@@ -67,9 +61,8 @@ fn readers_and_watches_see_each_transaction_as_a_whole() {
                 assert!(next(stream).created);
                 let mut last = 1;
                 while last <= REVISIONS {
-                    for pair in next(stream).events.chunks(2) {
-                        let [a, b] =
-                            [&pair[0], &pair[1]].map(|event| crate::support::pair(&event.kv));
+                    for events in next(stream).events.chunks(2) {
+                        let [a, b] = [&events[0], &events[1]].map(|event| pair(&event.kv));
                         last += 1;
                         assert_eq!((a.mod_revision, b.mod_revision), (last, last));
                         assert_eq!(a.value, b.value);
@@ -80,15 +73,13 @@ fn readers_and_watches_see_each_transaction_as_a_whole() {
             });
         }
         scope.spawn(|| {
-            let range =
-                RangeRequest { key: "a".into(), range_end: "c".into(), ..Default::default() };
             let mut last = 0;
             while !is_done() {
-                let found = store.range(&range).unwrap();
+                let found = store.range(&range("a", "c")).unwrap();
                 let revision = found.header.unwrap().revision;
                 assert!(revision >= last);
                 last = revision;
-                let pairs: Vec<_> = found.kvs.iter().map(crate::support::pair).collect();
+                let pairs: Vec<_> = found.kvs.iter().map(pair).collect();
                 assert!(pairs.iter().all(|pair| pair.mod_revision == revision), "{pairs:?}");
             }
         });
@@ -103,7 +94,7 @@ fn readers_and_watches_see_each_transaction_as_a_whole() {
             // A revoked lease with two keys counts as large, so the watches read the history.
             if revision % 5 == 0 {
                 store.revoke_lease(1).unwrap();
-                store.grant_lease(1, 9, crate::support::NOW).unwrap();
+                store.grant_lease(1, 9, NOW).unwrap();
             } else {
                 store.txn(&put_both(revision)).unwrap();
             }

@@ -1,34 +1,19 @@
 //! What a client of watches gets.
 
+use crate::support::{
+    compact, database, pair, put, range, store_with, watch, watch_range, watching,
+};
 use bytes::Bytes;
-use raftwire_bolt::Database;
 use raftwire_mvcc::messages::{
-    DeleteRangeRequest, Event, EventType, PutRequest, RangeRequest, WatchCreateRequest,
-    WatchResponse,
+    DeleteRangeRequest, Event, EventType, WatchCreateRequest, WatchResponse,
 };
 use raftwire_mvcc::{Options, Store, WatchStream};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake};
-use tempfile::TempDir;
 
-fn database(path: &Path) -> Database {
-    Database::open(path, &raftwire_bolt::Options::default()).unwrap()
-}
-
-fn store() -> (Store, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    (Store::open(database(&dir.path().join("db")), Options::default()).unwrap(), dir)
-}
-
-fn put(store: &Store, key: &'static str, value: impl Into<Bytes>) -> i64 {
-    let put = PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-    store.put(&put).unwrap().header.unwrap().revision
-}
-
-fn watch(key: &'static str, start_revision: i64) -> WatchCreateRequest {
-    WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
+fn store() -> (Store, tempfile::TempDir) {
+    store_with(Options::default())
 }
 
 fn next(stream: &WatchStream) -> WatchResponse {
@@ -40,7 +25,7 @@ fn revision(response: &WatchResponse) -> i64 {
 }
 
 fn mod_revisions(events: &[Event]) -> Vec<i64> {
-    events.iter().map(|event| crate::support::pair(&event.kv).mod_revision).collect()
+    events.iter().map(|event| pair(&event.kv).mod_revision).collect()
 }
 
 #[test]
@@ -51,13 +36,11 @@ fn announces_each_watch_before_its_events() {
     stream.create(&watch("a", 2));
     stream.create(&WatchCreateRequest { watch_id: 1, ..watch("b", 0) });
     stream.create(&watch("c", 0));
-    let ids = [0, 1, 2].map(|id| {
+    for id in 0..3 {
         let response = next(&stream);
         assert!(response.created && !response.canceled);
-        assert_eq!(revision(&response), 2);
-        (response.watch_id, id)
-    });
-    assert!(ids.iter().all(|(found, expected)| found == expected), "{ids:?}");
+        assert_eq!((response.watch_id, revision(&response)), (id, 2));
+    }
     assert_eq!(mod_revisions(&next(&stream).events), [2]);
     assert_eq!(stream.next().unwrap(), None);
 }
@@ -70,10 +53,7 @@ fn says_why_a_watch_cannot_be_created() {
     assert_eq!(next(&stream).watch_id, 5);
     for (request, reason) in [
         (watch("a", -1), "etcdserver: mvcc: required revision has been compacted"),
-        (
-            WatchCreateRequest { range_end: "a".into(), ..watch("b", 0) },
-            "mvcc: watcher range is empty",
-        ),
+        (watch_range("b", "a", 0), "mvcc: watcher range is empty"),
         (
             WatchCreateRequest { watch_id: 5, ..watch("b", 0) },
             "mvcc: duplicate watch ID provided on the WatchStream",
@@ -89,14 +69,10 @@ fn says_why_a_watch_cannot_be_created() {
 #[test]
 fn all_watches_and_readers_share_the_stored_bytes() {
     let (store, _dir) = store();
-    let streams = [store.watch_stream(), store.watch_stream()];
-    for stream in &streams {
-        stream.create(&WatchCreateRequest { range_end: "b".into(), ..watch("a", 0) });
-        next(stream);
-    }
+    let streams = [(); 2].map(|()| watching(&store, &[watch_range("a", "b", 0)]));
     // Events copy small pairs, which share an allocation with their neighbours.
     put(&store, "a", vec![b'x'; 10_000]);
-    let found = store.range(&RangeRequest { key: "a".into(), ..Default::default() }).unwrap();
+    let found = store.range(&range("a", "")).unwrap();
     for stream in &streams {
         assert_eq!(next(stream).events[0].kv.as_ptr(), found.kvs[0].as_ptr());
     }
@@ -105,12 +81,7 @@ fn all_watches_and_readers_share_the_stored_bytes() {
 #[test]
 fn a_client_that_does_not_read_holds_little_memory_and_misses_nothing() {
     let (store, _dir) = store();
-    let (slow, fast) = (store.watch_stream(), store.watch_stream());
-    for stream in [&slow, &fast] {
-        stream.create(&watch("a", 0));
-        stream.create(&watch("b", 0));
-        assert!(next(stream).created && next(stream).created);
-    }
+    let [slow, fast] = [(); 2].map(|()| watching(&store, &[watch("a", 0), watch("b", 0)]));
     let value = Bytes::from(vec![b'x'; 100_000]);
     for _ in 0..100 {
         put(&store, "a", value.clone());
@@ -143,7 +114,7 @@ fn ends_a_watch_whose_revisions_are_compacted() {
     let stream = store.watch_stream();
     stream.create(&watch("a", 2));
     stream.create(&watch("a", 5));
-    crate::support::compact(&store, 5).unwrap();
+    compact(&store, 5).unwrap();
     assert!(next(&stream).created && next(&stream).created);
     let ended = next(&stream);
     assert_eq!((ended.watch_id, ended.canceled, ended.compact_revision), (0, true, 5));
@@ -154,17 +125,13 @@ fn ends_a_watch_whose_revisions_are_compacted() {
 #[test]
 fn adds_the_previous_pair_unless_it_is_compacted() {
     let (store, _dir) = store();
-    let stream = store.watch_stream();
-    stream.create(&WatchCreateRequest { prev_kv: true, ..watch("a", 0) });
-    next(&stream);
+    let stream = watching(&store, &[WatchCreateRequest { prev_kv: true, ..watch("a", 0) }]);
     put(&store, "a", "x");
     put(&store, "a", "y");
     store.delete_range(&DeleteRangeRequest { key: "a".into(), ..Default::default() }).unwrap();
-    crate::support::compact(&store, 3).unwrap();
+    compact(&store, 3).unwrap();
     let events = next(&stream).events;
-    let values = events
-        .iter()
-        .map(|event| event.prev_kv.as_ref().map(|pair| crate::support::pair(pair).value));
+    let values = events.iter().map(|event| event.prev_kv.as_ref().map(|it| pair(it).value));
     assert_eq!(values.collect::<Vec<_>>(), [None, None, Some("y".into())]);
     assert_eq!(events[2].r#type(), EventType::Delete);
 }
@@ -199,13 +166,8 @@ fn reports_progress_after_all_events() {
 #[test]
 fn notifies_quiet_watches_of_progress() {
     let (store, _dir) = store();
-    let stream = store.watch_stream();
-    for key in ["a", "b"] {
-        stream.create(&WatchCreateRequest { progress_notify: true, ..watch(key, 0) });
-        next(&stream);
-    }
-    stream.create(&watch("b", 0));
-    next(&stream);
+    let notified = |key| WatchCreateRequest { progress_notify: true, ..watch(key, 0) };
+    let stream = watching(&store, &[notified("a"), notified("b"), watch("b", 0)]);
     put(&store, "a", "x");
     assert_eq!(next(&stream).events.len(), 1);
     stream.notify_progress();
@@ -218,15 +180,11 @@ fn notifies_quiet_watches_of_progress() {
 
 #[test]
 fn splits_large_responses_if_the_client_allows_it() {
-    let dir = tempfile::tempdir().unwrap();
     let mut options = Options::default();
     options.watch_fragment_bytes = 1000;
-    let store = Store::open(database(&dir.path().join("db")), options).unwrap();
-    let stream = store.watch_stream();
-    for fragment in [true, false] {
-        stream.create(&WatchCreateRequest { fragment, ..watch("a", 0) });
-        next(&stream);
-    }
+    let (store, _dir) = store_with(options);
+    let watches = [true, false].map(|fragment| WatchCreateRequest { fragment, ..watch("a", 0) });
+    let stream = watching(&store, &watches);
     for bytes in [100, 300, 300, 300, 2000, 10] {
         put(&store, "a", vec![b'x'; bytes]);
     }
@@ -241,9 +199,7 @@ fn splits_large_responses_if_the_client_allows_it() {
 #[test]
 fn a_canceled_watch_gets_no_more_events() {
     let (store, _dir) = store();
-    let stream = store.watch_stream();
-    stream.create(&watch("a", 0));
-    next(&stream);
+    let stream = watching(&store, &[watch("a", 0)]);
     put(&store, "a", "x");
     stream.cancel(0);
     stream.cancel(0);
@@ -287,9 +243,7 @@ fn wakes_the_task_that_waits_for_a_response() {
 #[test]
 fn continues_after_the_store_was_replaced() {
     let ((store, _dir), (leader, other)) = (store(), store());
-    let stream = store.watch_stream();
-    stream.create(&watch("a", 0));
-    next(&stream);
+    let stream = watching(&store, &[watch("a", 0)]);
     for store in [&store, &leader] {
         put(store, "a", "x");
     }
@@ -309,13 +263,11 @@ fn continues_after_the_store_was_replaced() {
 #[test]
 fn previous_pairs_count_for_the_size_of_a_response() {
     let (store, _dir) = store();
-    let stream = store.watch_stream();
-    stream.create(&WatchCreateRequest { prev_kv: true, ..watch("a", 0) });
-    next(&stream);
-    let (value, empty) = (Bytes::from(vec![b'x'; 400_000]), Bytes::new());
+    let stream = watching(&store, &[WatchCreateRequest { prev_kv: true, ..watch("a", 0) }]);
+    let value = Bytes::from(vec![b'x'; 400_000]);
     for _ in 0..10 {
         put(&store, "a", value.clone());
-        put(&store, "a", empty.clone());
+        put(&store, "a", "");
     }
     store.commit().unwrap();
     let (mut revisions, mut responses) = (Vec::new(), 0);

@@ -1,35 +1,22 @@
 //! The progress of watches that read the history.
 
-use raftwire_bolt::Database;
-use raftwire_mvcc::messages::{PutRequest, WatchCreateRequest, WatchFilter, WatchResponse};
+use crate::support::{put, store_with, watch_range};
+use raftwire_mvcc::messages::{WatchCreateRequest, WatchFilter, WatchResponse};
 use raftwire_mvcc::{Options, Store, WatchStream};
 use tempfile::TempDir;
 
 /// Returns a store with so many puts of the key `k`, from revision 2 on.
 fn store(puts: usize, is_saved: bool) -> (Store, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    let database = Database::open(&dir.path().join("db"), &Default::default()).unwrap();
-    let store = Store::open(database, Options::default()).unwrap();
-    (0..puts).for_each(|_| put(&store));
+    let (store, dir) = store_with(Options::default());
+    (0..puts).for_each(|_| _ = put(&store, "k", ""));
     if is_saved {
         store.commit().unwrap();
     }
     (store, dir)
 }
 
-fn put(store: &Store) {
-    store.put(&PutRequest { key: "k".into(), ..Default::default() }).unwrap();
-}
-
 fn watch(key: &'static str, range_end: &'static str, start_revision: i64) -> WatchCreateRequest {
-    let (key, range_end) = (key.into(), range_end.into());
-    WatchCreateRequest {
-        key,
-        range_end,
-        start_revision,
-        progress_notify: true,
-        ..Default::default()
-    }
+    WatchCreateRequest { progress_notify: true, ..watch_range(key, range_end, start_revision) }
 }
 
 /// Reads all responses. Returns each progress: its watch, its revision, and the events before it.
@@ -72,7 +59,7 @@ fn progress_waits_for_the_history_of_all_watches() {
     stream.create(&WatchCreateRequest { progress_notify: false, ..watch("k", "", 0) });
     stream.request_progress();
     stream.notify_progress();
-    put(&store);
+    put(&store, "k", "");
     assert_eq!(progress(&stream), [(-1, 2502, 2 * 2501 + 1)]);
 }
 
@@ -101,7 +88,7 @@ fn a_watch_of_the_future_reports_progress_once_it_has_begun() {
     assert_eq!(progress(&stream), []);
     stream.notify_progress();
     assert_eq!(progress(&stream), [(0, 2, 0)]);
-    put(&store);
+    put(&store, "k", "");
     stream.request_progress();
     assert_eq!(progress(&stream), [(-1, 3, 0)]);
 }

@@ -1,14 +1,17 @@
-//! Random operations on a store, and their results.
+//! Stores, requests, random operations, and their results.
 
 use bytes::Bytes;
 use fastrand::Rng;
+use raftwire_bolt::Database;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, Event, KeyValue, Operand, PutRequest, RangeRequest, Request,
     RequestOp, TxnRequest, WatchCreateRequest,
 };
 use raftwire_mvcc::{Error, Options, Store, TXN_OPS_MAX, WatchStream};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
+use tempfile::TempDir;
 
 /// An operation on a store.
 #[derive(Clone, Debug)]
@@ -306,6 +309,53 @@ pub(crate) fn options() -> Options {
     let mut options = Options::default();
     options.large_lease_keys = 2;
     options
+}
+
+pub(crate) fn database(path: &Path) -> Database {
+    Database::open(path, &Default::default()).unwrap()
+}
+
+/// Opens a new store in the file `db` of the returned folder.
+pub(crate) fn store_with(options: Options) -> (Store, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    (Store::open(database(&dir.path().join("db")), options).unwrap(), dir)
+}
+
+/// Returns the revision of the put.
+pub(crate) fn put(store: &Store, key: &'static str, value: impl Into<Bytes>) -> i64 {
+    let put = PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+    store.put(&put).unwrap().header.unwrap().revision
+}
+
+pub(crate) fn range(key: &'static str, end: &'static str) -> RangeRequest {
+    RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() }
+}
+
+pub(crate) fn watch(key: &'static str, start_revision: i64) -> WatchCreateRequest {
+    watch_range(key, "", start_revision)
+}
+
+pub(crate) fn watch_range(key: &'static str, end: &'static str, from: i64) -> WatchCreateRequest {
+    let (key, range_end) = (key.into(), end.into());
+    WatchCreateRequest { key, range_end, start_revision: from, ..Default::default() }
+}
+
+/// Returns a new stream with these watches, after their `created` responses.
+pub(crate) fn watching(store: &Store, watches: &[WatchCreateRequest]) -> WatchStream {
+    let stream = store.watch_stream();
+    watches.iter().for_each(|watch| stream.create(watch));
+    watches.iter().for_each(|_| assert!(stream.next().unwrap().unwrap().created));
+    stream
+}
+
+/// Returns the bucket, the key and the value of each record of the database.
+pub(crate) fn records(store: &Store) -> Vec<(&'static str, Bytes, Bytes)> {
+    let snapshot = store.freeze().snapshot().unwrap();
+    let bucket = |name: &'static str| {
+        let records = snapshot.bucket(name.as_bytes()).unwrap().unwrap().range(..);
+        records.map(move |record| record.map(|(key, value)| (name, key, value)).unwrap())
+    };
+    ["key", "meta", "lease"].into_iter().flat_map(bucket).collect()
 }
 
 /// Decodes a stored pair.
