@@ -1,12 +1,13 @@
 //! The log on a real disk: locks, segments, repairs and errors. Most tests run with and without the
 //! system's cache.
 
+use crate::support::{SEGMENT_BYTES, new_log, open_at, save};
 use raftwire::raftpb::{Entry, HardState};
 use raftwire_storage::disk::{AlignedBuffer, BLOCK_BYTES, Disk, OsDisk};
 use raftwire_storage::wal::{self, PrepareSpares, Wal, WalError, WalOptions, usable_snapshots};
 use raftwire_testkit::FaultDisk;
 use raftwire_testkit::wal::{
-    DIR, METADATA, append, create, entry, fault_disk, hard_state, options, origin, shared, snapshot,
+    DIR, METADATA, append, create, entry, hard_state, options, origin, shared, snapshot,
 };
 use std::fs;
 use std::io::ErrorKind;
@@ -22,18 +23,14 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 fn in_background(segment_bytes: u64) -> WalOptions {
-    let mut options = options(segment_bytes);
-    options.prepare = PrepareSpares::Background;
-    options
+    WalOptions { prepare: PrepareSpares::Background, ..options(segment_bytes) }
 }
 
 /// Writes the entries `from..to` of term 1, in one batch each.
 fn write(wal: &mut Wal, from: u64, to: u64, bytes: usize) -> Vec<Entry> {
     let written = (from..to).map(|index| {
         let entry = entry(1, index, vec![index.to_le_bytes()[0]; bytes]);
-        append(wal, &entry);
-        wal.set_hard_state(hard_state(1, 1, index - 1));
-        wal.sync().unwrap();
+        save(wal, std::slice::from_ref(&entry), hard_state(1, 1, index - 1));
         entry
     });
     written.collect()
@@ -68,9 +65,7 @@ fn reads_what_it_wrote_across_segments() {
             let (wal, replay) = Wal::open(Arc::new(disk), &dir, &origin(), options).unwrap();
             assert_eq!(replay.entries, entries);
             wal.close().unwrap();
-            let left: Vec<_> =
-                names(&dir).into_iter().filter(|name| name.ends_with("tmp")).collect();
-            assert_eq!(left, Vec::<String>::new());
+            assert_eq!(names(&dir).iter().find(|name| name.ends_with("tmp")), None);
             assert_eq!(names(temp.path()), ["wal"]);
         }
     }
@@ -155,8 +150,7 @@ fn an_open_log_is_locked() {
 
 #[test]
 fn close_and_drop_write_the_last_batch() {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(1 << 20)).unwrap();
+    let (disk, mut wal) = new_log(1 << 20);
     append(&mut wal, &entry(1, 1, "closed"));
     wal.close().unwrap();
     let open = || Wal::open(shared(&disk), Path::new(DIR), &origin(), options(1 << 20)).unwrap();
@@ -171,8 +165,7 @@ fn close_and_drop_write_the_last_batch() {
 
 #[test]
 fn a_sync_is_at_most_one_disk_operation() {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(1 << 20)).unwrap();
+    let (disk, mut wal) = new_log(1 << 20);
     for batch in 0..100 {
         let before = disk.operations();
         assert!(!wal.must_sync());
@@ -201,12 +194,11 @@ fn a_sync_is_at_most_one_disk_operation() {
 
 #[test]
 fn removes_segments_that_no_snapshot_needs() {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(8 << 10)).unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
     // Nine entries fill a segment, so the segments begin at 0, 10, 19, 28, and so on.
     write(&mut wal, 1, 100, 900);
     let segments = || {
-        let names: Vec<_> = disk.list(Path::new(DIR)).unwrap().into_iter().collect();
+        let names = disk.list(Path::new(DIR)).unwrap();
         let names = names.iter().filter_map(|name| wal::SegmentName::parse(name));
         names.map(|name| name.index).collect::<Vec<_>>()
     };
@@ -228,15 +220,13 @@ fn removes_segments_that_no_snapshot_needs() {
     wal.close().unwrap();
 
     // The log cannot be opened at a snapshot whose segments were removed.
-    let opened =
-        Wal::open(shared(&disk), Path::new(DIR), &snapshot(1, begins[3]), options(8 << 10));
+    let opened = open_at(&disk, &snapshot(1, begins[3]));
     assert!(matches!(opened, Err(WalError::NoSegment { .. })), "{opened:?}");
 }
 
 #[test]
 fn opens_with_the_entries_after_a_snapshot() {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(8 << 10)).unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
     let mut entries = write(&mut wal, 1, 40, 900);
     wal.append_snapshot(&snapshot(1, 20));
     wal.sync().unwrap();
@@ -244,8 +234,7 @@ fn opens_with_the_entries_after_a_snapshot() {
     wal.close().unwrap();
     let usable = usable_snapshots(&disk, Path::new(DIR)).unwrap();
     assert_eq!(usable, [origin(), snapshot(1, 20)]);
-    let (mut wal, replay) =
-        Wal::open(shared(&disk), Path::new(DIR), &snapshot(1, 20), options(8 << 10)).unwrap();
+    let (mut wal, replay) = open_at(&disk, &snapshot(1, 20)).unwrap();
     assert_eq!(replay.entries, entries[20..]);
 
     wal.append_snapshot(&snapshot(3, 1000));
@@ -254,26 +243,24 @@ fn opens_with_the_entries_after_a_snapshot() {
     wal.close().unwrap();
     let usable = usable_snapshots(&disk, Path::new(DIR)).unwrap();
     assert_eq!(usable.last(), Some(&snapshot(3, 1000)));
-    let (wal, replay) =
-        Wal::open(shared(&disk), Path::new(DIR), &snapshot(3, 1000), options(8 << 10)).unwrap();
+    let (wal, replay) = open_at(&disk, &snapshot(3, 1000)).unwrap();
     assert_eq!(replay.entries, [entry(3, 1001, "behind")]);
     assert_eq!(replay.hard_state, hard_state(3, 0, 1000));
     drop(wal);
     // The log has this snapshot with another term, and no snapshot at index 2000.
-    let opened = Wal::open(shared(&disk), Path::new(DIR), &snapshot(2, 1000), options(8 << 10));
+    let opened = open_at(&disk, &snapshot(2, 1000));
     assert!(matches!(opened, Err(WalError::Corrupt(_))), "{opened:?}");
-    let opened = Wal::open(shared(&disk), Path::new(DIR), &snapshot(3, 2000), options(8 << 10));
+    let opened = open_at(&disk, &snapshot(3, 2000));
     assert!(matches!(opened, Err(WalError::NoSnapshot { index: 2000, .. })), "{opened:?}");
 }
 
 #[test]
 fn the_segment_after_a_received_snapshot_has_its_index() {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(8 << 10)).unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
     write(&mut wal, 1, 5, 100);
     wal.append_snapshot(&snapshot(3, 1000));
     wal.close().unwrap();
-    let open = || Wal::open(shared(&disk), Path::new(DIR), &snapshot(3, 1000), options(8 << 10));
+    let open = || open_at(&disk, &snapshot(3, 1000));
     // Fill the segment without entries.
     let (mut wal, _) = open().unwrap();
     for term in 4.. {
@@ -294,8 +281,7 @@ fn the_segment_after_a_received_snapshot_has_its_index() {
 #[test]
 fn a_log_writes_nothing_after_an_error() {
     for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
-        let disk = fault_disk(0);
-        let mut wal = create(&disk, options(1 << 20)).unwrap();
+        let (disk, mut wal) = new_log(1 << 20);
         write(&mut wal, 1, 3, 10);
         disk.fail_at(disk.operations(), kind);
         append(&mut wal, &entry(1, 3, "lost"));
@@ -331,8 +317,8 @@ fn cuts_off_a_torn_record_and_keeps_a_copy() {
         bytes[end + 2000] = 7;
         fs::write(&path, &bytes).unwrap();
 
-        let (mut wal, replay) =
-            Wal::open(Arc::new(disk), &dir, &origin(), options(64 << 10)).unwrap();
+        let open = || Wal::open(Arc::new(disk), &dir, &origin(), options(64 << 10)).unwrap();
+        let (mut wal, replay) = open();
         let repair = replay.repaired.unwrap();
         assert_eq!(repair.path, path);
         assert_eq!(fs::read(&repair.broken).unwrap(), bytes);
@@ -343,7 +329,7 @@ fn cuts_off_a_torn_record_and_keeps_a_copy() {
         assert!(now.len() == 64 << 10 && zeros.iter().all(|byte| *byte == 0));
         write(&mut wal, 4, 6, 100);
         wal.close().unwrap();
-        let (_, replay) = Wal::open(Arc::new(disk), &dir, &origin(), options(64 << 10)).unwrap();
+        let (_, replay) = open();
         assert_eq!((replay.entries.len(), replay.repaired), (5, None));
     }
 }
@@ -370,10 +356,8 @@ fn writes_files_with_and_without_the_cache() {
         assert!(fs::read(&path).unwrap() == expected);
         let error = disk.create(&path).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::AlreadyExists);
-        assert!(
-            error.to_string().starts_with(&format!("creating {}: ", path.display())),
-            "{error}"
-        );
+        let start = format!("creating {}: ", path.display());
+        assert!(error.to_string().starts_with(&start), "{error}");
         let error = disk.open_to_read(&temp.path().join("none")).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
     }

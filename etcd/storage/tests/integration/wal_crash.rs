@@ -5,24 +5,22 @@
 //! Failures print their seed.
 
 use crate::support::disk_model::Model;
+use crate::support::{SEGMENT_BYTES, new_log, open};
 use fastrand::Rng;
-use raftwire_storage::wal::{Replay, Wal, WalError, WalReader};
+use raftwire_storage::wal::{WalError, WalReader};
 use raftwire_testkit::FaultDisk;
-use raftwire_testkit::wal::{DIR, append, create, entry, fault_disk, options, origin, shared};
+use raftwire_testkit::wal::{DIR, append, entry, fault_disk};
 use std::io::ErrorKind;
 use std::path::Path;
 
 const FIRST_SEGMENT: &str = "/data/wal/0000000000000000-0000000000000000.wal";
-
-/// A few batches fill a segment of this size.
-const SEGMENT_BYTES: u64 = 8 << 10;
 
 /// How many batches a process writes.
 const STEPS: usize = 50;
 
 /// Opens the log and writes batches. Returns whether the disk failed.
 fn run_process(model: &mut Model, disk: &FaultDisk, random: &mut Rng) -> Result<bool, String> {
-    let Some(mut wal) = model.recover(disk, SEGMENT_BYTES)? else { return Ok(true) };
+    let Some(mut wal) = model.recover(disk)? else { return Ok(true) };
     for _ in 0..STEPS {
         if let Err(error) = model.step(&mut wal, random) {
             let again = wal.sync();
@@ -34,6 +32,12 @@ fn run_process(model: &mut Model, disk: &FaultDisk, random: &mut Rng) -> Result<
     // Dropping the log writes the last batch, without an acknowledgement.
     model.put_hard_state();
     Ok(false)
+}
+
+fn operations_of_a_process(seed: u64) -> u64 {
+    let disk = fault_disk(seed);
+    run_process(&mut Model::default(), &disk, &mut Rng::with_seed(seed)).unwrap();
+    disk.operations()
 }
 
 /// Runs several processes one after the other, with a crash after each of them.
@@ -52,17 +56,13 @@ fn run_processes(seed: u64, ignores_syncs: bool) -> Result<(), String> {
         failed.map_err(|error| format!("seed {seed}, life {life}: {error}"))?;
         disk = disk.crash();
     }
-    let end = model.recover(&disk, SEGMENT_BYTES);
+    let end = model.recover(&disk);
     end.map(|_| ()).map_err(|error| format!("seed {seed}, end: {error}"))
 }
 
 #[test]
 fn loses_no_acknowledged_record_and_invents_none() {
-    for seed in 0..600 {
-        if let Err(error) = run_processes(seed, false) {
-            panic!("{error}");
-        }
-    }
+    (0..600).for_each(|seed| run_processes(seed, false).unwrap());
 }
 
 #[test]
@@ -74,11 +74,7 @@ fn detects_a_disk_that_ignores_syncs() {
 #[test]
 fn recovers_from_a_crash_at_every_operation() {
     let seed = 11;
-    let operations = {
-        let (mut model, disk) = (Model::default(), fault_disk(seed));
-        run_process(&mut model, &disk, &mut Rng::with_seed(seed)).unwrap();
-        disk.operations()
-    };
+    let operations = operations_of_a_process(seed);
     assert!(operations > 60, "{operations}");
     for crash_at in 0..operations {
         for fate in 0..8 {
@@ -86,7 +82,7 @@ fn recovers_from_a_crash_at_every_operation() {
             disk.crash_at(crash_at);
             run_process(&mut model, &disk, &mut Rng::with_seed(seed)).unwrap();
             let after = disk.crash();
-            let recovered = model.recover(&after, SEGMENT_BYTES);
+            let recovered = model.recover(&after);
             assert!(recovered.is_ok(), "crash at {crash_at}, fate {fate}: {recovered:?}");
         }
     }
@@ -95,11 +91,7 @@ fn recovers_from_a_crash_at_every_operation() {
 #[test]
 fn loses_nothing_after_an_error_at_any_operation() {
     let seed = 12;
-    let operations = {
-        let (mut model, disk) = (Model::default(), fault_disk(seed));
-        run_process(&mut model, &disk, &mut Rng::with_seed(seed)).unwrap();
-        disk.operations()
-    };
+    let operations = operations_of_a_process(seed);
     for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
         for fail_at in 0..operations {
             for fate in 0..4 {
@@ -109,25 +101,20 @@ fn loses_nothing_after_an_error_at_any_operation() {
                 let _ = run_process(&mut model, &disk, &mut Rng::with_seed(seed));
                 // The process ends. In half of the cases the machine crashes too.
                 let disk = if fate % 2 == 0 { disk } else { disk.crash() };
-                let recovered = model.recover(&disk, SEGMENT_BYTES);
+                let recovered = model.recover(&disk);
                 assert!(recovered.is_ok(), "{kind} at {fail_at}, fate {fate}: {recovered:?}");
                 // Everything that the next process found must survive another crash.
                 drop(recovered);
-                let again = model.recover(&disk.crash(), SEGMENT_BYTES);
+                let again = model.recover(&disk.crash());
                 assert!(again.is_ok(), "{kind} at {fail_at}, fate {fate}, crash: {again:?}");
             }
         }
     }
 }
 
-fn open(disk: &FaultDisk) -> Result<(Wal, Replay), WalError> {
-    Wal::open(shared(disk), Path::new(DIR), &origin(), options(SEGMENT_BYTES))
-}
-
 /// Returns a segment with entries of these sizes, and the offset of its end.
 fn segment(entries: &[usize]) -> (Vec<u8>, usize) {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(SEGMENT_BYTES)).unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
     for (index, bytes) in (1..).zip(entries) {
         append(&mut wal, &entry(1, index, vec![7; *bytes]));
     }

@@ -5,23 +5,19 @@
 //! implements independently.
 
 use crate::support::disk_oracle::{Verdict, verdict};
-use raftwire_storage::wal::{Corruption, Wal, WalError};
+use crate::support::{SEGMENT_BYTES, new_log, open};
+use raftwire_storage::wal::{Corruption, WalError};
 use raftwire_testkit::FaultDisk;
-use raftwire_testkit::wal::{
-    DIR, append, create, entry, fault_disk, hard_state, options, origin, shared, snapshot,
-};
+use raftwire_testkit::wal::{DIR, append, entry, fault_disk, hard_state, snapshot};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-
-const SEGMENT_BYTES: u64 = 8192;
 
 /// Segments with their paths.
 type Files = Vec<(PathBuf, Vec<u8>)>;
 
 /// Writes a log with two segments. Returns them, and for each the offset of its last two batches.
 fn written() -> (Files, [usize; 2]) {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(SEGMENT_BYTES)).unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
     // Runs of zeros look like unwritten sectors.
     let data = |index: u64, bytes: usize| {
         let mut data = vec![0; bytes];
@@ -41,8 +37,8 @@ fn written() -> (Files, [usize; 2]) {
         &[(11, 1100), (12, 40), (13, 600)],
     ];
     for (term, batch) in (1..).zip(batches) {
-        let begins = disk.contents(&last_segment(&disk)).unwrap();
-        ends.push((last_segment(&disk), end(&begins)));
+        let (path, bytes) = segments(&disk).pop().unwrap();
+        ends.push((path, end(&bytes)));
         for (index, bytes) in batch {
             append(&mut wal, &entry(term, *index, data(*index, *bytes)));
         }
@@ -55,12 +51,8 @@ fn written() -> (Files, [usize; 2]) {
     drop(wal);
     let files: Files = segments(&disk);
     assert_eq!(files.len(), 2);
-    let begins = |file: usize| {
-        let of_file: Vec<_> =
-            ends.iter().filter(|(path, _)| *path == files[file].0).map(|(_, end)| *end).collect();
-        of_file[of_file.len() - 2]
-    };
-    let begins = [begins(0), begins(1)];
+    let last_but_one = |path| ends.iter().rev().filter(|it| it.0 == path).nth(1).unwrap().1;
+    let begins = [0, 1].map(|file| last_but_one(files[file].0.as_path()));
     (files, begins)
 }
 
@@ -68,10 +60,6 @@ fn segments(disk: &FaultDisk) -> Files {
     let paths = disk.files().into_iter();
     let paths = paths.filter(|path| path.extension().is_some_and(|extension| extension == "wal"));
     paths.map(|path| (path.clone(), disk.contents(&path).unwrap())).collect()
-}
-
-fn last_segment(disk: &FaultDisk) -> PathBuf {
-    segments(disk).pop().unwrap().0
 }
 
 /// Returns the offset of the end of the log in the last segment.
@@ -101,18 +89,16 @@ fn check(files: &Files, what: &str) -> Verdict {
     }
     let bytes: Vec<_> = files.iter().map(|(_, bytes)| bytes.clone()).collect();
     let expected = verdict(&bytes);
-    let opened = Wal::open(shared(&disk), Path::new(DIR), &origin(), options(SEGMENT_BYTES));
+    let opened = open(&disk);
     let found = match &opened {
         Ok((_, replay)) => Verdict::Opens {
             entries: replay.entries.clone(),
             hard_state: replay.hard_state,
-            end: replay.repaired.as_ref().map_or_else(
-                || match &expected {
-                    Verdict::Opens { end, .. } => *end,
-                    Verdict::Refused(_) => 0,
-                },
-                |repair| usize::try_from(repair.offset).unwrap(),
-            ),
+            end: match (&replay.repaired, &expected) {
+                (Some(repair), _) => usize::try_from(repair.offset).unwrap(),
+                (None, Verdict::Opens { end, .. }) => *end,
+                (None, Verdict::Refused(_)) => 0,
+            },
             torn: replay.repaired.is_some(),
         },
         Err(WalError::Corrupt(Corruption { path, offset, .. })) => {
@@ -140,9 +126,7 @@ fn check(files: &Files, what: &str) -> Verdict {
             let next = entry(99, entries.len() as u64 + 1, vec![7; 30]);
             append(&mut wal, &next);
             wal.close().unwrap();
-            let again =
-                Wal::open(shared(&disk.crash()), Path::new(DIR), &origin(), options(SEGMENT_BYTES));
-            let (_, again) = again.unwrap();
+            let (_, again) = open(&disk.crash()).unwrap();
             assert_eq!(again.repaired, None, "{what}");
             assert_eq!(again.entries.split_last().unwrap(), (&next, &entries[..]), "{what}");
         }
@@ -240,22 +224,20 @@ fn handles_a_flipped_bit_in_any_byte() {
 
 #[test]
 fn refuses_missing_segments_and_those_of_another_log() {
-    let (files, _) = written();
+    let (mut files, _) = written();
     let disk = fault_disk(0);
     disk.put(&files[1].0, &files[1].1);
-    let opened = Wal::open(shared(&disk), Path::new(DIR), &origin(), options(SEGMENT_BYTES));
+    let opened = open(&disk);
     assert!(matches!(opened, Err(WalError::NoSegment { index: 0, .. })), "{opened:?}");
 
     disk.put(&files[0].0, &files[0].1);
     let third = Path::new(DIR).join("0000000000000003-0000000000000100.wal");
     disk.put(&third, &[]);
-    let opened = Wal::open(shared(&disk), Path::new(DIR), &origin(), options(SEGMENT_BYTES));
+    let opened = open(&disk);
     assert!(matches!(opened, Err(WalError::Missing { .. })), "{opened:?}");
 
     // The second segment of another log.
-    let mut files = files;
-    let other = fault_disk(0);
-    let mut wal = create(&other, options(SEGMENT_BYTES)).unwrap();
+    let (other, mut wal) = new_log(SEGMENT_BYTES);
     append(&mut wal, &entry(1, 1, vec![1; 9000]));
     wal.close().unwrap();
     files[1].1 = segments(&other)[1].1.clone();

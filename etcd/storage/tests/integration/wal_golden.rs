@@ -4,13 +4,13 @@
 //! from `snap.SaveSnap`. The tests use a segment size of 500, because etcd begins a new segment a
 //! little later.
 
+use crate::support::{new_log, save};
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, Entry, EntryType, Snapshot, SnapshotMetadata};
 use raftwire_storage::snap;
 use raftwire_storage::wal::{SnapshotRecord, Wal, usable_snapshots};
-use raftwire_testkit::FaultDisk;
 use raftwire_testkit::wal::{
-    DIR, METADATA, append, create, entry, fault_disk, hard_state, options, origin, shared,
+    DIR, METADATA, append, entry, fault_disk, hard_state, options, origin, shared,
 };
 use std::path::Path;
 
@@ -72,30 +72,17 @@ fn entries() -> [Entry; 5] {
     ]
 }
 
-fn write(disk: &FaultDisk) {
-    let mut wal = create(disk, options(500)).unwrap();
-    let [first, second, third, fourth, fifth] = entries();
-    append(&mut wal, &first);
-    wal.set_hard_state(hard_state(1, 0, 1));
-    wal.sync().unwrap();
-    append(&mut wal, &second);
-    append(&mut wal, &third);
-    wal.set_hard_state(hard_state(2, MEMBER, 2));
-    wal.sync().unwrap();
-    wal.append_snapshot(&SnapshotRecord { index: 2, term: 2, conf_state: Some(conf_state()) });
-    wal.sync().unwrap();
-    append(&mut wal, &fourth);
-    wal.set_hard_state(hard_state(2, MEMBER, 3));
-    wal.sync().unwrap();
-    append(&mut wal, &fifth);
-    wal.set_hard_state(hard_state(2, MEMBER, 4));
-    wal.close().unwrap();
-}
-
 #[test]
 fn writes_what_etcd_writes() {
-    let disk = fault_disk(0);
-    write(&disk);
+    let ((disk, mut wal), entries) = (new_log(500), entries());
+    save(&mut wal, &entries[..1], hard_state(1, 0, 1));
+    save(&mut wal, &entries[1..3], hard_state(2, MEMBER, 2));
+    wal.append_snapshot(&SnapshotRecord { index: 2, term: 2, conf_state: Some(conf_state()) });
+    wal.sync().unwrap();
+    save(&mut wal, &entries[3..4], hard_state(2, MEMBER, 3));
+    append(&mut wal, &entries[4]);
+    wal.set_hard_state(hard_state(2, MEMBER, 4));
+    wal.close().unwrap();
     assert_eq!(disk.contents(&Path::new(DIR).join(FIRST)), Some(bytes(FIRST_HEX)));
     let mut second = bytes(SECOND_HEX);
     second.resize(4096, 0);

@@ -1,18 +1,16 @@
 //! A log keeps all durable records, or it does not open. A torn last write never stops it.
 
+use crate::support::{self, SEGMENT_BYTES, new_log, save};
 use raftwire::raftpb::{Entry, HardState};
 use raftwire_storage::disk::Disk;
 use raftwire_storage::wal::{self, Replay, WITNESS_NAME, Wal, WalError, WalReader};
-use raftwire_testkit::FaultDisk;
 use raftwire_testkit::wal::{
     DIR, METADATA, append, create, entry, fault_disk, hard_state, options, origin, shared, snapshot,
 };
+use raftwire_testkit::{FaultDisk, SECTOR_BYTES};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-
-const SEGMENT_BYTES: u64 = 8192;
-const SECTOR_BYTES: usize = 512;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 type Held = (Vec<Entry>, HardState);
@@ -38,16 +36,14 @@ fn state(term: u64, commit: u64) -> HardState {
 
 /// Returns a log with a batch for each of `count` entries. Their values have runs of zeros.
 fn written(count: u64) -> (FaultDisk, Wal) {
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(SEGMENT_BYTES)).unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
     wal.keep_witness().unwrap();
     for index in 1..=count {
         let (term, byte) = (index.min(2), u8::from(index % 3 != 0));
         let value = vec![byte; [40, 1300, 300, 700][usize::try_from(index % 4).unwrap()]];
         let data = (index % 7 != 0).then(|| value.into());
-        append(&mut wal, &Entry { term, index, data, ..Entry::default() });
-        wal.set_hard_state(state(term, index - index % 2));
-        wal.sync().unwrap();
+        let entry = Entry { term, index, data, ..Entry::default() };
+        save(&mut wal, &[entry], state(term, index - index % 2));
     }
     (disk, wal)
 }
@@ -63,8 +59,7 @@ fn open(log: &Files, what: &str) -> Result<Held, WalError> {
         reader.loss(&disk, dir)?.map_or(Ok(held(replay)), Err)
     });
     assert!(files(&disk) == *log, "{what}");
-    let opened = Wal::open(shared(&disk), dir, &origin(), options(SEGMENT_BYTES));
-    let opened = opened.map(|(_, replay)| held(replay));
+    let opened = support::open(&disk).map(|(_, replay)| held(replay));
     assert!(opened.is_ok() || files(&disk) == *log, "{what}");
     assert_eq!(checked.ok().as_ref(), opened.as_ref().ok(), "{what}");
     opened
@@ -80,13 +75,11 @@ fn changed(log: &Files, path: &Path, change: impl FnOnce(&mut Vec<u8>)) -> Files
 fn damaged(log: &Files, path: &Path, at: usize) -> [(String, Files); 6] {
     let end = (at + SECTOR_BYTES).min(log[path].len());
     let middle = at.midpoint(end);
+    let flip = |bytes: &mut Vec<u8>| bytes[at..end].iter_mut().for_each(|byte| *byte = !*byte);
     [
         ("zeros", changed(log, path, |bytes| bytes[at..end].fill(0))),
         ("zeros to the end", changed(log, path, |bytes| bytes[at..].fill(0))),
-        (
-            "all bits flipped",
-            changed(log, path, |it| it[at..end].iter_mut().for_each(|b| *b = !*b)),
-        ),
+        ("all bits flipped", changed(log, path, flip)),
         ("a bit flipped", changed(log, path, |bytes| bytes[middle] ^= 4)),
         ("cut before", changed(log, path, |bytes| bytes.truncate(at))),
         ("cut within", changed(log, path, |bytes| bytes.truncate(middle + 1))),
@@ -143,9 +136,7 @@ fn later_batches_prove_a_loss_without_the_witness() {
     let path = files(&disk).into_keys().next_back().unwrap();
     let old_bytes = disk.contents(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
     for index in 11..=13 {
-        append(&mut wal, &entry(2, index, vec![1; 600]));
-        wal.set_hard_state(state(2, index));
-        wal.sync().unwrap();
+        save(&mut wal, &[entry(2, index, vec![1; 600])], state(2, index));
     }
     let mut log = files(&disk);
     log.remove(&witness());
@@ -180,9 +171,8 @@ fn a_segment_without_records_is_refused_without_the_witness() {
 #[test]
 fn any_sectors_of_the_last_write_may_be_missing() {
     fn entries(wal: &mut Wal, from: u64, value: &[u8]) {
-        (from..from + 3).for_each(|index| append(wal, &entry(2, index, value.to_vec())));
-        wal.set_hard_state(state(2, from + 2));
-        wal.sync().unwrap();
+        let entries = [0, 1, 2].map(|at| entry(2, from + at, value.to_vec()));
+        save(wal, &entries, state(2, from + 2));
     }
     let ordinary = |wal: &mut Wal, _: &[u8]| entries(wal, 5, &[7; 900]);
     let with_snapshot = |wal: &mut Wal, _: &[u8]| {
@@ -192,10 +182,7 @@ fn any_sectors_of_the_last_write_may_be_missing() {
     };
     // etcd does not sync a commit index. It goes to the disk with the next entries.
     let of_etcd = |wal: &mut Wal, _: &[u8]| {
-        for count in 0..30 {
-            wal.set_hard_state(state(2, 5 + count % 2));
-            wal.sync().unwrap();
-        }
+        (0..30).for_each(|count| save(wal, &[], state(2, 5 + count % 2)));
         entries(wal, 5, &[7; 500]);
     };
     let with_copy_of_log = |wal: &mut Wal, log: &[u8]| {
@@ -234,8 +221,7 @@ fn any_sectors_of_the_last_write_may_be_missing() {
 fn another_program_may_continue_the_log() {
     let (disk, wal) = written(4);
     wal.close().unwrap();
-    let dir = Path::new(DIR);
-    let (mut wal, _) = Wal::open(shared(&disk), dir, &origin(), options(SEGMENT_BYTES)).unwrap();
+    let (mut wal, _) = support::open(&disk).unwrap();
     for index in 5..10 {
         append(&mut wal, &entry(2, index, vec![7; 4000]));
         wal.sync().unwrap();
@@ -246,11 +232,8 @@ fn another_program_may_continue_the_log() {
 #[test]
 fn a_restored_log_opens_beside_the_witness_of_the_old_one() {
     let (old, _open) = written(10);
-    let disk = fault_disk(0);
-    let mut wal = create(&disk, options(SEGMENT_BYTES)).unwrap();
-    append(&mut wal, &entry(1, 1, vec![7; 40]));
-    wal.set_hard_state(state(1, 1));
-    wal.sync().unwrap();
+    let (disk, mut wal) = new_log(SEGMENT_BYTES);
+    save(&mut wal, &[entry(1, 1, vec![7; 40])], state(1, 1));
     wal.append_snapshot(&snapshot(1, 1));
     wal.sync().unwrap();
     let beside_witness = || {

@@ -5,16 +5,16 @@
 
 use super::{put_bytes, put_number};
 use crate::FaultDisk;
+use crate::wal::{DIR, append, fault_disk, options, origin, shared};
 use raftwire::fuzzing::Env;
-use raftwire::raftpb::{Entry, HardState, Message, RaftMessage, Wire};
+use raftwire::raftpb::{Entry, HardState, Wire};
 use raftwire_storage::wal::{
-    PrepareSpares, Record, RecordKind, Replay, SegmentName, SnapshotRecord, Wal, WalOptions,
-    WalReader, usable_snapshots,
+    Record, RecordKind, Replay, SegmentName, SnapshotRecord, Wal, WalError, WalReader,
+    usable_snapshots,
 };
 use std::path::Path;
-use std::sync::Arc;
 
-const DIR: &str = "/data/wal";
+const SEGMENT_BYTES: u64 = 4096;
 
 /// Three segments cover all cases: the first, the last, and one between them.
 const SEGMENTS_MAX: usize = 3;
@@ -41,7 +41,7 @@ pub(super) fn read(input: &[u8], env: &Env) {
     let peak_max = 48 * segments.iter().map(Vec::len).sum::<usize>() + (16 << 10);
     assert!(peak <= peak_max, "{peak} bytes allocated, {peak_max} expected at most");
 
-    let origin = SnapshotRecord::default();
+    let origin = origin();
     let usable = usable_snapshots(&disk, Path::new(DIR)).unwrap_or_default();
     for from in usable.iter().chain([&origin]) {
         // Opening a log changes the disk.
@@ -63,15 +63,8 @@ fn split(bytes: &[u8]) -> (u8, &[u8]) {
     bytes.split_first().map_or((0, &[]), |(first, rest)| (*first, rest))
 }
 
-fn options() -> WalOptions {
-    WalOptions { segment_bytes: 4096, prepare: PrepareSpares::Inline, ..WalOptions::default() }
-}
-
-fn open(
-    disk: &FaultDisk,
-    from: &SnapshotRecord,
-) -> Result<Replay, raftwire_storage::wal::WalError> {
-    Wal::open(Arc::new(disk.clone()), Path::new(DIR), from, options()).map(|(_, replay)| replay)
+fn open(disk: &FaultDisk, from: &SnapshotRecord) -> Result<Replay, WalError> {
+    Wal::open(shared(disk), Path::new(DIR), from, options(SEGMENT_BYTES)).map(|(_, replay)| replay)
 }
 
 fn records_of(disk: &FaultDisk) -> Vec<Record> {
@@ -81,15 +74,12 @@ fn records_of(disk: &FaultDisk) -> Vec<Record> {
 
 /// Writes the records of a log to a new one, and compares the two.
 fn rewrite(records: &[Record], held: &Replay) {
-    let disk = FaultDisk::new(0);
-    disk.put(Path::new("/data/other"), &[]);
-    let (dir, shared) = (Path::new(DIR), Arc::new(disk.clone()));
-    let mut wal = Wal::create(shared, dir, held.metadata, options()).expect("there is room");
+    let (disk, dir, options) = (fault_disk(0), Path::new(DIR), options(SEGMENT_BYTES));
+    let mut wal = Wal::create(shared(&disk), dir, held.metadata, options).expect("there is room");
     for record in records {
         match record.kind {
             RecordKind::ENTRY => {
-                let entry = Entry::decode(&record.data).expect("it was replayed");
-                wal.append(Message::entry(&entry));
+                append(&mut wal, &Entry::decode(&record.data).expect("it was replayed"));
             }
             RecordKind::HARD_STATE => {
                 let state = HardState::decode(&record.data).expect("it was replayed");
@@ -100,7 +90,7 @@ fn rewrite(records: &[Record], held: &Replay) {
         }
     }
     wal.close().expect("the disk is good");
-    let again = open(&disk, &SnapshotRecord::default()).expect("it was written");
+    let again = open(&disk, &origin()).expect("it was written");
     assert_eq!((again.metadata, again.repaired), (held.metadata, None));
     assert_eq!(again.entries, held.entries);
     // A hard state of zeros is never written.

@@ -2,6 +2,7 @@
 //!
 //! It writes random batches, and checks the state of a log after a crash.
 
+use super::{SEGMENT_BYTES, open_at};
 use fastrand::Rng;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, HardState};
@@ -9,7 +10,7 @@ use raftwire_storage::wal::{
     self, RecordKind, SnapshotRecord, Wal, WalError, WalReader, usable_snapshots,
 };
 use raftwire_testkit::FaultDisk;
-use raftwire_testkit::wal::{DIR, METADATA, append, options, origin, shared, snapshot};
+use raftwire_testkit::wal::{DIR, METADATA, append, create, entry, options, origin, snapshot};
 use std::path::Path;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -68,16 +69,12 @@ impl Model {
 
     /// Returns the term of the entry at `index` after the first `count` records.
     fn term_at(&self, index: u64, count: usize) -> Option<u64> {
-        let entries = self.records[..count].iter().rev().map_while(|record| match record {
-            Record::Entry(entry) if entry.index < index => None,
-            record => Some(record),
+        let mut entries = self.records[..count].iter().rev().filter_map(|record| match record {
+            Record::Entry(entry) => Some(entry),
+            _ => None,
         });
-        entries
-            .filter_map(|record| match record {
-                Record::Entry(entry) if entry.index == index => Some(entry.term),
-                _ => None,
-            })
-            .next()
+        // An entry with a lower index has replaced all after it.
+        entries.find(|it| it.index <= index).filter(|it| it.index == index).map(|it| it.term)
     }
 
     /// Returns the state after the first `count` records.
@@ -125,33 +122,28 @@ impl Model {
     ///
     /// The log must have all acknowledged records. It may have some of the next ones, and the model
     /// keeps these. Returns `Ok(None)` if the disk crashes meanwhile.
-    pub(crate) fn recover(
-        &mut self,
-        disk: &FaultDisk,
-        segment_bytes: u64,
-    ) -> Result<Option<Wal>, String> {
-        let opened = self.try_recover(disk, segment_bytes).and_then(|mut wal| {
+    pub(crate) fn recover(&mut self, disk: &FaultDisk) -> Result<Option<Wal>, String> {
+        let opened = self.try_recover(disk).and_then(|mut wal| {
             wal.iter_mut().try_for_each(Wal::keep_witness).map_err(|error| error.to_string())?;
             Ok(wal)
         });
         if disk.has_crashed() { Ok(None) } else { opened }
     }
 
-    fn try_recover(&mut self, disk: &FaultDisk, segment_bytes: u64) -> Result<Option<Wal>, String> {
+    fn try_recover(&mut self, disk: &FaultDisk) -> Result<Option<Wal>, String> {
         let dir = Path::new(DIR);
         if !wal::exists(disk, dir).map_err(|error| error.to_string())? {
             if self.created {
                 return Err("the log is gone".to_owned());
             }
             *self = Self::default();
-            let created = Wal::create(shared(disk), dir, METADATA, options(segment_bytes));
+            let created = create(disk, options(SEGMENT_BYTES));
             self.created = created.is_ok();
             return created.map(Some).map_err(|error| error.to_string());
         }
         let usable = usable_snapshots(disk, dir).map_err(|error| error.to_string())?;
         let Some(newest) = usable.last() else { return Err("no usable snapshot".to_owned()) };
-        let (wal, replay) = Wal::open(shared(disk), dir, newest, options(segment_bytes))
-            .map_err(|error| error.to_string())?;
+        let (wal, replay) = open_at(disk, newest).map_err(|error| error.to_string())?;
         if replay.metadata != METADATA {
             return Err(format!("{:?}", replay.metadata));
         }
@@ -181,10 +173,8 @@ impl Model {
         self.records.truncate(count);
         self.durable = count;
         (self.hard_state, self.recorded) = (found.hard_state, found.hard_state);
-        self.last = found
-            .entries
-            .last()
-            .map_or((newest.term, newest.index), |last| (last.term, last.index));
+        let last = found.entries.last().map(|last| (last.term, last.index));
+        self.last = last.unwrap_or((newest.term, newest.index));
         self.compacted = newest.index;
         Ok(Some(wal))
     }
@@ -233,7 +223,7 @@ impl Model {
             let fill = random.u8(..2);
             let mut data: Vec<u8> = (0..bytes).map(|_| random.u8(..) * fill).collect();
             data.extend_from_slice(&random.u64(..).to_le_bytes());
-            let entry = raftwire_testkit::wal::entry(self.last.0, self.last.1, data);
+            let entry = entry(self.last.0, self.last.1, data);
             append(wal, &entry);
             self.records.push(Record::Entry(entry));
         }

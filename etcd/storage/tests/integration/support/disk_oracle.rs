@@ -3,8 +3,6 @@
 //! It works on whole files in memory, and shares only the decoders of raft's messages with the
 //! reader.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
-
 use bytes::Bytes;
 use raftwire::raftpb::{Entry, EntryType, HardState, Wire};
 use std::ops::ControlFlow;
@@ -23,6 +21,7 @@ pub(crate) enum Verdict {
     Refused(Option<(usize, usize)>),
 }
 
+#[derive(Default)]
 struct Log {
     metadata: Option<Vec<u8>>,
     entries: Vec<Entry>,
@@ -41,13 +40,7 @@ enum Found {
 
 /// Returns the expected result for these segments, opened at the empty snapshot.
 pub(crate) fn verdict(segments: &[Vec<u8>]) -> Verdict {
-    let mut log = Log {
-        metadata: None,
-        entries: Vec::new(),
-        hard_state: HardState::default(),
-        met: false,
-        crc: 0,
-    };
+    let mut log = Log::default();
     for (number, segment) in segments.iter().enumerate() {
         let is_last = number + 1 == segments.len();
         let (mut at, mut has_metadata) = (0, false);
