@@ -55,21 +55,15 @@ impl File for Shared {
 
     fn sync(&self) -> io::Result<()> {
         self.0.counts.lock().unwrap().unsynced_bytes = 0;
-        if self.0.fails_to_sync.swap(false, Relaxed) {
-            Err(io::Error::other("the disk"))
-        } else {
-            Ok(())
-        }
+        let fails = self.0.fails_to_sync.swap(false, Relaxed);
+        if fails { Err(io::Error::other("the disk")) } else { Ok(()) }
     }
 }
 
 impl Counted {
     fn new() -> Arc<Self> {
-        Arc::new(Self {
-            file: tempfile::tempfile().unwrap(),
-            counts: Mutex::default(),
-            fails_to_sync: false.into(),
-        })
+        let file = tempfile::tempfile().unwrap();
+        Arc::new(Self { file, counts: Mutex::default(), fails_to_sync: false.into() })
     }
 
     fn open(self: &Arc<Self>) -> Database {

@@ -1,17 +1,9 @@
 //! After a crash the file has the last durable commit, or the one that was being made.
 
-use crate::model::{Model, options, read};
-use raftwire_bolt::{Database, Error};
-use raftwire_testkit::{Disk, FaultDisk};
+use crate::model::{Model, open, options, read};
+use raftwire_bolt::Error;
+use raftwire_testkit::FaultDisk;
 use std::io::ErrorKind;
-use std::path::Path;
-
-const PATH: &str = "/db";
-
-fn open(disk: &FaultDisk, seed: u64) -> Result<Database, Error> {
-    let file = disk.open_database(Path::new(PATH)).map_err(std::io::Error::from)?;
-    Database::with_file(file, &options(seed))
-}
 
 /// Makes commits until the disk crashes in one of its operations, and then continues after it.
 ///
@@ -26,7 +18,7 @@ fn loses_data(seed: u64, ignores_syncs: bool) -> bool {
             disk.ignore_syncs();
         }
         disk.crash_at(disk.operations() + model.random.u64(..60));
-        let crashed = open(&disk, seed).and_then(|database| {
+        let crashed = open(&disk, &options(seed)).and_then(|database| {
             assert!(read(&database.snapshot()) == durable);
             // Snapshots keep old pages for a while.
             let mut old = Vec::new();
@@ -48,7 +40,7 @@ fn loses_data(seed: u64, ignores_syncs: bool) -> bool {
             return true;
         }
         disk = disk.crash();
-        let Ok(database) = open(&disk, seed) else { return true };
+        let Ok(database) = open(&disk, &options(seed)) else { return true };
         let snapshot = database.snapshot();
         if snapshot.check().is_err() {
             return true;
@@ -81,7 +73,7 @@ fn a_full_disk_changes_nothing() {
     let mut failures = 0;
     for seed in 0..12 {
         let (disk, mut model) = (FaultDisk::new(seed), Model::new(seed));
-        let database = open(&disk, seed).unwrap();
+        let database = open(&disk, &options(seed)).unwrap();
         for _ in 0..10 {
             database.commit(model.change()).unwrap();
         }
@@ -104,15 +96,15 @@ fn a_full_disk_changes_nothing() {
 fn an_opened_state_is_durable() {
     for seed in 0..40 {
         let (disk, mut model) = (FaultDisk::new(seed), Model::new(seed));
-        let database = open(&disk, seed).unwrap();
+        let database = open(&disk, &options(seed)).unwrap();
         database.commit(model.change()).unwrap();
         disk.fail_at(disk.operations() + model.random.u64(..6), ErrorKind::StorageFull);
         let _ = database.commit(model.change());
         disk.fail_at(u64::MAX, ErrorKind::StorageFull);
         drop(database);
         // The next process uses the same cache.
-        let opened = read(&open(&disk, seed).unwrap().snapshot());
-        let after = open(&disk.crash(), seed).unwrap().snapshot();
+        let opened = read(&open(&disk, &options(seed)).unwrap().snapshot());
+        let after = open(&disk.crash(), &options(seed)).unwrap().snapshot();
         after.check().unwrap();
         assert!(read(&after) == opened, "seed {seed}");
     }

@@ -1,18 +1,10 @@
 //! A defragmentation leaves a file as small as etcd's, and loses nothing.
 
-use crate::model::{Items, Model, options, read};
+use crate::model::{Items, Model, file_bytes, open, options, read};
 use bytes::Bytes;
 use fastrand::Rng;
 use raftwire_bolt::{Batch, Database, Defragmentation, Error, Options, Progress};
-use raftwire_testkit::{Disk, FaultDisk};
-use std::path::Path;
-
-const PATH: &str = "/db";
-
-fn open(disk: &FaultDisk, options: &Options) -> Result<Database, Error> {
-    let file = disk.open_database(Path::new(PATH)).map_err(std::io::Error::from)?;
-    Database::with_file(file, options)
-}
+use raftwire_testkit::FaultDisk;
 
 /// Calls `between` after each step.
 fn defragment(
@@ -100,7 +92,7 @@ fn the_file_is_as_small_as_that_of_etcd() {
             Ok(())
         };
         defragment(&database, put).unwrap();
-        let ours = disk.contents(Path::new(PATH)).unwrap().len();
+        let ours = file_bytes(&disk);
         let theirs = size_in_etcd(&items.values().map(Bytes::len).collect::<Vec<_>>());
         println!("seed {seed}: {ours} bytes, and {theirs} in etcd");
         assert!(ours <= theirs + (theirs / 25).max(400 << 10), "seed {seed}: {ours} > {theirs}");
@@ -167,14 +159,13 @@ fn a_step_that_fills_the_disk_returns_the_space_and_is_repeated() {
     // Alone in a leaf, each value takes two pages. Packing puts two values into three pages.
     (0..1000).for_each(|number| batch.put("key", format!("{number:017}"), vec![7; 5800]));
     database.commit(batch).unwrap();
-    let size = || disk.contents(Path::new(PATH)).unwrap().len();
     let mut state = Defragmentation::default();
     database.defragment(&mut state).unwrap();
-    let before = size();
+    let before = file_bytes(&disk);
     disk.fail_at(disk.operations() + 3, std::io::ErrorKind::StorageFull);
     assert_eq!(database.defragment(&mut state).unwrap(), Progress::Advanced);
-    assert_eq!(size(), before);
+    assert_eq!(file_bytes(&disk), before);
     while database.defragment(&mut state).unwrap() != Progress::Done {}
-    assert!(size() < before * 4 / 5);
+    assert!(file_bytes(&disk) < before * 4 / 5);
     database.snapshot().check().unwrap();
 }

@@ -1,6 +1,6 @@
 //! Random operations on a database and on a map in memory have the same results.
 
-use crate::model::{Buckets, Model, options, read};
+use crate::model::{Buckets, Model, open, options, read};
 use raftwire_bolt::{Database, Snapshot};
 use raftwire_testkit::{Disk, FaultDisk};
 use std::io::Read;
@@ -48,13 +48,11 @@ fn assert_reads(snapshot: &Snapshot, model: &mut Model) {
 
 #[test]
 fn equals_a_map_while_snapshots_stay_and_the_file_is_opened_again() {
-    let path = Path::new("/db");
     let seeds = std::env::var("RAFTWIRE_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let disk = FaultDisk::new(seed);
-        let open =
-            || Database::with_file(disk.open_database(path).unwrap(), &options(seed)).unwrap();
+        let open = || open(&disk, &options(seed)).unwrap();
         let (mut database, mut model) = (open(), Model::new(seed));
         let mut old = Vec::new();
         for _ in 0..100 {

@@ -1,17 +1,12 @@
 //! A snapshot holds only the pages that it uses.
 
-use crate::model::{Model, options, read};
-use raftwire_bolt::{Batch, Database, Options};
-use raftwire_testkit::{Disk, FaultDisk};
-use std::path::Path;
-
-fn open(disk: &FaultDisk, options: &Options) -> Database {
-    Database::with_file(disk.open_database(Path::new("/db")).unwrap(), options).unwrap()
-}
+use crate::model::{Model, open, options, read};
+use raftwire_bolt::{Batch, Options};
+use raftwire_testkit::FaultDisk;
 
 #[test]
 fn the_file_stays_small_while_an_old_snapshot_exists() {
-    let database = open(&FaultDisk::new(0), &Options::default());
+    let database = open(&FaultDisk::new(0), &Options::default()).unwrap();
     let put = |keys: std::ops::Range<u32>, value: u8| {
         let mut batch = Batch::new();
         keys.for_each(|key| batch.put("key", key.to_be_bytes().to_vec(), vec![value; 1000]));
@@ -31,9 +26,8 @@ fn the_file_stays_small_while_an_old_snapshot_exists() {
 #[test]
 fn snapshots_that_end_in_any_order_keep_their_pages_and_free_all_others() {
     for seed in 0..4 {
-        let disk = FaultDisk::new(seed);
-        let (database, mut model) = (open(&disk, &options(seed)), Model::new(seed));
-        let mut old = Vec::new();
+        let database = open(&FaultDisk::new(seed), &options(seed)).unwrap();
+        let (mut model, mut old) = (Model::new(seed), Vec::new());
         for _ in 0..60 {
             database.commit(model.change()).unwrap();
             if model.random.u8(..3) == 0 {

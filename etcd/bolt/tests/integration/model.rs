@@ -1,13 +1,16 @@
-//! Random changes, which a map in memory has too.
+//! Databases on a disk in memory, and random changes, which a map in memory has too.
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raftwire_bolt::{Batch, Options, Snapshot};
+use raftwire_bolt::{Batch, Database, Error, Options, Snapshot};
+use raftwire_testkit::{Disk, FaultDisk};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 pub(crate) type Items = BTreeMap<Bytes, Bytes>;
 pub(crate) type Buckets = BTreeMap<Bytes, Items>;
 
+const PATH: &str = "/db";
 const NAMES: [&str; 4] = ["auth", "key", "lease", "meta"];
 
 pub(crate) struct Model {
@@ -87,6 +90,16 @@ pub(crate) fn options(seed: u64) -> Options {
     options.cache_bytes = 20 << 10;
     options.is_nested = seed.is_multiple_of(3);
     options
+}
+
+pub(crate) fn open(disk: &FaultDisk, options: &Options) -> Result<Database, Error> {
+    let file = disk.open_database(Path::new(PATH)).map_err(std::io::Error::from)?;
+    Database::with_file(file, options)
+}
+
+/// Returns the length of the file that [`open`] uses.
+pub(crate) fn file_bytes(disk: &FaultDisk) -> usize {
+    disk.contents(Path::new(PATH)).unwrap().len()
 }
 
 pub(crate) fn read(snapshot: &Snapshot) -> Buckets {

@@ -1,14 +1,13 @@
 //! The file shrinks in small steps while it is used.
 
-use raftwire_bolt::{Batch, Database, Options};
-use raftwire_testkit::{Disk, FaultDisk};
-use std::path::Path;
+use crate::model::{file_bytes, open};
+use raftwire_bolt::{Batch, Options};
+use raftwire_testkit::FaultDisk;
 
 #[test]
 fn the_file_shrinks_after_most_keys_were_deleted() {
-    let (disk, path) = (FaultDisk::new(0), Path::new("/db"));
-    let file = || disk.open_database(path).unwrap();
-    let database = Database::with_file(file(), &Options::default()).unwrap();
+    let disk = FaultDisk::new(0);
+    let database = open(&disk, &Options::default()).unwrap();
     let key = |number: u32| number.to_be_bytes().to_vec();
     let mut batch = Batch::new();
     for number in 0..30_000 {
@@ -37,7 +36,7 @@ fn the_file_shrinks_after_most_keys_were_deleted() {
     for _ in 0..10 {
         database.commit(Batch::new()).unwrap();
     }
-    let length = disk.contents(path).unwrap().len() as u64;
+    let length = file_bytes(&disk) as u64;
     assert!(length < full / 3, "{length} bytes of {full}");
     let snapshot = database.snapshot();
     snapshot.check().unwrap();
