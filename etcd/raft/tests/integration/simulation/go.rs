@@ -2,15 +2,15 @@
 
 use super::node::{Input, Node, Outcome, Settings, Status, Turn, ids};
 use raftwire::raftpb::{ConfState, Dialect, Entry, EntryType, HardState, Message, Wire as _};
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use std::cell::RefCell;
 use std::io::{BufReader, Read as _, Write as _};
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{ChildStdin, ChildStdout, Stdio};
 use std::rc::Rc;
 
 /// The program, which runs all members of a group.
 pub(crate) struct Program {
-    child: Child,
+    _child: Killed,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     request: Vec<u8>,
@@ -22,14 +22,7 @@ impl Program {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let output = BufReader::new(output);
-        Rc::new(RefCell::new(Self { child, input, output, request: Vec::new() }))
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        Rc::new(RefCell::new(Self { _child: Killed(child), input, output, request: Vec::new() }))
     }
 }
 
@@ -41,11 +34,8 @@ pub(crate) struct Go {
 
 impl Go {
     pub(crate) fn new(program: &Rc<RefCell<Program>>, id: u64, settings: &Settings) -> Self {
-        let go = Self {
-            program: program.clone(),
-            id: u8::try_from(id).unwrap(),
-            dialect: settings.dialect,
-        };
+        let (program, dialect) = (program.clone(), settings.dialect);
+        let go = Self { program, id: u8::try_from(id).unwrap(), dialect };
         let mut arguments = vec![
             u64::from(settings.election_ticks),
             1,

@@ -14,6 +14,8 @@ use raftwire_raft::{Config, Progress};
 use raftwire_testkit::raft_script::{Command, commands, scripts};
 use std::fmt::Write as _;
 
+const ROLES: [&str; 4] = ["StateFollower", "StateCandidate", "StateLeader", "StatePreCandidate"];
+
 #[test]
 #[ignore = "needs the folder RAFT_MODULE"]
 fn follows_the_scripts_of_gos_raft() {
@@ -262,8 +264,7 @@ impl Group {
         let mut turn = node.take_turn(false);
         let mut text = String::new();
         if *soft_state != (leader, role) {
-            let role = ["StateFollower", "StateCandidate", "StateLeader", "StatePreCandidate"]
-                [usize::try_from(role).unwrap()];
+            let role = ROLES[usize::try_from(role).unwrap()];
             writeln!(text, "Lead:{leader} State:{role}").unwrap();
         }
         *soft_state = (leader, role);
@@ -298,12 +299,9 @@ impl Group {
                     answers.push(Sent { to: own, kind, text, action: Action::None });
                 }
                 // The first answer to the member itself finishes the write.
-                let mut is_finished = false;
-                for answer in answers.iter_mut().filter(|answer| answer.to == own) {
-                    answer.action = match std::mem::replace(&mut is_finished, true) {
-                        false => Action::FinishWrite,
-                        true => Action::None,
-                    };
+                let own_answers = answers.iter_mut().filter(|answer| answer.to == own);
+                for (at, answer) in own_answers.enumerate() {
+                    answer.action = if at == 0 { Action::FinishWrite } else { Action::None };
                 }
                 messages += &with_answers(&append, &answers);
                 appends.push(Append { text: append, answers });
@@ -374,9 +372,7 @@ impl Group {
             for &id in chosen {
                 if self.network.iter().any(|sent| sent.to == id as u64) {
                     let title = Some(format!("> {id} receiving messages"));
-                    block(out, title, |out| {
-                        self.deliver(id as u64, None, false, out);
-                    });
+                    block(out, title, |out| _ = self.deliver(id as u64, None, false, out));
                     is_done = false;
                 }
             }
@@ -415,8 +411,7 @@ impl Group {
     fn state(&self, out: &mut String) {
         for Member { node, .. } in &self.members {
             let Status { term, leader, role, .. } = node.status();
-            let role = ["StateFollower", "StateCandidate", "StateLeader", "StatePreCandidate"]
-                [usize::try_from(role).unwrap()];
+            let role = ROLES[usize::try_from(role).unwrap()];
             let (id, conf) = (node.raft.id(), node.raft.conf_state());
             let is_voter = conf.voters.contains(&id) || conf.voters_outgoing.contains(&id);
             let vote = if is_voter { "(Voter)" } else { "(Non-Voter)" };

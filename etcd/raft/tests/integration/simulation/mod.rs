@@ -51,61 +51,22 @@ impl Node for Both {
     }
 }
 
-/// A member that runs on this crate or on Go's raft.
-enum Either {
-    Ours(Box<Ours>),
-    Go(Go),
-}
-
-impl Either {
-    fn node(&mut self) -> &mut dyn Node {
-        match self {
-            Self::Ours(ours) => &mut **ours,
-            Self::Go(go) => go,
-        }
-    }
-}
-
-impl Node for Either {
-    fn input(&mut self, input: &Input, timeout: u32) -> (Outcome, Status) {
-        self.node().input(input, timeout)
-    }
-
-    fn turn(&mut self, crashes: bool, timeout: u32) -> Turn {
-        self.node().turn(crashes, timeout)
-    }
-
-    fn finish_write(&mut self, timeout: u32) -> (Vec<Message>, Status) {
-        self.node().finish_write(timeout)
-    }
-
-    fn finish_apply(&mut self, timeout: u32) -> (Vec<ConfState>, Status) {
-        self.node().finish_apply(timeout)
-    }
-}
-
 /// The checksums of runs with Go's raft: the version, the seed, and the checksum.
 const RECORDED: &str = include_str!("recorded.txt");
 
 const EVENTS: u64 = 10_000;
 
+/// Starts the member with an id.
+type NewNode<'a> = &'a dyn Fn(u64, &Settings) -> Box<dyn Node>;
+
 /// Runs a group of any kind of members.
-fn run<N: Node>(
-    seed: u64,
-    dialect: Dialect,
-    node: impl FnMut(u64, &Settings) -> N,
-) -> Simulation<N> {
+fn run(seed: u64, dialect: Dialect, node: NewNode<'_>) -> Simulation {
     let mut random = Rng::with_seed(seed);
     let settings = Settings::random(&mut random, dialect);
     run_with(seed, &settings, random, node)
 }
 
-fn run_with<N: Node>(
-    seed: u64,
-    settings: &Settings,
-    random: Rng,
-    mut node: impl FnMut(u64, &Settings) -> N,
-) -> Simulation<N> {
+fn run_with(seed: u64, settings: &Settings, random: Rng, node: NewNode<'_>) -> Simulation {
     println!("seed {seed}: {settings:?}");
     let mut simulation = Simulation::new(settings, random, |id| node(id, settings));
     simulation.run(EVENTS);
@@ -126,7 +87,8 @@ fn does_what_gos_raft_did() {
     for dialect in [Dialect::V3_6, Dialect::V3_7] {
         let mut runs = 0;
         for (seed, digest) in recorded(dialect) {
-            let ours = run(seed, dialect, |id, settings| Ours::new(id, settings, Bug::None));
+            let ours =
+                run(seed, dialect, &|id, settings| Box::new(Ours::new(id, settings, Bug::None)));
             assert_eq!(ours.digest, digest, "{dialect:?}, seed {seed}");
             runs += 1;
         }
@@ -140,7 +102,7 @@ fn finds_deliberate_bugs() {
         let fails = |seed: &u64| {
             let mut random = Rng::with_seed(*seed);
             let settings = Settings::harsh(&mut random);
-            let node = |id, settings: &Settings| Ours::new(id, settings, bug);
+            let node: NewNode<'_> = &|id, settings| Box::new(Ours::new(id, settings, bug));
             let run = || run_with(*seed, &settings, random, node);
             let ended = catch_unwind(AssertUnwindSafe(run));
             let Err(panic) = ended else { return false };
@@ -171,9 +133,9 @@ fn does_what_gos_raft_does() {
     for (program, dialect) in programs() {
         let (mut calls, mut committed) = (0, 0);
         for seed in first..first + seeds {
-            let both = run(seed, dialect, |id, settings| {
+            let both = run(seed, dialect, &|id, settings| {
                 let ours = Ours::new(id, settings, Bug::None);
-                Both { ours, go: Go::new(&program, id, settings) }
+                Box::new(Both { ours, go: Go::new(&program, id, settings) })
             });
             // `recorded.txt` has the first of these lines.
             println!("{dialect:?} {seed} {:08x}", both.digest);
@@ -189,9 +151,9 @@ fn does_what_gos_raft_does() {
 fn shares_a_group_with_gos_raft() {
     for (program, dialect) in programs() {
         for ((seed, digest), parity) in recorded(dialect).zip([0, 1].into_iter().cycle()) {
-            let mixed = run(seed, dialect, |id, settings| match id % 2 == parity {
-                true => Either::Ours(Box::new(Ours::new(id, settings, Bug::None))),
-                false => Either::Go(Go::new(&program, id, settings)),
+            let mixed = run(seed, dialect, &|id, settings| match id % 2 == parity {
+                true => Box::new(Ours::new(id, settings, Bug::None)),
+                false => Box::new(Go::new(&program, id, settings)),
             });
             assert_eq!(mixed.digest, digest, "seed {seed}");
         }

@@ -301,11 +301,10 @@ impl Stored {
 impl Ours {
     pub(crate) fn act(&mut self, input: &Input) -> Outcome {
         let raft = &mut self.raft;
-        let mut outcome = Outcome::Ok;
         match input {
             Input::Tick => raft.tick(),
             Input::Step(message) => {
-                outcome = match raft.step(message.clone()) {
+                return match raft.step(message.clone()) {
                     Ok(()) => Outcome::Ok,
                     Err(StepError::Dropped) => Outcome::Dropped,
                     Err(StepError::UnknownMember(_)) => Outcome::Refused,
@@ -321,7 +320,7 @@ impl Ours {
             Input::Compact(index) => self.compact(*index),
             Input::Restart => self.restart(),
         }
-        outcome
+        Outcome::Ok
     }
 
     pub(crate) fn take_turn(&mut self, crashes: bool) -> Turn {
@@ -341,13 +340,8 @@ impl Ours {
             turn.snapshot = snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
             let answers = self.raft.held_answers().skip(held).cloned().collect();
             let entries = turn.entries.clone();
-            self.writes.push_back(PendingWrite {
-                write,
-                entries,
-                snapshot,
-                answers,
-                is_stored: false,
-            });
+            let pending = PendingWrite { write, entries, snapshot, answers, is_stored: false };
+            self.writes.push_back(pending);
         }
         if self.is_async {
             if !turn.committed.is_empty() {

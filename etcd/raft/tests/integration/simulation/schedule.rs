@@ -1,6 +1,6 @@
 //! A group with a random schedule, and the properties that must hold at each step.
 
-use super::node::{Input, Node, Outcome, Settings, Status, Turn};
+use super::node::{Input, Node, Settings, Status, Turn};
 use fastrand::Rng;
 use raftwire::MemberId;
 use raftwire::raftpb::{
@@ -58,8 +58,8 @@ impl Settings {
     }
 }
 
-pub(crate) struct Simulation<N> {
-    pub(crate) nodes: Vec<N>,
+pub(crate) struct Simulation {
+    nodes: Vec<Box<dyn Node>>,
     settings: Settings,
     random: Rng,
     statuses: Vec<Status>,
@@ -123,8 +123,12 @@ fn checksum(entry: &Entry) -> u32 {
     crc32c::crc32c(entry.data.as_deref().unwrap_or_default())
 }
 
-impl<N: Node> Simulation<N> {
-    pub(crate) fn new(settings: &Settings, random: Rng, node: impl FnMut(u64) -> N) -> Self {
+impl Simulation {
+    pub(crate) fn new(
+        settings: &Settings,
+        random: Rng,
+        node: impl Fn(u64) -> Box<dyn Node>,
+    ) -> Self {
         let mut simulation = Self {
             nodes: (1..=MEMBERS as u64).map(node).collect(),
             settings: settings.clone(),
@@ -156,16 +160,14 @@ impl<N: Node> Simulation<N> {
         if self.random.u32(..1000) < self.settings.unrest {
             match self.random.u32(..3) {
                 0 => self.isolated[at] = self.random.u32(..300),
-                1 => _ = self.input(at, &Input::Restart),
-                _ => _ = self.input(at, &Input::Campaign),
+                1 => self.input(at, &Input::Restart),
+                _ => self.input(at, &Input::Campaign),
             }
         }
         match self.random.u32(..1000) {
             0..400 => self.deliver(),
             400..650 => self.turn(at),
-            650..800 => {
-                self.input(at, &Input::Tick);
-            }
+            650..800 => self.input(at, &Input::Tick),
             800..940 => self.propose(at),
             940..960 if self.settings.has_conf_changes => self.change_members(at),
             // Go's raft 3.6 sends other contexts with its heartbeats.
@@ -174,9 +176,7 @@ impl<N: Node> Simulation<N> {
                 let context = self.requests.to_le_bytes().to_vec();
                 self.input(at, &Input::Read(context));
             }
-            975..978 => {
-                self.input(at, &Input::Campaign);
-            }
+            975..978 => self.input(at, &Input::Campaign),
             978..981 => {
                 let to = self.random.u64(1..=MEMBERS as u64);
                 self.input(at, &Input::TransferLeader(to));
@@ -185,9 +185,7 @@ impl<N: Node> Simulation<N> {
                 let peer = self.random.u64(1..=MEMBERS as u64);
                 self.input(at, &Input::Unreachable(peer));
             }
-            984..985 => {
-                self.input(at, &Input::ForgetLeader);
-            }
+            984..985 => self.input(at, &Input::ForgetLeader),
             985..991 => {
                 let Status { applied, first_index, .. } = self.statuses[at];
                 if applied > first_index {
@@ -225,7 +223,7 @@ impl<N: Node> Simulation<N> {
         self.statuses[at] = status;
     }
 
-    fn input(&mut self, at: usize, input: &Input) -> Outcome {
+    fn input(&mut self, at: usize, input: &Input) {
         let is_read = match input {
             Input::Read(_) => true,
             Input::Step(message) => message.message_type == MessageType::READ_INDEX,
@@ -233,11 +231,10 @@ impl<N: Node> Simulation<N> {
         };
         // Go's raft answers the reads of a group with one voter too early.
         if self.has_ended || (is_read && self.statuses[at].leads_one_voter()) {
-            return Outcome::Refused;
+            return;
         }
-        let (outcome, status) = self.nodes[at].input(input, self.timeouts[at]);
+        let (_, status) = self.nodes[at].input(input, self.timeouts[at]);
         self.record(at, status);
-        outcome
     }
 
     fn deliver(&mut self) {
