@@ -8,11 +8,17 @@ use raftwire_testkit::linearize::{Violation, check};
 
 const PUT: fn(u64) -> Action = Action::Put;
 const READ: fn(u64) -> Action = |value| Action::Read(Some(value));
+const DELETE: Action = Action::Delete;
 const READ_NOTHING: Action = Action::Read(None);
 
 /// Returns an operation on key 0.
 fn operation(action: Action, called: u64, returned: u64) -> Operation {
     Operation { client: 0, key: 0, action, called, returned: Some(returned) }
+}
+
+/// Returns operations on key 0 that do not overlap.
+fn sequence(actions: &[Action]) -> Vec<Operation> {
+    (0..).zip(actions).map(|(at, action)| operation(*action, 2 * at, 2 * at + 1)).collect()
 }
 
 fn unknown(action: Action, called: u64) -> Operation {
@@ -47,15 +53,8 @@ fn assert_refused(history: &[Operation], at: usize) {
 #[test]
 fn accepts_reads_of_the_last_value() {
     assert_accepted(&[]);
-    assert_accepted(&[
-        operation(READ_NOTHING, 0, 1),
-        operation(PUT(1), 2, 3),
-        operation(READ(1), 4, 5),
-        operation(PUT(2), 6, 7),
-        operation(READ(2), 8, 9),
-        operation(Action::Delete, 10, 11),
-        operation(READ_NOTHING, 12, 13),
-    ]);
+    let actions = [READ_NOTHING, PUT(1), READ(1), PUT(2), READ(2), DELETE, READ_NOTHING];
+    assert_accepted(&sequence(&actions));
 }
 
 #[test]
@@ -74,15 +73,9 @@ fn accepts_overlapping_writes_in_any_order() {
 
 #[test]
 fn refuses_a_stale_read() {
-    assert_refused(
-        &[operation(PUT(1), 0, 1), operation(PUT(2), 2, 3), operation(READ(1), 4, 5)],
-        2,
-    );
-    assert_refused(&[operation(PUT(1), 0, 1), operation(READ_NOTHING, 2, 3)], 1);
-    assert_refused(
-        &[operation(PUT(1), 0, 1), operation(Action::Delete, 2, 3), operation(READ(1), 4, 5)],
-        2,
-    );
+    assert_refused(&sequence(&[PUT(1), PUT(2), READ(1)]), 2);
+    assert_refused(&sequence(&[PUT(1), READ_NOTHING]), 1);
+    assert_refused(&sequence(&[PUT(1), DELETE, READ(1)]), 2);
 }
 
 #[test]
@@ -101,21 +94,13 @@ fn refuses_a_read_of_an_older_value_than_the_read_before_it() {
 #[test]
 fn refuses_a_lost_update() {
     // The second write was acknowledged and never overwritten.
-    assert_refused(
-        &[
-            operation(PUT(1), 0, 1),
-            operation(PUT(2), 2, 3),
-            operation(READ(2), 4, 5),
-            operation(READ(1), 6, 7),
-        ],
-        3,
-    );
+    assert_refused(&sequence(&[PUT(1), PUT(2), READ(2), READ(1)]), 3);
 }
 
 #[test]
 fn refuses_values_that_were_not_written_yet_or_never() {
-    assert_refused(&[operation(PUT(1), 0, 1), operation(READ(7), 2, 3)], 1);
-    assert_refused(&[operation(READ(1), 0, 1), operation(PUT(1), 2, 3)], 0);
+    assert_refused(&sequence(&[PUT(1), READ(7)]), 1);
+    assert_refused(&sequence(&[READ(1), PUT(1)]), 0);
 }
 
 #[test]
@@ -137,7 +122,7 @@ fn a_write_with_unknown_outcome_may_take_effect_late_or_never() {
 
 #[test]
 fn each_delete_with_unknown_outcome_takes_effect_at_most_once() {
-    let mut history = vec![unknown(Action::Delete, 0), unknown(Action::Delete, 1)];
+    let mut history = vec![unknown(DELETE, 0), unknown(DELETE, 1)];
     for (at, value) in [(10, 1), (20, 2)] {
         history.push(operation(PUT(value), at, at + 1));
         history.push(operation(READ_NOTHING, at + 2, at + 3));
@@ -147,9 +132,9 @@ fn each_delete_with_unknown_outcome_takes_effect_at_most_once() {
     history.push(operation(READ_NOTHING, 32, 33));
     assert_refused(&history, 7);
     // A delete that is called after the read does not help.
-    history.push(unknown(Action::Delete, 34));
+    history.push(unknown(DELETE, 34));
     assert_refused(&history, 7);
-    history.push(unknown(Action::Delete, 33));
+    history.push(unknown(DELETE, 33));
     assert_accepted(&history);
 }
 
@@ -231,7 +216,7 @@ fn small_history(rng: &mut Rng) -> Vec<Operation> {
         let called = rng.u64(..12);
         let action = match rng.u8(..10) {
             0..4 => PUT(value),
-            4 => Action::Delete,
+            4 => DELETE,
             5..9 => READ(rng.u64(..count)),
             _ => READ_NOTHING,
         };
@@ -281,7 +266,7 @@ fn good_history(rng: &mut Rng, count: usize, keys: u32, clients: u32) -> Vec<Ope
         let (action, next) = match rng.u8(..10) {
             0..5 => (Action::Read(*held), *held),
             5..9 => (PUT(at), Some(at)),
-            _ => (Action::Delete, None),
+            _ => (DELETE, None),
         };
         let is_read = matches!(action, Action::Read(_));
         if is_read || happens {

@@ -54,8 +54,7 @@ async fn a_connection_waits_for_its_turn_while_the_budget_is_used_up() {
         stalled.push(client);
     }
     let mut client = Client::new(&server);
-    let (long, short) =
-        (client.call("/put", message(2 * MIB)), client.call("/put", message(100_000)));
+    let [long, short] = [2 * MIB, 100_000].map(|len| client.call("/put", message(len)));
     client.wait(20).await;
     assert!(client.answered.contains(&short) && !client.answered.contains(&long));
     client.wait(12).await;
@@ -140,10 +139,8 @@ async fn requests_beyond_their_number_are_refused() {
         let mut client = Client::new(&server);
         let streams: Vec<_> = (0..=streams_max).map(|_| client.open("/wait", &[])).collect();
         client.settle().await;
-        assert!(
-            client.resets.len() == 1
-                && client.was_reset(streams[streams.len() - 1], Reason::RefusedStream)
-        );
+        assert_eq!(client.resets.len(), 1);
+        assert!(client.was_reset(streams[streams.len() - 1], Reason::RefusedStream));
     }
 }
 

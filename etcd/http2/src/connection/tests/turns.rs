@@ -6,19 +6,14 @@ use crate::connection::quota::CALLS_PER_TURN_MAX;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Returns a client with large windows, whose socket is the bottleneck.
-async fn slow_client(server: &Server) -> Client {
-    let mut client = Client::with_buffer(server, 64 << 10);
-    client.set(4, 1 << 30);
-    client.allow(0, 1 << 30);
-    client.settle().await;
-    client
-}
-
 #[tokio::test(start_paused = true)]
 async fn calls_and_streams_leave_each_other_a_turn() {
     for load in ["/small", "/large", "/list", "/watch"] {
-        let mut client = slow_client(&Server::default()).await;
+        // The windows are large, so the socket is the bottleneck.
+        let mut client = Client::with_buffer(&Server::default(), 64 << 10);
+        client.set(4, 1 << 30);
+        client.allow(0, 1 << 30);
+        client.settle().await;
         let count = if load == "/small" { 800 } else { 20 };
         (0..count).for_each(|_| _ = client.call(load, message(0)));
         let (renewals, events) = (client.open("/echo", &[]), client.open("/watch", &[]));
@@ -72,8 +67,7 @@ async fn a_backlog_delays_neither_a_first_call_nor_another_client() {
 async fn a_download_must_be_read_and_another_stream_may_wait() {
     let server = Server::default();
     let mut client = Client::new(&server);
-    let (download, watch) =
-        (client.call("/download", message(0)), client.call("/watch", message(0)));
+    let [download, watch] = ["/download", "/watch"].map(|path| client.call(path, message(0)));
     client.settle().await;
     sleep(server.limits.stall_timeout + Duration::from_secs(10)).await;
     client.settle().await;
