@@ -16,7 +16,7 @@ use crate::{allocator, load::Load, ours::Ours, plain::Plain};
 const SHAPES: [Shape; 4] =
     [Shape::new(1, 64), Shape::new(8, 1024), Shape::new(64, 1024), Shape::new(1, 64 * 1024)];
 
-/// The codecs take turns, so that a slow moment of the machine affects all of them.
+/// The codecs alternate, so that a slow moment of the machine affects all of them.
 const ROUNDS: usize = 5;
 const ROUND_TIME: Duration = Duration::from_millis(20);
 

@@ -1,4 +1,4 @@
-//! One end of a connection on which many groups take turns. Each group has a handler of its own.
+//! One end of a connection that many groups share. Each group has a handler of its own.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use super::node::{Node, Outcome, streams_open, value};
 
-/// The groups take their turns with this stride, so that neighbours in memory do not follow each other.
+/// The groups send with this stride, so that neighbours in memory do not follow each other.
 const STRIDE: u64 = 1_000_003;
 
 pub(super) struct End(Arc<Shared>);

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::process::Contender;
 use super::release;
 use super::report::About;
-use super::turn::Settings;
+use super::trial::Settings;
 
 /// The versions, as names of contenders and in names of programs.
 const VERSIONS: [(&str, &str); 2] = [("etcd 3.6", "3.6"), ("etcd 3.7", "3.7")];

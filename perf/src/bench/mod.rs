@@ -26,7 +26,7 @@ mod server;
 mod shape;
 mod stream;
 mod syscalls;
-mod turn;
+mod trial;
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ use crate::allocator::{self, Allocator};
 use error::BenchError;
 use machine::{Machine, ProcessorTime, Versions};
 use report::{Report, Run, SCHEMA, View, compare};
-use turn::Settings;
+use trial::Settings;
 
 pub(crate) use commit::member::run as run_member;
 pub(crate) use database::ours::run as run_database;

@@ -97,11 +97,11 @@ fn used_bytes(path: &Path) -> u64 {
     entries.map(bytes).sum()
 }
 
-/// The clusters that take turns under one load, within a budget of bytes.
+/// The clusters that alternate under one load, within a budget of bytes.
 ///
-/// A cluster keeps running between its turns, because a new cluster must first fill its buffer pools. But its files grow
-/// with each turn. If the next turn might exceed the budget, this type stops the largest cluster and deletes its files.
-/// A new cluster then replaces it in its next turn.
+/// A cluster keeps running between its trials, because a new cluster must first fill its buffer pools. But its files grow
+/// with each trial. If the next trial might exceed the budget, this type stops the largest cluster and deletes its files.
+/// A new cluster then replaces it in its next trial.
 #[derive(Debug)]
 pub(crate) struct Clusters<C> {
     running: Vec<Option<C>>,
@@ -109,8 +109,8 @@ pub(crate) struct Clusters<C> {
     budget_bytes: u64,
     /// The largest size of a cluster's files directly after its start.
     founding_bytes: u64,
-    /// The largest growth of a cluster's files in one turn.
-    turn_bytes: u64,
+    /// The largest growth of a cluster's files in one trial.
+    trial_bytes: u64,
     has_dropped: bool,
 }
 
@@ -123,7 +123,7 @@ impl<C> Clusters<C> {
         folder: &Path,
         folder_of: fn(&C) -> &Path,
     ) -> Result<Self, BenchError> {
-        // The last quarter is a reserve, because a turn may write more than all earlier turns.
+        // The last quarter is a reserve, because a trial may write more than all earlier trials.
         let share = free_bytes(folder)? / 4 * 3;
         let is_memory = medium_of(folder)? == TMPFS;
         Ok(Self {
@@ -131,17 +131,17 @@ impl<C> Clusters<C> {
             folder_of,
             budget_bytes: if is_memory { share.min(TMPFS_BYTES_MAX) } else { share },
             founding_bytes: 0,
-            turn_bytes: 0,
+            trial_bytes: 0,
             has_dropped: false,
         })
     }
 
-    /// Calls `turn` with the cluster at index `at`. If that cluster is not running, `found` starts it first.
+    /// Calls `trial` with the cluster at index `at`. If that cluster is not running, `found` starts it first.
     pub(crate) fn with<T>(
         &mut self,
         at: usize,
         found: impl FnOnce() -> Result<C, BenchError>,
-        turn: impl FnOnce(&mut C) -> Result<T, BenchError>,
+        trial: impl FnOnce(&mut C) -> Result<T, BenchError>,
     ) -> Result<T, BenchError> {
         self.make_room(at);
         let used = |cluster: &C| used_bytes((self.folder_of)(cluster));
@@ -154,8 +154,8 @@ impl<C> Clusters<C> {
             }
         };
         let before = used(cluster);
-        let result = turn(cluster)?;
-        self.turn_bytes = self.turn_bytes.max(used(cluster).saturating_sub(before));
+        let result = trial(cluster)?;
+        self.trial_bytes = self.trial_bytes.max(used(cluster).saturating_sub(before));
         Ok(result)
     }
 
@@ -164,7 +164,7 @@ impl<C> Clusters<C> {
         let mut sizes: Vec<_> = self.running.iter().map(|it| it.as_ref().map(used)).collect();
         loop {
             let founding = if sizes[at].is_none() { self.founding_bytes } else { 0 };
-            let expected = sizes.iter().flatten().sum::<u64>() + founding + self.turn_bytes;
+            let expected = sizes.iter().flatten().sum::<u64>() + founding + self.trial_bytes;
             let running = (0..sizes.len()).filter(|at| sizes[*at].is_some());
             match running.max_by_key(|at| sizes[*at]) {
                 Some(largest) if expected > self.budget_bytes => {
@@ -219,10 +219,10 @@ mod tests {
         assert_eq!(free_memory_bytes(|_| None), u64::MAX);
     }
 
-    /// Gives 30 turns to three clusters, which begin with two files and add one in each turn.
+    /// Gives 30 trials to three clusters, which begin with two files and add one in each trial.
     ///
     /// Returns the number of foundings, and the most files that existed at once.
-    fn take_turns(budget_files: u64) -> (u32, u64) {
+    fn run_trials(budget_files: u64) -> (u32, u64) {
         let folder = tempfile::tempdir().unwrap();
         let add_file = |cluster: &TempDir| {
             let bytes: Vec<u8> =
@@ -241,11 +241,11 @@ mod tests {
                 foundings += 1;
                 Ok(cluster)
             };
-            let turn = |cluster: &mut TempDir| {
+            let trial = |cluster: &mut TempDir| {
                 add_file(cluster);
                 Ok(())
             };
-            clusters.with(at, found, turn).unwrap();
+            clusters.with(at, found, trial).unwrap();
             peak = peak.max(used_bytes(folder.path()) >> 16);
         }
         assert_eq!(clusters.note("load", TMPFS).is_some(), foundings > 3);
@@ -254,16 +254,16 @@ mod tests {
 
     #[test]
     fn clusters_stay_while_they_fit() {
-        assert_eq!(take_turns(100).0, 3);
+        assert_eq!(run_trials(100).0, 3);
     }
 
     #[test]
     fn clusters_keep_to_their_budget() {
         for budget in [4, 7, 12, 30] {
-            let (foundings, peak) = take_turns(budget);
+            let (foundings, peak) = run_trials(budget);
             assert!(foundings > 3 && peak <= budget, "{foundings} foundings, {peak} of {budget}");
         }
-        // One cluster always gets its turn.
-        assert_eq!(take_turns(0).0, 30);
+        // One cluster always gets its trial.
+        assert_eq!(run_trials(0).0, 30);
     }
 }

@@ -6,7 +6,7 @@ use super::error::BenchError;
 use super::etcd;
 use super::process::Contender;
 use super::report::row::OURS;
-use super::turn::Settings;
+use super::trial::Settings;
 use crate::member::COMMAND;
 
 /// Returns raftwire's member, and the others that the command line asks for.

@@ -48,8 +48,8 @@ fn line_of(number: u64, line: &str, has_colours: bool) -> String {
         return format!("{number} | {line}\n");
     }
     // Members are numbered from 1.
-    let turn = usize::try_from(number).unwrap_or_default().saturating_sub(1);
-    let colour = COLOURS[turn % COLOURS.len()];
+    let index = usize::try_from(number).unwrap_or_default().saturating_sub(1);
+    let colour = COLOURS[index % COLOURS.len()];
     format!("\x1b[{colour}m{number} | {line}\x1b[0m\n")
 }
 

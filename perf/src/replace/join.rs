@@ -1,6 +1,6 @@
 //! `raftwire replace join`: measures a new member that receives a snapshot.
 //!
-//! One etcd holds the data and leads. etcd and raftwire join it in turns. They join as learners, so
+//! One etcd holds the data and leads. etcd and raftwire join it alternately. They join as learners, so
 //! the leader needs none of them for its quorum.
 
 use std::cell::Cell;
@@ -98,7 +98,7 @@ pub(super) async fn measure(
         ));
         let (mut figures, mut number) = ([Vec::new(), Vec::new()], 1);
         for round in 0..usize::from(options.rounds) {
-            // The programs take turns to be first.
+            // Each program is first in every other round.
             for at in [round % 2, 1 - round % 2] {
                 let program = [&programs.etcd, &programs.raftwire][at];
                 number += 1;

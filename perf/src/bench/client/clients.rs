@@ -25,7 +25,7 @@ const KEY_AT: usize = PREFIX_BYTES + 2;
 /// The first bytes of each value say how often its client has put the key.
 pub(super) const COUNT_BYTES: usize = 8;
 
-/// A compaction begins after the length of a turn divided by this number.
+/// A compaction begins after the length of a trial divided by this number.
 pub(super) const COMPACTION_PART: u32 = 4;
 
 /// How long a run lasts.
@@ -33,7 +33,7 @@ pub(super) const COMPACTION_PART: u32 = 4;
 pub(super) enum Length {
     WarmUp(Duration),
     /// Kubernetes compacts only in these runs.
-    Turn(Duration),
+    Trial(Duration),
     /// The slowest contender should need no more than the `expected` time.
     Operations {
         count: u64,
@@ -88,7 +88,7 @@ enum Client {
 }
 
 impl Clients {
-    /// Connects clients to all members in turn, beginning with the first member.
+    /// Spreads the clients over all members, beginning with the first member.
     pub(super) async fn connect(
         load: &Load,
         members: &[Target],
@@ -141,7 +141,7 @@ impl Clients {
     /// Runs until the length is reached and all operations are done.
     pub(super) async fn run(&mut self, length: Length) -> Result<Tally, Fault> {
         let (time, operations) = match length {
-            Length::WarmUp(time) | Length::Turn(time) => (time, u64::MAX),
+            Length::WarmUp(time) | Length::Trial(time) => (time, u64::MAX),
             Length::Operations { count, .. } => (Duration::MAX, count),
         };
         let run = Run {
@@ -151,7 +151,7 @@ impl Clients {
             pace: Pace::new(time, self.rate)?,
         };
         let Self { clients, caches, .. } = self;
-        let compacts = caches.as_ref().filter(|_| matches!(length, Length::Turn(_)));
+        let compacts = caches.as_ref().filter(|_| matches!(length, Length::Trial(_)));
         let compaction = compacts.map(|caches| caches.compaction(time / COMPACTION_PART));
         let operations = async {
             let all = try_join_all(clients.iter_mut().map(|client| client.run(&run)));

@@ -26,7 +26,7 @@ use crate::member::usage::{MemoryWatch, Usage};
 use crate::member::wait::{agreed, patiently, while_alive};
 
 /// Beyond the time of the run itself.
-const TURN_TIME_MAX: Duration = Duration::from_secs(120);
+const TRIAL_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u32 = 5;
@@ -107,10 +107,10 @@ impl Cluster {
 
     /// Stores the objects, and does a fixed number of operations.
     ///
-    /// Returns the peak of the members' anonymous memory in bytes. In a turn a faster cluster
-    /// stores more versions, so the peaks of turns do not compare the same work.
+    /// Returns the peak of the members' anonymous memory in bytes. In a trial a faster cluster
+    /// stores more versions, so the peaks of trials do not compare the same work.
     pub(super) async fn prepare(&mut self, length: Duration, seed: u64) -> Result<u64, BenchError> {
-        // A slow contender may need several times the length of a turn for these operations.
+        // A slow contender may need several times the length of a trial for these operations.
         let (count, expected) = (self.load.same_work(length), 4 * length);
         let prepare = async {
             let members = self.leader_first().await?;
@@ -133,15 +133,15 @@ impl Cluster {
     }
 
     /// Measures one run, after a short run that is not measured.
-    pub(super) async fn turn(
+    pub(super) async fn trial(
         &mut self,
         length: Duration,
         seed: u64,
     ) -> Result<Measured, BenchError> {
-        in_time(length, self.try_turn(length, seed)).await.map_err(|fault| self.failed(fault))
+        in_time(length, self.try_trial(length, seed)).await.map_err(|fault| self.failed(fault))
     }
 
-    async fn try_turn(&mut self, length: Duration, seed: u64) -> Result<Measured, Fault> {
+    async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Measured, Fault> {
         let (members, mut clients) = self.connect(seed).await?;
         clients.run(Length::WarmUp(length / WARM_UP_PART)).await?;
 
@@ -150,7 +150,7 @@ impl Cluster {
         let revision = revision(&members).await?;
         let before = usage()?;
         let memory = MemoryWatch::start(processes.clone());
-        let run = clients.run(Length::Turn(length)).await?;
+        let run = clients.run(Length::Trial(length)).await?;
         // Followers may still be behind.
         let revision_after = self::revision(&members).await?;
         let after = usage()?;
@@ -224,7 +224,7 @@ impl Cluster {
         if hashes.iter().any(|other| other.hash != hashes[0].hash) {
             return Err(Fault::Wrong(format!("the members' data differs at revision {revision}")));
         }
-        // Kubernetes removes them during its next turn.
+        // Kubernetes removes them during its next trial.
         if self.load.operation != Operation::Kubernetes {
             members[0].compact(revision).await?;
         }
@@ -242,7 +242,7 @@ async fn in_time<T>(
     length: Duration,
     work: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
-    let result = timeout(length + TURN_TIME_MAX, work).await;
+    let result = timeout(length + TRIAL_TIME_MAX, work).await;
     result.unwrap_or_else(|_| Err("it took too long".to_owned().into()))
 }
 

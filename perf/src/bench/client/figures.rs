@@ -1,4 +1,4 @@
-//! Makes the rows of one contender from its turns.
+//! Makes the rows of one contender from its trials.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::bench::process::Consumed;
 use crate::bench::report::row::{
     CEILING, OURS, Part, Row, SAME_WORK_MEMORY, SERIAL_CPU, SWITCHES, THREAD_CPU, THREADS, WRITTEN,
 };
-use crate::bench::turn::{FEW_SAMPLES_BEYOND_MIN, Turn, set_percentiles, summarize};
+use crate::bench::trial::{FEW_SAMPLES_BEYOND_MIN, Trial, set_percentiles, summarize};
 use crate::member::usage::Used;
 
 /// The name of the threads whose number grows with the cores of the host.
@@ -20,7 +20,7 @@ const CEILING_CLIENTS_MIN: u32 = 256;
 
 /// One measured run, with the resources that each member has used. The leader comes first.
 pub(super) struct Measured {
-    turn: Turn,
+    trial: Trial,
     used: Vec<Used>,
 }
 
@@ -35,7 +35,7 @@ impl Measured {
             allocated_bytes: f64::NAN,
         };
         let quantiles = [0.5, 0.99, 0.999, 1.0].map(|part| latencies.value_at_quantile(part));
-        let turn = Turn {
+        let trial = Trial {
             operations,
             seconds: run.seconds,
             latencies_us: quantiles.map(|ns| ns as f64 / 1e3).into(),
@@ -44,7 +44,7 @@ impl Measured {
             peak_bytes,
             fsyncs: None,
         };
-        Self { turn, used }
+        Self { trial, used }
     }
 }
 
@@ -57,11 +57,11 @@ pub(super) fn rows(
     same_work_bytes: u64,
 ) -> Vec<Row> {
     let mut row = Row::new(Part::Client, load.operation.name(), load.name(), medium, contender);
-    let turns: Vec<Turn> = measured.iter().map(|it| it.turn.clone()).collect();
-    summarize(&mut row, &turns);
-    set_percentiles(&mut row, &turns, FEW_SAMPLES_BEYOND_MIN);
+    let trials: Vec<Trial> = measured.iter().map(|it| it.trial.clone()).collect();
+    summarize(&mut row, &trials);
+    set_percentiles(&mut row, &trials, FEW_SAMPLES_BEYOND_MIN);
     row.set(&SAME_WORK_MEMORY, [same_work_bytes as f64]);
-    // Not the median: a member may write in one turn what an earlier one has put into its database.
+    // Not the median: a member may write in one trial what an earlier one has put into its database.
     let samples = row.samples as f64;
     let mean = |of: fn(&Used) -> u64| {
         measured.iter().flat_map(|it| &it.used).map(of).sum::<u64>() as f64 / samples
@@ -81,7 +81,7 @@ fn threads(row: &mut Row, measured: &[Measured]) -> Vec<Row> {
     let names: BTreeSet<&String> =
         measured.iter().flat_map(|it| it.used[0].threads_us.keys()).collect();
     let cpu_us = |it: &Measured, name: &str| {
-        it.used[0].threads_us.get(name).unwrap_or(&0.0) / it.turn.operations as f64
+        it.used[0].threads_us.get(name).unwrap_or(&0.0) / it.trial.operations as f64
     };
     let serial_us = measured.iter().filter_map(|it| {
         let serial = names.iter().filter(|name| !name.starts_with(MULTIPLIED));
@@ -106,7 +106,7 @@ mod tests {
     fn measured(written_bytes: u64) -> Measured {
         let threads = [("clients", 900.0), ("database", 100.0), ("idle", 0.0), ("member", 250.0)];
         let threads_us = threads.map(|(name, us)| (name.to_owned(), us)).into();
-        let turn = Turn {
+        let trial = Trial {
             operations: 100,
             seconds: 1.0,
             latencies_us: Vec::new(),
@@ -115,13 +115,16 @@ mod tests {
             peak_bytes: vec![1, 1],
             fsyncs: None,
         };
-        Measured { turn, used: vec![Used { cpu_us: 0.0, threads_us, switches: 50, written_bytes }] }
+        Measured {
+            trial,
+            used: vec![Used { cpu_us: 0.0, threads_us, switches: 50, written_bytes }],
+        }
     }
 
     #[test]
     fn the_busiest_thread_that_cannot_be_multiplied_gives_the_ceiling() {
-        let (load, turns) = (Load::new(Operation::Put, 256), [0, 0, 900].map(measured));
-        let ours = rows(&load, DISK, OURS, &turns, 7);
+        let (load, trials) = (Load::new(Operation::Put, 256), [0, 0, 900].map(measured));
+        let ours = rows(&load, DISK, OURS, &trials, 7);
         let figures = [&SERIAL_CPU, &CEILING, &WRITTEN, &SWITCHES].map(|it| ours[0].value(it));
         assert_eq!(figures, [2.5, 400_000.0, 3.0, 0.5].map(Some));
         let threads = ours[1..].iter().map(|row| (&*row.input, row.value(&THREAD_CPU).unwrap()));
@@ -131,6 +134,6 @@ mod tests {
             ("member: 256 clients", 2.5),
         ];
         assert_eq!(threads.collect::<Vec<_>>(), expected);
-        assert_eq!(rows(&load, DISK, "etcd 3.6", &turns, 7).len(), 1);
+        assert_eq!(rows(&load, DISK, "etcd 3.6", &trials, 7).len(), 1);
     }
 }

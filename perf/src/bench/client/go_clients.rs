@@ -55,7 +55,7 @@ impl GoClients {
     pub(super) fn run(&mut self, length: Length) -> Result<Tally, Fault> {
         let (time, operations, compaction) = match length {
             Length::WarmUp(time) => (time, None, None),
-            Length::Turn(time) => (time, None, Some(time / COMPACTION_PART)),
+            Length::Trial(time) => (time, None, Some(time / COMPACTION_PART)),
             Length::Operations { count, expected } => (expected + WAIT_MAX, Some(count), None),
         };
         let body = json!({

@@ -21,14 +21,14 @@ use super::report::row::{Part, Row};
 use super::report::{PartRun, Report};
 use super::room::{self, Clusters};
 use super::shape::USUAL_MEMBERS;
-use super::turn::{Plan, Settings, take_turns};
+use super::trial::{Plan, Settings, run_trials};
 use super::{etcd, scratch, server};
 use cluster::Cluster;
 pub(crate) use options::Options;
 use options::{Depth, Load};
 
 const QUICK: (u32, Duration) = (3, Duration::from_millis(250));
-/// etcd commits its database every 100 ms, and a turn needs several of those commits.
+/// etcd commits its database every 100 ms, and a trial needs several of those commits.
 const AGAINST: (u32, Duration) = (3, Duration::from_secs(1));
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 
@@ -106,15 +106,19 @@ fn compete(
         clusters.with(at, || start(at), |_| Ok(()))?;
     }
     let mut seed = plan.seed;
-    let turns = take_turns(contenders.len(), plan.repetitions, |at| {
-        // Other values in each turn, so that a state that does not change is noticed.
+    let trials = run_trials(contenders.len(), plan.repetitions, |at| {
+        // Other values in each trial, so that a state that does not change is noticed.
         seed = seed.wrapping_add(1);
-        clusters.with(at, || start(at), |cluster| runtime.block_on(cluster.turn(plan.budget, seed)))
+        clusters.with(
+            at,
+            || start(at),
+            |cluster| runtime.block_on(cluster.trial(plan.budget, seed)),
+        )
     })?;
     notes.extend(clusters.note(&format!("{} {}", load.operation.name(), load.name()), medium));
     let rows =
-        contenders.iter().zip(turns).zip(peaks).flat_map(|((contender, turns), peak_bytes)| {
-            figures::rows(load, medium, &contender.about.contender, &turns, peak_bytes)
+        contenders.iter().zip(trials).zip(peaks).flat_map(|((contender, trials), peak_bytes)| {
+            figures::rows(load, medium, &contender.about.contender, &trials, peak_bytes)
         });
     Ok(rows.collect())
 }

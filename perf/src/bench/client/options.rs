@@ -219,7 +219,7 @@ impl Load {
         self.has_users || self.operation.has_objects()
     }
 
-    /// Returns true if the load needs longer turns, for its p99 or for its compaction.
+    /// Returns true if the load needs longer trials, for its p99 or for its compaction.
     pub(super) fn is_slow(&self) -> bool {
         self.operation == Operation::Kubernetes || self.value_bytes == LARGE[0].1
     }
@@ -238,7 +238,7 @@ impl Load {
 
     /// Returns the number of operations during which memory is compared.
     ///
-    /// etcd needs once or twice the `length` of a turn for them.
+    /// etcd needs once or twice the `length` of a trial for them.
     pub(super) fn same_work(&self, length: Duration) -> u64 {
         let (clients, value_bytes) = (u64::from(self.clients), u64::from(self.value_bytes));
         let per_second = match self.operation {
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_work_grows_with_the_turn_and_is_never_empty() {
+    fn the_same_work_grows_with_the_trial_and_is_never_empty() {
         let load = Load::new(Operation::Put, 256);
         assert_eq!(load.same_work(Duration::from_secs(3)), 60_000);
         assert_eq!(Load { value_bytes: 1 << 20, ..load }.same_work(Duration::from_secs(1)), 64);

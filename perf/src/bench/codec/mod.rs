@@ -21,7 +21,7 @@ use super::report::row::{
 };
 use super::report::{About, PartRun, Report};
 use super::shape::{CODEC_GRID, Shape};
-use super::turn::{Plan, Settings, take_turns};
+use super::trial::{Plan, Settings, run_trials};
 use copies::Direction;
 use etcd::Etcd;
 
@@ -168,7 +168,7 @@ fn compete(
     }
     // etcd returns only means, so its histograms stay empty.
     let mut passes_ns = vec![histogram(); codecs.len() + etcds.len()];
-    let results = take_turns(passes_ns.len(), plan.repetitions, |at| {
+    let results = run_trials(passes_ns.len(), plan.repetitions, |at| {
         let Some(codec) = codecs.get_mut(at) else {
             return etcds[at - names.len()].measure(load, operation, plan.seed, plan.budget);
         };

@@ -15,7 +15,7 @@ use crate::bench::error::{BenchError, Fault};
 use crate::bench::process::{Consumed, Contender, Nothing, Process};
 use crate::bench::scratch::Scratch;
 use crate::bench::syscalls::Counter;
-use crate::bench::turn::Turn;
+use crate::bench::trial::Trial;
 use crate::member::log;
 
 #[derive(Debug)]
@@ -47,8 +47,8 @@ const SETTLE_PAUSE: Duration = Duration::from_millis(1);
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u64 = 5;
 
-/// Enough samples for percentiles in three turns. More would be a load themselves.
-const SAMPLES_PER_TURN: u64 = 5000;
+/// Enough samples for percentiles in three trials. More would be a load themselves.
+const SAMPLES_PER_TRIAL: u64 = 5000;
 
 impl Cluster {
     /// Founds a cluster with its data inside `folder`.
@@ -94,10 +94,14 @@ impl Cluster {
     }
 
     /// Measures one run, after a short run that is not measured. Adds sampled commits to `paths`.
-    pub(crate) fn turn(&mut self, run: Run, paths: Option<&mut Paths>) -> Result<Turn, BenchError> {
+    pub(crate) fn trial(
+        &mut self,
+        run: Run,
+        paths: Option<&mut Paths>,
+    ) -> Result<Trial, BenchError> {
         let warm_up = Run { duration_ms: (run.duration_ms / WARM_UP_PART).max(1), ..run };
         let warm = self.run(warm_up)?.0;
-        let sample_every = (warm.ops * WARM_UP_PART / SAMPLES_PER_TURN).max(1);
+        let sample_every = (warm.ops * WARM_UP_PART / SAMPLES_PER_TRIAL).max(1);
         for member in &self.members {
             member.reset_peak_memory();
         }
@@ -118,7 +122,7 @@ impl Cluster {
             total as f64 / used.len() as f64 / ran.ops as f64
         };
         let percentiles = [0.5, 0.99, 0.999].map(|part| quantile_ns(&ran.histogram, part));
-        Ok(Turn {
+        Ok(Trial {
             operations: ran.ops,
             seconds: ran.seconds,
             latencies_us: percentiles

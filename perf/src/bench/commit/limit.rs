@@ -36,7 +36,7 @@ pub(super) struct Limit {
     batch: Vec<u8>,
     /// The number of values in a batch.
     values: usize,
-    turns: Vec<Timed>,
+    trials: Vec<Timed>,
     scratch: Scratch,
 }
 
@@ -71,13 +71,13 @@ impl Limit {
         };
         let files = (0..load.members).map(create).collect::<io::Result<_>>();
         let files = files.map_err(|source| BenchError::io(scratch.path(), source))?;
-        Ok(Self { load: *load, files, file_bytes, batch, values, turns: Vec::new(), scratch })
+        Ok(Self { load: *load, files, file_bytes, batch, values, trials: Vec::new(), scratch })
     }
 
-    pub(super) fn turn(&mut self, length: Duration) -> Result<(), BenchError> {
+    pub(super) fn trial(&mut self, length: Duration) -> Result<(), BenchError> {
         let timed =
             self.time(length).map_err(|source| BenchError::io(self.scratch.path(), source))?;
-        self.turns.push(timed);
+        self.trials.push(timed);
         Ok(())
     }
 
@@ -117,13 +117,13 @@ impl Limit {
 
     pub(super) fn row(&self, medium: &str) -> Row {
         let mut row = Row::new(Part::Commit, COMMIT, self.load.name(), medium, BARE_FSYNC);
-        let turns = || self.turns.iter();
-        row.samples = turns().map(|turn| turn.values).sum();
+        let trials = || self.trials.iter();
+        row.samples = trials().map(|trial| trial.values).sum();
         if self.load.rate.is_none() {
-            row.set(&RATE, turns().map(|turn| turn.values as f64 / turn.seconds));
+            row.set(&RATE, trials().map(|trial| trial.values as f64 / trial.seconds));
         }
-        row.set(&P50, turns().map(|turn| turn.p50_us));
-        row.set(&CPU, turns().map(|turn| turn.cpu_us / turn.values as f64));
+        row.set(&P50, trials().map(|trial| trial.p50_us));
+        row.set(&CPU, trials().map(|trial| trial.cpu_us / trial.values as f64));
         row
     }
 }
@@ -136,7 +136,7 @@ mod tests {
     fn writes_a_value_of_each_proposer_into_each_file() {
         let load = Load { members: 3, value_bytes: 300, proposers: 16, rate: None };
         let mut limit = Limit::new(&load, &std::env::temp_dir(), 1).unwrap();
-        limit.turn(Duration::ZERO).unwrap();
+        limit.trial(Duration::ZERO).unwrap();
         assert_eq!(limit.row("disk").samples, 16);
         for member in 0..3 {
             let file = std::fs::read(limit.scratch.path().join(format!("log-{member}"))).unwrap();

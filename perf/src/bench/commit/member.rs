@@ -185,7 +185,7 @@ fn config(start: &Start, connect: &Connect) -> Result<NodeConfig, String> {
     config.members = connect.members.iter().map(founder).collect::<Result<_, String>>()?;
     config.snapshot_entries = start.snapshot_entries;
     config.catch_up_entries = start.catch_up_entries;
-    // A slow disk must not cause an election, because member 1 has to lead in every turn.
+    // A slow disk must not cause an election, because member 1 has to lead in every trial.
     (config.election_ticks, config.request_timeout) = (200, Duration::from_secs(30));
     if !config.members.iter().any(|founder| founder.id == config.id) {
         return Err(format!("member {} is not among the founders", start.id));

@@ -20,7 +20,7 @@ use super::report::{PartRun, Report};
 use super::room::{self, Clusters};
 use super::scratch;
 use super::syscalls::Counter;
-use super::turn::{Plan, Settings, summarize, take_turns};
+use super::trial::{Plan, Settings, run_trials, summarize};
 use cluster::Cluster;
 use limit::Limit;
 use options::Load;
@@ -34,7 +34,7 @@ const AGAINST: (u32, Duration) = (3, Duration::from_millis(300));
 /// One proposer needs about 700 operations per second for a p99.
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 
-/// The bare fsync runs for the length of a turn divided by this number, because its results vary little.
+/// The bare fsync runs for the length of a trial divided by this number, because its results vary little.
 const LIMIT_PART: u32 = 5;
 
 /// States of this size are compared quickly, and proposers rarely put the same key.
@@ -107,17 +107,17 @@ fn compete(
         sample_every: 0,
     };
     let mut limit = Limit::new(load, folder, plan.seed)?;
-    let turns = take_turns(contenders.len(), plan.repetitions, |at| {
+    let trials = run_trials(contenders.len(), plan.repetitions, |at| {
         if at == 0 {
-            limit.turn(plan.budget / LIMIT_PART)?;
+            limit.trial(plan.budget / LIMIT_PART)?;
         }
-        // Other values in each turn, so that a state that does not change is noticed.
+        // Other values in each trial, so that a state that does not change is noticed.
         run.seed = run.seed.wrapping_add(1);
-        clusters.with(at, || start(at), |cluster| cluster.turn(run, paths[at].as_mut()))
+        clusters.with(at, || start(at), |cluster| cluster.trial(run, paths[at].as_mut()))
     })?;
     let checked = paths.iter().flatten().try_for_each(Paths::check);
     checked.map_err(|what| BenchError::wrong(TRACED, &name, what))?;
-    let syscalls = take_turns(contenders.len(), plan.syscall_counts, |at| {
+    let syscalls = run_trials(contenders.len(), plan.syscall_counts, |at| {
         // Recording makes no system calls.
         if paths[at].is_some() {
             return Ok(None);
@@ -126,9 +126,9 @@ fn compete(
     })?;
     notes.extend(clusters.note(&name, medium));
     let mut rows = Vec::new();
-    for ((contender, turns), syscalls) in contenders.iter().zip(turns).zip(syscalls) {
+    for ((contender, trials), syscalls) in contenders.iter().zip(trials).zip(syscalls) {
         let mut row = Row::new(Part::Commit, COMMIT, &name, medium, &contender.about.contender);
-        summarize(&mut row, &turns);
+        summarize(&mut row, &trials);
         let counts = || syscalls.iter().flatten();
         row.set(&SYSCALLS, counts().map(|[leader, followers]| leader + followers));
         row.set(&LEADER_SYSCALLS, counts().map(|[leader, _]| *leader));

@@ -23,7 +23,7 @@ use crate::bench::report::row::{
     CLOSED_BY_LEADER, INVALID_SAMPLES, LATENCY, Measure, OFF_FOLLOWER, OFF_LEADER_WAL, OURS,
     PHASES, PHASES_MEAN, PHASES_P50, PHASES_P99, Part, Row,
 };
-use crate::bench::turn::SAMPLES_BEYOND_MIN;
+use crate::bench::trial::SAMPLES_BEYOND_MIN;
 
 /// What one member recorded: the answer to `trace`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

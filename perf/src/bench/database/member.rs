@@ -91,7 +91,7 @@ impl Member {
     ) -> Result<(), Fault> {
         let last = self.objects.count() - 1;
         let (mut channel, _) = self.first_read().await?;
-        let mut turns = Vec::new();
+        let mut trials = Vec::new();
         for _ in 0..repetitions {
             // The first read must return this put, which the member has only in its log so far.
             self.objects.put(&mut channel.method("KV/Put")?, last).await?;
@@ -111,11 +111,11 @@ impl Member {
             let pair = pair.ok_or_else(|| Fault::Wrong("the last put is lost".to_owned()))?;
             self.objects.expect(pair, last)?;
             self.expect_all(&channel).await?;
-            turns.push([ms, cpu_us, memory.end()?[0] as f64]);
+            trials.push([ms, cpu_us, memory.end()?[0] as f64]);
         }
         row.samples = repetitions.into();
         for (at, measure) in [&FIRST_READ, &CPU, &MEMORY].into_iter().enumerate() {
-            row.set(measure, turns.iter().map(|turn| turn[at]));
+            row.set(measure, trials.iter().map(|trial| trial[at]));
         }
         Ok(())
     }

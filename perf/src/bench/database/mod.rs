@@ -27,7 +27,7 @@ use super::room::expect_room_for_data;
 use super::scratch::{Scratch, remove_on_signals};
 use super::server;
 use super::shape::Shape;
-use super::turn::{Plan, Settings, take_turns};
+use super::trial::{Plan, Settings, run_trials};
 use crate::member::usage::anonymous_memory_bytes;
 use member::{Cache, Member};
 use options::Data;
@@ -123,7 +123,7 @@ pub(super) fn measure(
 
 /// Fills one member, and measures it.
 ///
-/// The contenders do not take turns here, because their data would share the page cache.
+/// The contenders do not alternate here, because their data would share the page cache.
 fn measure_member(
     data: &Data,
     has_cold_rows: bool,
@@ -202,7 +202,7 @@ fn compete(
     plan: &Plan,
 ) -> Result<Vec<Row>, BenchError> {
     let mut bytes = vec![None; steps.len()];
-    let turns = take_turns(contenders.len(), plan.repetitions, |at| {
+    let trials = run_trials(contenders.len(), plan.repetitions, |at| {
         let name = &contenders[at].about.contender;
         let failed = |reason| BenchError::Process { name: name.clone(), reason };
         let scratch = Scratch::inside(folder)?;
@@ -223,19 +223,19 @@ fn compete(
         results.collect::<Result<Vec<_>, _>>()
     })?;
     let rows = steps.iter().enumerate().flat_map(|(at, step)| {
-        let row = move |(contender, turns): (&Contender, &Vec<Vec<(Measured, u64)>>)| {
+        let row = move |(contender, trials): (&Contender, &Vec<Vec<(Measured, u64)>>)| {
             let name = &contender.about.contender;
             let mut row = Row::new(Part::Database, step.operation, &step.input, DISK, name);
-            let measured = || turns.iter().map(|steps| steps[at].0);
+            let measured = || trials.iter().map(|steps| steps[at].0);
             row.samples = measured().map(|it| it.operations).sum();
             let used = || measured().map(|it| it.used / it.operations);
             row.set(&CPU, used().map(|it| it.cpu_us));
             row.set(&ALLOCATIONS, used().map(|it| it.allocations));
             row.set(&ALLOCATED, used().map(|it| it.allocated_bytes));
-            row.set(&MEMORY, turns.iter().map(|steps| steps[at].1 as f64));
+            row.set(&MEMORY, trials.iter().map(|steps| steps[at].1 as f64));
             row
         };
-        contenders.iter().zip(&turns).map(row)
+        contenders.iter().zip(&trials).map(row)
     });
     Ok(rows.collect())
 }

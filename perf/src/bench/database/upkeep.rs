@@ -17,7 +17,7 @@ use crate::bench::report::row::{
     DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, MAX, P50, P99, QUIET, Row, UPKEEP,
 };
 use crate::bench::server::runtime;
-use crate::bench::turn::{FEW_SAMPLES_BEYOND_MIN, Plan};
+use crate::bench::trial::{FEW_SAMPLES_BEYOND_MIN, Plan};
 use crate::grpc::{Channel, frame};
 
 pub(super) const PUTS_PER_SECOND: u64 = 2000;

@@ -18,7 +18,7 @@ use super::report::row::{
     Row, SENT, SHARE_OF_TONIC, TONIC,
 };
 use super::report::{About, PartRun, Report};
-use super::turn::{Plan, Settings, Turn, summarize, take_turns};
+use super::trial::{Plan, Settings, Trial, run_trials, summarize};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of embed")]
@@ -89,7 +89,7 @@ pub(crate) fn measure(
     Ok(plan.part_run(Part::Embed, conditions, contenders))
 }
 
-/// Measures a load on each cluster, in turns.
+/// Measures a load on each cluster. The clusters alternate.
 fn add_rows(
     clusters: &mut [Cluster],
     operation: &str,
@@ -103,20 +103,20 @@ fn add_rows(
         let cluster: &mut Cluster = &mut clusters[at];
         let (contender, input) = (cluster.name, format!("{operation}, {input}"));
         let failed = |reason| BenchError::Process { name: format!("{contender}, {input}"), reason };
-        let (turn, writes) = cluster.run(load).map_err(failed)?;
-        match cluster.find_skip(turn.operations).map_err(failed)? {
+        let (trial, writes) = cluster.run(load).map_err(failed)?;
+        match cluster.find_skip(trial.operations).map_err(failed)? {
             Some(skip) => Err(BenchError::wrong(contender, &input, skip)),
-            None => Ok((turn, writes)),
+            None => Ok((trial, writes)),
         }
     };
     // Warm up, so that buffers and logs reach their usual size.
-    take_turns(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
-    let turns = take_turns(count, plan.repetitions, |at| run(at, load))?;
+    run_trials(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
+    let trials = run_trials(count, plan.repetitions, |at| run(at, load))?;
     let mut rows = Vec::new();
-    for (cluster, turns) in clusters.iter().zip(turns) {
-        let (turns, writes): (Vec<_>, Vec<_>) = turns.into_iter().unzip();
+    for (cluster, trials) in clusters.iter().zip(trials) {
+        let (trials, writes): (Vec<_>, Vec<_>) = trials.into_iter().unzip();
         let mut row = Row::new(Part::Embed, operation, input, "loopback", cluster.name);
-        summarize(&mut row, &turns);
+        summarize(&mut row, &trials);
         if cluster.processes.len() > 1 {
             set_writes(&mut row, &writes);
         }
@@ -127,12 +127,12 @@ fn add_rows(
     Ok(())
 }
 
-/// The writes of one turn: of the leader, and of all followers.
-type TurnWrites = [Writes; 2];
+/// The writes of one trial: of the leader, and of all followers.
+type TrialWrites = [Writes; 2];
 
-/// Sets the means of all turns. Counts have no noise that a median would remove.
-fn set_writes(row: &mut Row, turns: &[TurnWrites]) {
-    let [leader, followers] = [0, 1].map(|at| turns.iter().map(|turn| turn[at]).sum::<Writes>());
+/// Sets the means of all trials. Counts have no noise that a median would remove.
+fn set_writes(row: &mut Row, trials: &[TrialWrites]) {
+    let [leader, followers] = [0, 1].map(|at| trials.iter().map(|trial| trial[at]).sum::<Writes>());
     let samples = row.samples as f64;
     row.set(&LEADER_WRITES, [leader.calls as f64 / samples]);
     row.set(&FOLLOWER_WRITES, [followers.calls as f64 / samples]);
@@ -196,7 +196,7 @@ impl Cluster {
         self.processes.iter_mut().map(|it| it.ask(op, Nothing {}, ANSWER_TIME_MAX)).collect()
     }
 
-    fn run(&mut self, load: Load) -> Result<(Turn, TurnWrites), String> {
+    fn run(&mut self, load: Load) -> Result<(Trial, TrialWrites), String> {
         let earlier: Vec<Writes> = self.ask_all("writes")?;
         let before: Vec<Consumed> = self.ask_all("usage")?;
         let within = ANSWER_TIME_MAX + load.time;
@@ -206,7 +206,7 @@ impl Cluster {
         let mut writes = later.into_iter().zip(earlier).map(|(now, then)| now.since(then));
         let mut used =
             after.into_iter().zip(before).map(|(after, before)| (after - before) / operations);
-        let turn = Turn {
+        let trial = Trial {
             operations,
             seconds,
             latencies_us: Vec::new(),
@@ -215,10 +215,10 @@ impl Cluster {
             peak_bytes: self.processes.iter().map(Process::peak_memory_bytes).collect(),
             fsyncs: None,
         };
-        Ok((turn, [writes.next().unwrap_or_default(), writes.sum()]))
+        Ok((trial, [writes.next().unwrap_or_default(), writes.sum()]))
     }
 
-    /// Checks that all nodes have applied the `operations` of the last turn. Describes the first node that has not.
+    /// Checks that all nodes have applied the `operations` of the last trial. Describes the first node that has not.
     fn find_skip(&mut self, operations: u64) -> Result<Option<String>, String> {
         let Some(confirmed) = &mut self.confirmed else { return Ok(None) };
         *confirmed += operations;

@@ -24,7 +24,7 @@ use super::progress::Progress;
 use super::report::row::{FAILED, FAILOVER, GAP, Part, Row, SLOWEST};
 use super::report::{PartRun, Report};
 use super::room::expect_room_for_data;
-use super::turn::{Settings, take_turns};
+use super::trial::{Settings, run_trials};
 use super::{scratch, server};
 use crate::replace::error::ReplaceError;
 use crate::replace::plot::PlotFile;
@@ -75,16 +75,16 @@ pub(super) fn measure(
 
     let (progress, mut plotted) = (Progress::new(faults.len()), Vec::new());
     for fault in faults {
-        let turns = take_turns(all.len(), plan.repetitions, |at| {
+        let trials = run_trials(all.len(), plan.repetitions, |at| {
             let (name, program) = (&all[at].about.contender, all[at].as_member());
             progress.show(format!("{name}: {fault}"));
             let outage = runtime.block_on(Outage::measure(&program, fault, &folder, plan.budget));
             outage.map_err(|error| failed(name, &fault.to_string(), error))
         })?;
-        report
-            .rows
-            .extend(all.iter().zip(&turns).map(|(contender, turns)| row(fault, contender, turns)));
-        plotted.push((fault, turns.into_iter().map(median).collect()));
+        report.rows.extend(
+            all.iter().zip(&trials).map(|(contender, trials)| row(fault, contender, trials)),
+        );
+        plotted.push((fault, trials.into_iter().map(median).collect()));
         progress.input_done();
     }
     let contenders: Vec<_> = all.into_iter().map(|it| it.about).collect();
@@ -99,20 +99,20 @@ pub(super) fn measure(
     Ok(plan.part_run(Part::Failover, conditions, contenders))
 }
 
-fn row(fault: Fault, contender: &Contender, turns: &[Outage]) -> Row {
+fn row(fault: Fault, contender: &Contender, trials: &[Outage]) -> Row {
     let mut row = Row::new(Part::Failover, FAILOVER, fault, DISK, &contender.about.contender);
-    row.samples = turns.iter().map(|turn| turn.puts.len() as u64).sum();
-    row.set(&GAP, turns.iter().map(|turn| turn.gap().as_secs_f64() * 1e3));
-    row.set(&SLOWEST, turns.iter().map(|turn| turn.slowest().as_secs_f64() * 1e3));
+    row.samples = trials.iter().map(|trial| trial.puts.len() as u64).sum();
+    row.set(&GAP, trials.iter().map(|trial| trial.gap().as_secs_f64() * 1e3));
+    row.set(&SLOWEST, trials.iter().map(|trial| trial.slowest().as_secs_f64() * 1e3));
     // A median would hide a failure in one repetition.
-    row.set(&FAILED, [turns.iter().map(Outage::failed).sum::<usize>() as f64]);
+    row.set(&FAILED, [trials.iter().map(Outage::failed).sum::<usize>() as f64]);
     row
 }
 
 /// Returns the repetition whose slowest put is the median, or the worse of the two in the middle.
-fn median(mut turns: Vec<Outage>) -> Outage {
-    turns.sort_by_key(Outage::slowest);
-    turns.swap_remove(turns.len() / 2)
+fn median(mut trials: Vec<Outage>) -> Outage {
+    trials.sort_by_key(Outage::slowest);
+    trials.swap_remove(trials.len() / 2)
 }
 
 fn failed(name: &str, input: &str, error: ReplaceError) -> BenchError {

@@ -113,7 +113,7 @@ impl Transport for Bare {
                 let mut connection = Connection::new(self.listener.accept()?.0)?;
                 let stub = Arc::clone(&self.stub);
                 std::thread::Builder::new()
-                    .spawn(move || while connection.turn(&stub).is_ok() {})?;
+                    .spawn(move || while connection.exchange(&stub).is_ok() {})?;
             }
             Ok(())
         };
@@ -125,7 +125,7 @@ impl Transport for Bare {
         let Some(leading) = &self.leading else { return };
         let connection = &mut *leading.lock().unwrap_or_else(PoisonError::into_inner);
         self.stub.begin(|message| connection.sender.send(&connection.socket, message));
-        while connection.turn(&self.stub).is_ok()
+        while connection.exchange(&self.stub).is_ok()
             && connection.head.index != connection.sender.last_index
         {}
     }
@@ -165,7 +165,7 @@ impl Connection {
     }
 
     /// Writes the queued messages, reads from the socket once, and passes each complete message to `stub`.
-    fn turn(&mut self, stub: &Stub<Head>) -> io::Result<()> {
+    fn exchange(&mut self, stub: &Stub<Head>) -> io::Result<()> {
         self.sender.flush(&self.socket)?;
         let payload_bytes = usize::try_from(self.head.payload_bytes).map_err(io::Error::other)?;
         let room =

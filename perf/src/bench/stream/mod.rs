@@ -29,7 +29,7 @@ use super::report::{About, PartRun, Report};
 use super::scratch::{Scratch, remove_on_signals};
 use super::shape::{STREAM_GRID, Shape};
 use super::syscalls::Counter;
-use super::turn::{Plan, Settings, Turn, summarize, take_turns};
+use super::trial::{Plan, Settings, Trial, run_trials, summarize};
 use pair::{Ends, Pair};
 use protocol::{Answers, Run};
 
@@ -193,17 +193,17 @@ fn compete(
     plan: &Plan,
     counter: &mut Counter,
 ) -> Result<Vec<Row>, BenchError> {
-    let turns = take_turns(pairs.len(), plan.repetitions, |at| pairs[at].turn(run))?;
-    let syscalls = take_turns(pairs.len(), plan.syscall_counts, |at| {
-        let messages = counted_messages(&turns[at], plan.budget, counter);
+    let trials = run_trials(pairs.len(), plan.repetitions, |at| pairs[at].trial(run))?;
+    let syscalls = run_trials(pairs.len(), plan.syscall_counts, |at| {
+        let messages = counted_messages(&trials[at], plan.budget, counter);
         pairs[at].syscalls(Run { messages, ..run }, counter)
     })?;
-    let measured = pairs.iter().zip(turns).zip(syscalls);
+    let measured = pairs.iter().zip(trials).zip(syscalls);
     Ok(measured
-        .map(|((pair, turns), syscalls)| {
+        .map(|((pair, trials), syscalls)| {
             let medium = if pair.cipher.is_some() { TLS } else { "loopback" };
             let mut row = Row::new(Part::Stream, operation, shape, medium, &pair.name);
-            summarize(&mut row, &turns);
+            summarize(&mut row, &trials);
             row.set(&SYSCALLS, syscalls.into_iter().flatten());
             let megabytes = shape.payload_bytes() as f64 / 1e6;
             row.set(&THROUGHPUT, row.value(&RATE).map(|rate| rate * megabytes));
@@ -231,9 +231,9 @@ fn run(shape: Shape, answers: Answers, plan: &Plan) -> Run {
 }
 
 /// Returns how many messages `budget` suffices for while system calls are counted.
-fn counted_messages(turns: &[Turn], budget: Duration, counter: &Counter) -> u64 {
-    let messages: u64 = turns.iter().map(|turn| turn.operations).sum();
-    let seconds: f64 = turns.iter().map(|turn| turn.seconds).sum();
+fn counted_messages(trials: &[Trial], budget: Duration, counter: &Counter) -> u64 {
+    let messages: u64 = trials.iter().map(|trial| trial.operations).sum();
+    let seconds: f64 = trials.iter().map(|trial| trial.seconds).sum();
     let counted = messages as f64 / seconds * budget.as_secs_f64() / counter.slowdown();
     #[allow(clippy::cast_possible_truncation, reason = "an estimate")]
     let counted = counted as u64;

@@ -10,7 +10,7 @@ use crate::bench::error::BenchError;
 use crate::bench::process::{Consumed, Contender, Nothing, Process};
 use crate::bench::report::About;
 use crate::bench::syscalls::Counter;
-use crate::bench::turn::Turn;
+use crate::bench::trial::Trial;
 
 #[derive(Debug)]
 pub(crate) struct Pair {
@@ -92,18 +92,18 @@ impl Ends {
 
 impl Pair {
     /// Measures one run, after a short run that is not measured.
-    pub(crate) fn turn(&mut self, run: Run) -> Result<Turn, BenchError> {
-        self.try_turns(run).map_err(|reason| self.failed(reason))
+    pub(crate) fn trial(&mut self, run: Run) -> Result<Trial, BenchError> {
+        self.try_trial(run).map_err(|reason| self.failed(reason))
     }
 
-    fn try_turns(&mut self, mut run: Run) -> Result<Turn, String> {
+    fn try_trial(&mut self, mut run: Run) -> Result<Trial, String> {
         self.run(Run { duration_ms: (run.duration_ms / 5).max(1), ..run })?;
         for _ in 0..TRIES {
             self.leader.reset_peak_memory();
             self.follower.reset_peak_memory();
             let (ran, received, follower) = self.run(run)?;
             if ran.messages > 0 && ran.seconds > 0.0 {
-                return Ok(Turn {
+                return Ok(Trial {
                     operations: ran.messages,
                     seconds: ran.seconds,
                     latencies_us: ran
@@ -125,11 +125,14 @@ impl Pair {
     }
 
     /// Measures one snapshot. The memory is what the processes need in addition.
-    pub(crate) fn send_snapshot(&mut self, snapshot: SendSnapshot<'_>) -> Result<Turn, BenchError> {
+    pub(crate) fn send_snapshot(
+        &mut self,
+        snapshot: SendSnapshot<'_>,
+    ) -> Result<Trial, BenchError> {
         self.try_snapshot(snapshot).map_err(|reason| self.failed(reason))
     }
 
-    fn try_snapshot(&mut self, snapshot: SendSnapshot<'_>) -> Result<Turn, String> {
+    fn try_snapshot(&mut self, snapshot: SendSnapshot<'_>) -> Result<Trial, String> {
         let ends = [&mut self.leader, &mut self.follower];
         let idle = ends.map(|end| {
             end.reset_peak_memory();
@@ -150,7 +153,7 @@ impl Pair {
         }
         let [leader, followers] = consumed;
         let latencies_us = Vec::new();
-        Ok(Turn {
+        Ok(Trial {
             operations: 1,
             seconds,
             latencies_us,

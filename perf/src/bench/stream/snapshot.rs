@@ -15,7 +15,7 @@ use crate::bench::report::row::{LAST_RELEASE, OURS, Part, RATE, Row, SNAPSHOT, T
 use crate::bench::report::{PartRun, Report};
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{Scratch, remove_on_signals};
-use crate::bench::turn::{Settings, summarize, take_turns};
+use crate::bench::trial::{Settings, run_trials, summarize};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of snapshot")]
@@ -69,8 +69,8 @@ pub(crate) fn measure(
         .map(|contender| Ends { snapshots: folder_text.clone(), ..Ends::of(contender) }.start());
     let mut pairs = started.collect::<Result<Vec<_>, _>>()?;
     let saved = folder.join("0000000000000001.snap.db");
-    let turns = take_turns(pairs.len(), plan.repetitions, |at| {
-        let turn = pairs[at].send_snapshot(SendSnapshot { path: &path, index: 1 })?;
+    let trials = run_trials(pairs.len(), plan.repetitions, |at| {
+        let trial = pairs[at].send_snapshot(SendSnapshot { path: &path, index: 1 })?;
         let lengths =
             [&saved, &database].map(|path| fs::metadata(path).map(|file| file.len()).ok());
         if lengths[0] != lengths[1] {
@@ -78,13 +78,13 @@ pub(crate) fn measure(
             return Err(BenchError::Process { name: pairs[at].name.clone(), reason });
         }
         fs::remove_file(&saved).map_err(|source| BenchError::io(&saved, source))?;
-        Ok(turn)
+        Ok(trial)
     })?;
     let megabytes = f64::from(options.mib) * BLOCK_BYTES as f64 / 1e6;
-    for (pair, turns) in pairs.iter().zip(turns) {
+    for (pair, trials) in pairs.iter().zip(trials) {
         let input = format!("{} MiB", options.mib);
         let mut row = Row::new(Part::Snapshot, SNAPSHOT, input, TMPFS, &pair.name);
-        summarize(&mut row, &turns);
+        summarize(&mut row, &trials);
         row.set(&THROUGHPUT, row.value(&RATE).map(|rate| rate * megabytes));
         report.rows.push(row);
     }

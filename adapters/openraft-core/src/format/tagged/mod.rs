@@ -55,7 +55,7 @@ const BYTES: u8 = 10;
 const RUN: u8 = 11;
 /// The expected length or 0 follows, then the values, then `END`.
 const LIST: u8 = 12;
-/// Keys and values follow in turn, then `END`.
+/// Each key and its value follow, then `END`.
 const MAP: u8 = 13;
 const END: u8 = 14;
 /// May precede the whole value. It stops a reader that lacks the styles, and might take the bytes for another value.

@@ -108,19 +108,19 @@ fn time(text: &str) -> Result<Duration, &'static str> {
     if range.contains(&time) { Ok(time) } else { Err("expected a time from 1ms to 600s") }
 }
 
-/// Measures contenders in turn: A B C, B C A, C A B.
+/// Measures one contender after the other: A B C, B C A, C A B. Each measurement is a trial.
 ///
 /// A slow minute of the machine then affects all of them. Returns the results of each contender.
-pub(crate) fn take_turns<T>(
+pub(crate) fn run_trials<T>(
     contenders: usize,
     rounds: u32,
-    mut turn: impl FnMut(usize) -> Result<T, BenchError>,
+    mut trial: impl FnMut(usize) -> Result<T, BenchError>,
 ) -> Result<Vec<Vec<T>>, BenchError> {
     let mut results: Vec<Vec<T>> = std::iter::repeat_with(Vec::new).take(contenders).collect();
     for round in 0..rounds as usize {
         for at in 0..contenders {
             let contender = (at + round) % contenders;
-            results[contender].push(turn(contender)?);
+            results[contender].push(trial(contender)?);
         }
     }
     Ok(results)
@@ -128,7 +128,7 @@ pub(crate) fn take_turns<T>(
 
 /// One measured run of a leader and its followers.
 #[derive(Clone, Debug)]
-pub(crate) struct Turn {
+pub(crate) struct Trial {
     pub(crate) operations: u64,
     pub(crate) seconds: f64,
     /// p50, p99, p99.9 and the maximum in microseconds. Empty if latencies were not measured.
@@ -148,28 +148,28 @@ pub(crate) const SAMPLES_BEYOND_MIN: f64 = 100.0;
 /// The minimum of samples beyond a percentile for clients, whose slowest loads have a few hundred operations a second.
 pub(crate) const FEW_SAMPLES_BEYOND_MIN: f64 = 25.0;
 
-/// Adds the figures of all turns to `row`.
-pub(crate) fn summarize(row: &mut Row, turns: &[Turn]) {
-    row.samples = turns.iter().map(|turn| turn.operations).sum();
-    let consumed = |turn: &Turn| turn.leader + turn.followers;
-    row.set(&RATE, turns.iter().map(|turn| turn.operations as f64 / turn.seconds));
-    row.set(&CPU, turns.iter().map(|turn| consumed(turn).cpu_us));
-    row.set(&ALLOCATIONS, mean(turns, |turn| consumed(turn).allocations));
-    row.set(&LEADER_CPU, mean(turns, |turn| turn.leader.cpu_us));
-    row.set(&LEADER_ALLOCATIONS, mean(turns, |turn| turn.leader.allocations));
-    row.set(&FOLLOWER_CPU, mean(turns, |turn| turn.followers.cpu_us));
-    row.set(&FOLLOWER_ALLOCATIONS, mean(turns, |turn| turn.followers.allocations));
-    row.set(&ALLOCATED, mean(turns, |turn| consumed(turn).allocated_bytes));
-    set_percentiles(row, turns, SAMPLES_BEYOND_MIN);
-    let max = turns.iter().filter_map(|turn| turn.latencies_us.get(3).copied()).reduce(f64::max);
+/// Adds the figures of all trials to `row`.
+pub(crate) fn summarize(row: &mut Row, trials: &[Trial]) {
+    row.samples = trials.iter().map(|trial| trial.operations).sum();
+    let consumed = |trial: &Trial| trial.leader + trial.followers;
+    row.set(&RATE, trials.iter().map(|trial| trial.operations as f64 / trial.seconds));
+    row.set(&CPU, trials.iter().map(|trial| consumed(trial).cpu_us));
+    row.set(&ALLOCATIONS, mean(trials, |trial| consumed(trial).allocations));
+    row.set(&LEADER_CPU, mean(trials, |trial| trial.leader.cpu_us));
+    row.set(&LEADER_ALLOCATIONS, mean(trials, |trial| trial.leader.allocations));
+    row.set(&FOLLOWER_CPU, mean(trials, |trial| trial.followers.cpu_us));
+    row.set(&FOLLOWER_ALLOCATIONS, mean(trials, |trial| trial.followers.allocations));
+    row.set(&ALLOCATED, mean(trials, |trial| consumed(trial).allocated_bytes));
+    set_percentiles(row, trials, SAMPLES_BEYOND_MIN);
+    let max = trials.iter().filter_map(|trial| trial.latencies_us.get(3).copied()).reduce(f64::max);
     row.set(&MAX, max);
-    if turns.iter().all(|turn| turn.fsyncs.is_some()) {
+    if trials.iter().all(|trial| trial.fsyncs.is_some()) {
         for (at, measure) in [&LEADER_FSYNCS, &FOLLOWER_FSYNCS].into_iter().enumerate() {
-            row.set(measure, mean(turns, |turn| turn.fsyncs.unwrap_or_default()[at]));
+            row.set(measure, mean(trials, |trial| trial.fsyncs.unwrap_or_default()[at]));
         }
     }
     let most = |of: fn(&[u64]) -> u64| {
-        turns.iter().map(|turn| of(&turn.peak_bytes)).max().map(|bytes| bytes as f64)
+        trials.iter().map(|trial| of(&trial.peak_bytes)).max().map(|bytes| bytes as f64)
     };
     row.set(&MEMORY, most(|bytes| bytes.iter().sum()));
     row.set(&LEADER_MEMORY, most(|bytes| bytes[0]));
@@ -177,20 +177,20 @@ pub(crate) fn summarize(row: &mut Row, turns: &[Turn]) {
 }
 
 /// Adds each percentile that at least `beyond_min` operations exceed.
-pub(crate) fn set_percentiles(row: &mut Row, turns: &[Turn], beyond_min: f64) {
+pub(crate) fn set_percentiles(row: &mut Row, trials: &[Trial], beyond_min: f64) {
     for (at, (measure, beyond)) in
         [(&P50, 0.5), (&P99, 0.01), (&P999, 0.001)].into_iter().enumerate()
     {
         if row.samples as f64 * beyond >= beyond_min {
-            row.set(measure, turns.iter().filter_map(|turn| turn.latencies_us.get(at).copied()));
+            row.set(measure, trials.iter().filter_map(|trial| trial.latencies_us.get(at).copied()));
         }
     }
 }
 
 /// Returns the mean over all operations. Counts have no noise that a median would remove.
-fn mean(turns: &[Turn], of: impl Fn(&Turn) -> f64) -> Option<f64> {
-    let operations: u64 = turns.iter().map(|turn| turn.operations).sum();
-    let total: f64 = turns.iter().map(|turn| of(turn) * turn.operations as f64).sum();
+fn mean(trials: &[Trial], of: impl Fn(&Trial) -> f64) -> Option<f64> {
+    let operations: u64 = trials.iter().map(|trial| trial.operations).sum();
+    let total: f64 = trials.iter().map(|trial| of(trial) * trial.operations as f64).sum();
     (operations > 0).then(|| total / operations as f64)
 }
 
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn each_contender_begins_a_round() {
         let mut order = Vec::new();
-        let results = take_turns(3, 3, |at| {
+        let results = run_trials(3, 3, |at| {
             order.push(at);
             Ok(order.len())
         });
@@ -222,8 +222,8 @@ mod tests {
     }
 
     #[test]
-    fn sums_turns_up() {
-        let turn = |operations: u64, allocations| Turn {
+    fn sums_trials_up() {
+        let trial = |operations: u64, allocations| Trial {
             operations,
             seconds: 1.0,
             latencies_us: vec![10.0, 20.0, 30.0, operations as f64],
@@ -233,7 +233,7 @@ mod tests {
             fsyncs: Some([1.0, 0.5]),
         };
         let mut row = Row::new(Part::Commit, "commit", "1 proposer", "disk", "raftwire");
-        summarize(&mut row, &[turn(3000, 1.0), turn(9000, 0.0)]);
+        summarize(&mut row, &[trial(3000, 1.0), trial(9000, 0.0)]);
         let value = |measure| row.value(measure);
         assert_eq!((row.samples, value(&RATE), value(&CPU)), (12_000, Some(6000.0), Some(3.0)));
         assert_eq!(value(&ALLOCATIONS), Some(0.25));
