@@ -56,8 +56,15 @@ impl Pace {
 }
 
 /// Returns an empty histogram of latencies in nanoseconds, up to a minute.
-pub(crate) fn latencies() -> io::Result<Histogram<u64>> {
-    Histogram::new_with_bounds(1, 60_000_000_000, 3).map_err(io::Error::other)
+pub(crate) fn latencies() -> Histogram<u64> {
+    let histogram = Histogram::new_with_bounds(1, 60_000_000_000, 3);
+    histogram.unwrap_or_else(|_| unreachable!("the bounds are valid"))
+}
+
+/// Adds a time to a histogram of nanoseconds.
+#[inline]
+pub(crate) fn record(histogram: &mut Histogram<u64>, time: Duration) {
+    histogram.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
 }
 
 /// Returns when operation `number` is due, after the start of the run.

@@ -13,6 +13,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub(crate) use raftwire_embedded::Url;
 use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -85,6 +86,9 @@ struct Failure {
 /// The body of a request or an answer that has nothing to say.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Nothing {}
+
+/// The cluster in the request `start`. Any id will do, but all processes must have the same.
+pub(crate) const CLUSTER: &str = "cdf818194e3a8c32";
 
 impl Process {
     /// Starts a contender, with its standard error in `log`.

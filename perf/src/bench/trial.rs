@@ -127,7 +127,7 @@ pub(crate) fn run_trials<T>(
 }
 
 /// One measured run of a leader and its followers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Trial {
     pub(crate) operations: u64,
     pub(crate) seconds: f64,

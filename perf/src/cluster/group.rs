@@ -70,7 +70,7 @@ impl Group {
     pub(super) async fn start_all(&mut self) -> Result<(), ClusterError> {
         let numbers: Vec<u64> = self.members.keys().copied().collect();
         for number in &numbers {
-            self.spawn(*number).map_err(ClusterError::Io)?;
+            self.spawn(*number)?;
         }
         // No member gets ready without a majority. So wait for all members at once, and report the first one that ends.
         let this = &*self;

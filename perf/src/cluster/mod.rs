@@ -70,10 +70,7 @@ const LINE_BYTES_MAX: u64 = 1 << 10;
 pub(crate) fn run(args: &Args) -> ExitCode {
     let screen = Screen::new(args.verbose);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let stopped = runtime
-        .map_err(ClusterError::Io)
-        .and_then(|runtime| runtime.block_on(serve(args, &screen)));
-    match stopped {
+    match runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(serve(args, &screen))) {
         Ok(Stopped::Cleanly) => ExitCode::SUCCESS,
         Ok(Stopped::ByForce) => ExitCode::FAILURE,
         Err(error) => {
@@ -94,20 +91,19 @@ enum Stopped {
 #[derive(Debug, thiserror::Error)]
 enum ClusterError {
     #[error(transparent)]
-    Dir(ClusterDirError),
+    Dir(#[from] ClusterDirError),
     /// The system refused a process, a pipe, a thread or a signal handler.
     #[error(transparent)]
-    Io(io::Error),
+    Io(#[from] io::Error),
     #[error("member {0} did not start; see the last line of its log")]
     NotStarted(u64),
 }
 
 async fn serve(args: &Args, screen: &Arc<Screen>) -> Result<Stopped, ClusterError> {
     // Install the handlers before there are processes to stop.
-    let mut signals = Signals::new().map_err(ClusterError::Io)?;
+    let mut signals = Signals::new()?;
     let Args { members, port, peer_auto_tls, .. } = *args;
-    let dir = ClusterDir::open(&args.dir, Wishes { members, port, peer_auto_tls });
-    let dir = dir.map_err(ClusterError::Dir)?;
+    let dir = ClusterDir::open(&args.dir, Wishes { members, port, peer_auto_tls })?;
     if dir.is_migrated {
         let old = args.dir.join(format_0::OLD);
         screen.say(format_args!(

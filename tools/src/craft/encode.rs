@@ -193,27 +193,12 @@ impl fmt::Display for Lost {
 }
 
 /// Why a message cannot be sent on the stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The encoder refused the message.
-    Encode(EncodeError),
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
     /// The stream has no frames of the named kind.
+    #[error("`kind`: the stream has no {0} frames")]
     Kind(FrameKind),
 }
-
-impl From<EncodeError> for FrameError {
-    fn from(error: EncodeError) -> Self {
-        Self::Encode(error)
-    }
-}
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Encode(error) => error.fmt(f),
-            Self::Kind(kind) => write!(f, "`kind`: the stream has no {kind} frames"),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}

@@ -16,7 +16,7 @@ pub(crate) use encode::FrameEncoder;
 pub use encode::FrameError;
 
 use crate::frame::Stream;
-use crate::input::{self, Source};
+use crate::input;
 use crate::json::{Line, LineError};
 use bytes::Buf;
 use lines::{Lines, TooLong};
@@ -62,7 +62,7 @@ impl Default for Options {
 /// Exit codes: 0 for success, 1 for an invalid line, 2 for an I/O error.
 #[must_use]
 pub fn run(path: &Path, options: &Options) -> ExitCode {
-    let source = match Source::open(path) {
+    let source = match input::open(path) {
         Ok(source) => source,
         Err(error) => {
             complain(format_args!("cannot read {}: {error}", path.display()));

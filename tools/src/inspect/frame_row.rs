@@ -6,7 +6,7 @@ use super::printer::Row;
 use crate::frame::serialize_kind;
 use crate::json::Written;
 use raftwire::codec::{Deviations, FrameKind};
-use raftwire::raftpb::{Message, Snapshot};
+use raftwire::raftpb::Message;
 use serde::{Serialize, Serializer};
 use std::fmt;
 use std::io::{self, Write};
@@ -125,26 +125,18 @@ impl fmt::Display for Summary<'_> {
             write!(f, " context={context}")?;
         }
         if let Some(snapshot) = &message.snapshot {
-            write!(f, " snapshot={}", SnapshotSummary(snapshot))?;
+            let metadata = &snapshot.metadata;
+            let bytes = snapshot.data.as_ref().map_or(0, |data| data.len());
+            write!(f, " snapshot={}/{} ({bytes} B, voters", metadata.term, metadata.index)?;
+            for voter in &metadata.conf_state.voters {
+                write!(f, " {}", Id(voter.0))?;
+            }
+            f.write_str(")")?;
         }
         if !message.responses.is_empty() {
             write!(f, " responses={}", message.responses.len())?;
         }
         Ok(())
-    }
-}
-
-struct SnapshotSummary<'a>(&'a Snapshot);
-
-impl fmt::Display for SnapshotSummary<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let metadata = &self.0.metadata;
-        let bytes = self.0.data.as_ref().map_or(0, |data| data.len());
-        write!(f, "{}/{} ({bytes} B, voters", metadata.term, metadata.index)?;
-        for voter in &metadata.conf_state.voters {
-            write!(f, " {}", Id(voter.0))?;
-        }
-        f.write_str(")")
     }
 }
 

@@ -3,7 +3,7 @@
 //! A log is only read. Nothing is locked, repaired or changed, so the member may be running.
 
 use super::Error;
-use super::printer::{Format, Printer};
+use super::printer::Printer;
 use super::record_row::{EndRow, LogRow, RecordRow, UsableSnapshotRow};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, WalError, WalReader, usable_snapshots};
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 const LOG_DIRS: [&str; 3] = ["", "wal", "member/wal"];
 
 /// How many bytes of each payload are printed by default.
-const PREVIEW_BYTES: usize = 64;
+pub(super) const PREVIEW_BYTES: usize = 64;
 
 /// Finds the log of the member in `dir`, or the logs of all members whose data directories are in `dir`.
 pub(super) fn find_logs(dir: &Path) -> Result<Vec<PathBuf>, Error> {
@@ -55,14 +55,9 @@ fn log_of(dir: &Path) -> Result<Option<PathBuf>, Error> {
 pub(super) fn print_log(
     dir: &Path,
     has_title: bool,
-    out: impl Write,
-    format: Format,
-    preview: usize,
-    header: bool,
+    mut printer: Printer<impl Write>,
 ) -> Result<(), Error> {
     let disk = OsDisk::buffered();
-    let preview = if preview == 0 { PREVIEW_BYTES } else { preview };
-    let mut printer = Printer::new(out, format, preview, header);
     if has_title {
         printer.print(&LogRow { log: dir.display().to_string() }).map_err(Error::Write)?;
     }

@@ -23,7 +23,7 @@ mod recording;
 mod unframe;
 
 use crate::frame::Stream;
-use crate::input::{self, Source};
+use crate::input;
 use crate::json::{Written, as_read_back};
 use crate::tap::INDEX;
 use decode::{Filled, FrameDecoder};
@@ -71,19 +71,16 @@ pub struct Options {
 pub fn run(path: &Path, options: &Options) -> ExitCode {
     if !path.is_dir() {
         return print_each(Ok(vec![path]), |path, out| {
-            let header = out.get_ref().is_terminal();
-            let printer = Printer::new(out, options.format, options.preview, header);
             let request = StreamRequest::for_response(path);
-            Inspector::new(request, None, options, printer).inspect_file(path)
+            Inspector::new(request, None, options, printer(out, options)).inspect_file(path)
         });
     }
     print_each(recording::find_recordings(path), |recording, out| {
         let Recording { path, name, request } = recording;
-        let header = out.get_ref().is_terminal();
         if options.format == Format::Table {
             writeln!(out, "{name}: {request}").map_err(Error::Write)?;
         }
-        let printer = Printer::new(out, options.format, options.preview, header);
+        let printer = printer(out, options);
         let inspected =
             Inspector::new(Some(*request), Some(name), options, printer).inspect_file(path);
         inspected.or_else(|error| error.in_recording(name))
@@ -98,13 +95,17 @@ pub fn run(path: &Path, options: &Options) -> ExitCode {
 pub fn run_wal(dir: &Path, options: &Options) -> ExitCode {
     let logs = log::find_logs(dir);
     let has_titles = logs.as_ref().is_ok_and(|logs| logs.len() > 1);
-    print_each(logs, |log, out| {
-        let header = out.get_ref().is_terminal();
-        log::print_log(log, has_titles, out, options.format, options.preview, header)
-    })
+    let preview = if options.preview == 0 { log::PREVIEW_BYTES } else { options.preview };
+    let options = Options { preview, ..*options };
+    print_each(logs, |log, out| log::print_log(log, has_titles, printer(out, &options)))
 }
 
 type Stdout = BufWriter<StdoutLock<'static>>;
+
+fn printer<'a>(out: &'a mut Stdout, options: &Options) -> Printer<&'a mut Stdout> {
+    let header = out.get_ref().is_terminal();
+    Printer::new(out, options.format, options.preview, header)
+}
 
 /// Prints one input after the other. After an error it continues with the next input.
 fn print_each<T>(
@@ -187,7 +188,7 @@ impl<'a, W: Write> Inspector<'a, W> {
 
     fn inspect_file(&mut self, path: &Path) -> Result<(), Error> {
         let failed = |error| Error::Read { path: path.to_owned(), error };
-        let inspected = self.inspect(Source::open(path).map_err(failed)?, failed);
+        let inspected = self.inspect(input::open(path).map_err(failed)?, failed);
         inspected.map_err(|error| match error {
             Error::Decode(error)
                 if self.is_guessed && matches!(error.kind, DecodeErrorKind::FrameKind(_)) =>

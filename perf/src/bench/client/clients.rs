@@ -16,7 +16,7 @@ use super::options::{Load, Operation};
 use super::streams::{Lease, Watchers};
 use crate::bench::error::Fault;
 use crate::bench::objects::Objects;
-use crate::bench::pace::{Pace, latencies};
+use crate::bench::pace::{Pace, latencies, record};
 use crate::grpc::{Channel, Method, PREFIX_BYTES, Target, frame};
 
 const KEY_BYTES: usize = 8;
@@ -67,8 +67,7 @@ impl Run {
     }
 
     pub(super) fn record(&self, began: Instant) {
-        let ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.latencies.borrow_mut().saturating_record(ns);
+        record(&mut self.latencies.borrow_mut(), began.elapsed());
     }
 }
 
@@ -145,7 +144,7 @@ impl Clients {
             Length::Operations { count, .. } => (Duration::MAX, count),
         };
         let run = Run {
-            latencies: RefCell::new(latencies()?),
+            latencies: RefCell::new(latencies()),
             puts: Cell::new(0),
             left: Cell::new(operations),
             pace: Pace::new(time, self.rate)?,

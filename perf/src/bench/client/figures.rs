@@ -106,19 +106,10 @@ mod tests {
     fn measured(written_bytes: u64) -> Measured {
         let threads = [("clients", 900.0), ("database", 100.0), ("idle", 0.0), ("member", 250.0)];
         let threads_us = threads.map(|(name, us)| (name.to_owned(), us)).into();
-        let trial = Trial {
-            operations: 100,
-            seconds: 1.0,
-            latencies_us: Vec::new(),
-            leader: Consumed::default(),
-            followers: Consumed::default(),
-            peak_bytes: vec![1, 1],
-            fsyncs: None,
-        };
-        Measured {
-            trial,
-            used: vec![Used { cpu_us: 0.0, threads_us, switches: 50, written_bytes }],
-        }
+        let trial =
+            Trial { operations: 100, seconds: 1.0, peak_bytes: vec![1, 1], ..Trial::default() };
+        let used = Used { cpu_us: 0.0, threads_us, switches: 50, written_bytes };
+        Measured { trial, used: vec![used] }
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl GoClients {
         if operations.is_some_and(|wanted| ran.ops < wanted) {
             return Err("it took too long".to_owned().into());
         }
-        let mut latencies = latencies()?;
+        let mut latencies = latencies();
         for (ns, count) in ran.histogram {
             latencies.saturating_record_n(ns, count);
         }

@@ -14,6 +14,7 @@ use raftwire_count::{load::Load, ours::Ours, plain::Plain, wire::StreamKind};
 
 use super::error::BenchError;
 use super::etcd::contenders;
+use super::pace::record;
 use super::progress::Progress;
 use super::report::row::{
     ALLOCATED, ALLOCATIONS, COPIED, Measure, OURS, PASS_MAX, PASS_P50, PASS_P99, PLAIN, Part, Row,
@@ -172,9 +173,7 @@ fn compete(
         let Some(codec) = codecs.get_mut(at) else {
             return etcds[at - names.len()].measure(load, operation, plan.seed, plan.budget);
         };
-        let timed = codec.time(operation, plan.budget, |time| {
-            passes_ns[at].saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
-        });
+        let timed = codec.time(operation, plan.budget, |time| record(&mut passes_ns[at], time));
         Ok((timed.map_err(|what| wrong(at, what))?, used[at]))
     })?;
     let names = names.iter().chain(etcds.iter().map(|etcd| &etcd.name)).enumerate();

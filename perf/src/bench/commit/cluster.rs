@@ -7,12 +7,10 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::protocol::{
-    Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Started, Usage,
-};
+use super::protocol::{Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Usage};
 use super::trace::Paths;
 use crate::bench::error::{BenchError, Fault};
-use crate::bench::process::{Consumed, Contender, Nothing, Process};
+use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process, Url};
 use crate::bench::scratch::Scratch;
 use crate::bench::syscalls::Counter;
 use crate::bench::trial::Trial;
@@ -26,9 +24,6 @@ pub(crate) struct Cluster {
     // Dropped after the processes have ended.
     scratch: Scratch,
 }
-
-/// Any id. All members must have the same.
-const CLUSTER: &str = "cdf818194e3a8c32";
 
 /// The defaults of etcd since 3.6.
 const SNAPSHOT_ENTRIES: u64 = 10_000;
@@ -85,8 +80,8 @@ impl Cluster {
                 snapshot_entries: SNAPSHOT_ENTRIES,
                 catch_up_entries: CATCH_UP_ENTRIES,
             };
-            let started: Started = self.ask(id, "start", start, ANSWER_TIME_MAX)?;
-            founders.push(Founder { id, url: started.url });
+            let Url { url } = self.ask(id, "start", start, ANSWER_TIME_MAX)?;
+            founders.push(Founder { id, url });
         }
         self.ask_all::<Nothing>("connect", Connect { members: founders })?;
         self.ask::<Elected>(1, "campaign", Nothing {}, CAMPAIGN_TIME_MAX)?;
@@ -121,15 +116,11 @@ impl Cluster {
             let total: u64 = used.iter().map(|(_, fsyncs)| fsyncs).sum();
             total as f64 / used.len() as f64 / ran.ops as f64
         };
-        let percentiles = [0.5, 0.99, 0.999].map(|part| quantile_ns(&ran.histogram, part));
+        let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|part| quantile_ns(&ran.histogram, part));
         Ok(Trial {
             operations: ran.ops,
             seconds: ran.seconds,
-            latencies_us: percentiles
-                .iter()
-                .chain([&ran.max_ns])
-                .map(|ns| *ns as f64 / 1e3)
-                .collect(),
+            latencies_us: [p50, p99, p999, ran.max_ns].map(|ns| ns as f64 / 1e3).into(),
             leader: ran.usage / ran.ops,
             followers: followers / ran.ops,
             peak_bytes: self.members.iter().map(Process::peak_memory_bytes).collect(),
@@ -160,8 +151,7 @@ impl Cluster {
     ///
     /// Returns what each member consumed, with the number of its fsyncs.
     fn run(&mut self, run: Run) -> Result<(Ran, Vec<(Consumed, u64)>), BenchError> {
-        let ran = self.try_run(run).map_err(|reason| self.failed(reason))?;
-        let (ran, before, after) = ran;
+        let (ran, before, after) = self.try_run(run).map_err(|reason| self.failed(reason))?;
         let states = self.states().map_err(|reason| self.failed(reason))?;
         if let Some(fault) = fault(&states, before[0].applied, ran.ops) {
             return Err(BenchError::wrong(&self.name, &self.load, fault));

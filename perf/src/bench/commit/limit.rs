@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 
 use super::options::Load;
 use crate::bench::error::BenchError;
-use crate::bench::pace::latencies;
+use crate::bench::pace::{latencies, record};
 use crate::bench::process::Consumed;
 use crate::bench::report::About;
 use crate::bench::report::row::{BARE_FSYNC, COMMIT, CPU, P50, Part, RATE, Row};
@@ -82,7 +82,7 @@ impl Limit {
     }
 
     fn time(&self, length: Duration) -> io::Result<Timed> {
-        let mut all = latencies()?;
+        let mut all = latencies();
         let mut each = vec![all.clone(); self.files.len()];
         let (began, before) = (Instant::now(), Consumed::now());
         thread::scope(|scope| {
@@ -107,7 +107,7 @@ impl Limit {
             file.write_all_at(&self.batch, at as u64)?;
             file.sync_data()?;
             let took = began.elapsed();
-            latencies.saturating_record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+            record(latencies, took);
             if began + took >= end {
                 break;
             }

@@ -18,9 +18,9 @@ use raftwire_etcd::Server;
 use raftwire_storage::disk::OsDisk;
 
 use super::proposers::{self, Sampled};
-use super::protocol::{Checked, Connect, Elected, Sample, Start, Started, Usage};
+use super::protocol::{Checked, Connect, Elected, Sample, Start, Usage};
 use super::trace::{Append, Proposal, Trace};
-use crate::bench::process::{Request, serve, write};
+use crate::bench::process::{Request, Url, serve, write};
 
 const CAMPAIGN_TIME_MAX: Duration = Duration::from_secs(30);
 /// How often the member campaigns, and how often it looks at the result.
@@ -92,14 +92,14 @@ impl Member {
         self.server.as_ref().ok_or_else(|| "the cluster is not founded".to_owned())
     }
 
-    fn start(&mut self, start: Start) -> Result<Started, String> {
+    fn start(&mut self, start: Start) -> Result<Url, String> {
         if self.started.is_some() || self.server.is_some() {
             return Err("already started".to_owned());
         }
         let listener = TcpListener::bind("127.0.0.1:0").map_err(|error| error.to_string())?;
         let address = listener.local_addr().map_err(|error| error.to_string())?;
         self.started = Some((start, listener));
-        Ok(Started { url: format!("http://{address}") })
+        Ok(Url { url: format!("http://{address}") })
     }
 
     fn connect(&mut self, connect: &Connect) -> Result<(), String> {

@@ -11,7 +11,7 @@ use raftwire_etcd::Server;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::protocol::{Ran, Run};
-use crate::bench::pace::{Pace, latencies};
+use crate::bench::pace::{Pace, latencies, record};
 use crate::bench::process::Consumed;
 
 /// More is a typing error.
@@ -93,7 +93,7 @@ impl Load {
         let _entered = server.node.handle().enter();
         Ok(Self {
             run,
-            results: Mutex::new((latencies()?, Vec::new())),
+            results: Mutex::new((latencies(), Vec::new())),
             has_failed: AtomicBool::new(false),
             pace: Pace::new(Duration::from_millis(run.duration_ms), run.rate)?,
         })
@@ -143,7 +143,7 @@ impl Proposer {
             ended = Instant::now();
             let returned_ns = called.map_or(0, |_| monotonic_ns());
             let (latencies, sampled) = &mut *load.results();
-            latencies.saturating_record(ns(ended - began));
+            record(latencies, ended - began);
             if let Some(called_ns) = called
                 && applied.index.is_multiple_of(sample_every)
             {
@@ -181,10 +181,6 @@ fn change(bytes: &mut Bytes, write: impl FnOnce(&mut [u8])) {
 fn monotonic_ns() -> u64 {
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
-}
-
-fn ns(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

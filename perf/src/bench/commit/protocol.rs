@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bench::process::Consumed;
 
-/// `start`: listens.
+/// `start`: listens, and answers with its `Url`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Start {
     pub(crate) id: u64,
@@ -13,12 +13,6 @@ pub(crate) struct Start {
     pub(crate) dir: String,
     pub(crate) snapshot_entries: u64,
     pub(crate) catch_up_entries: u64,
-}
-
-/// The answer to `start`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Started {
-    pub(crate) url: String,
 }
 
 /// `connect`: founds the cluster with these members.

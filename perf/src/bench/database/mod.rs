@@ -91,11 +91,8 @@ pub(super) fn measure(
     };
     // Pages may be half full, and a commit copies each page that it changes.
     let file_bytes = |step: &Step| 3 * step.load.count as u64 * step.load.value_bytes as u64;
-    expect_room_for_data(
-        &folder,
-        0,
-        processes.iter().flatten().map(file_bytes).max().unwrap_or(0),
-    )?;
+    let largest = processes.iter().flatten().map(file_bytes).max().unwrap_or(0);
+    expect_room_for_data(&folder, 0, largest)?;
     let progress = Progress::new(processes.len() + members.len() * servers.len());
     for steps in &processes {
         progress.show(format!("{} {}", steps[0].operation, steps[0].input));
@@ -104,14 +101,8 @@ pub(super) fn measure(
     }
     for data in &members {
         for contender in &servers {
-            report.rows.extend(measure_member(
-                data,
-                options.cold,
-                &folder,
-                contender,
-                &plan,
-                &progress,
-            )?);
+            let rows = measure_member(data, options.cold, &folder, contender, &plan, &progress)?;
+            report.rows.extend(rows);
             progress.input_done();
         }
     }
@@ -147,12 +138,10 @@ fn measure_member(
             upkeep.measure(&member, &channel, plan, &mut row).await?;
             rows.extend((has_cold_rows || upkeep != Upkeep::FirstCompaction).then_some(row));
         }
-        let mut row = begin(RESTART);
-        member.restart(plan.repetitions, Cache::Kept, &mut row).await?;
-        rows.push(row);
-        if has_cold_rows {
-            let mut row = begin(COLD_RESTART);
-            member.restart(plan.repetitions, Cache::Emptied, &mut row).await?;
+        let cold = has_cold_rows.then_some((COLD_RESTART, Cache::Emptied));
+        for (operation, cache) in [(RESTART, Cache::Kept)].into_iter().chain(cold) {
+            let mut row = begin(operation);
+            member.restart(plan.repetitions, cache, &mut row).await?;
             rows.push(row);
         }
         Ok(rows)

@@ -12,7 +12,7 @@ use raftwire_etcd::messages::{SnapshotRequest, SnapshotResponse};
 use super::member::{BATCH_OBJECTS, Member};
 use crate::bench::error::Fault;
 use crate::bench::objects::{OBJECT_BYTES, Objects};
-use crate::bench::pace::{Pace, latencies};
+use crate::bench::pace::{Pace, latencies, record};
 use crate::bench::report::row::{
     DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, MAX, P50, P99, QUIET, Row, UPKEEP,
 };
@@ -61,7 +61,7 @@ impl Upkeep {
         row: &mut Row,
     ) -> Result<(), Fault> {
         let objects = &member.objects;
-        let latencies = RefCell::new(latencies()?);
+        let latencies = RefCell::new(latencies());
         let has_p99 = || latencies.borrow().len() as f64 * 0.01 >= FEW_SAMPLES_BEYOND_MIN;
         let mut times_ms = Vec::new();
         for repetition in 0..REPETITIONS_FACTOR_MAX * plan.repetitions {
@@ -125,8 +125,7 @@ async fn put_during(
             // No two clients put the same object.
             let number = at + CLIENTS * rng.usize(..objects.count() / CLIENTS);
             objects.put(&mut put, number).await?;
-            let ns = u64::try_from(due.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            latencies.borrow_mut().saturating_record(ns);
+            record(&mut latencies.borrow_mut(), due.elapsed());
         }
         Ok::<_, Fault>(())
     };

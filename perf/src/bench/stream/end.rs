@@ -6,15 +6,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::ValueEnum;
+use raftwire::transport::Polling;
 
 use super::bare::Bare;
-use super::ours::Ours;
+use super::ours::{Ours, POLLED};
 use super::plain::Plain;
-use super::protocol::{AnswerEvery, Connect, Run, Start, Url, Usage};
+use super::protocol::{AnswerEvery, Connect, Run, Start, Usage};
 use super::stub::Stub;
 use super::tonic::Tonic;
 use super::transport::Transport;
-use crate::bench::process::{Request, serve, write};
+use crate::bench::process::{Request, Url, serve, write};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -38,10 +39,18 @@ enum Which {
 pub(crate) fn run(args: &Args) -> ExitCode {
     match args.transport {
         Which::Raftwire => drive(Ours::start),
-        Which::RaftwirePolling => drive(Ours::start_polling),
-        Which::RaftwireSleeping => drive(Ours::start_sleeping),
-        Which::RaftwireAdaptive => drive(Ours::start_adaptive),
-        Which::RaftwireWithoutParts => drive(Ours::start_without_parts),
+        Which::RaftwirePolling => drive::<Ours>(|start, stub| {
+            Ours::start_with(start, stub, |it| it.polling = Polling::For(POLLED))
+        }),
+        Which::RaftwireSleeping => drive::<Ours>(|start, stub| {
+            Ours::start_with(start, stub, |it| it.polling = Polling::Never)
+        }),
+        Which::RaftwireAdaptive => drive::<Ours>(|start, stub| {
+            Ours::start_with(start, stub, |it| it.polling = Polling::Adaptive)
+        }),
+        Which::RaftwireWithoutParts => drive::<Ours>(|start, stub| {
+            Ours::start_with(start, stub, |it| it.snapshot_limits.sends_parts = false)
+        }),
         Which::Plain => drive(Plain::start),
         Which::Tonic => drive(Tonic::start),
         Which::Bare => drive(Bare::start),

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use raftwire::raftpb::{Message, MessageType, Snapshot, SnapshotMetadata};
 use raftwire::transport::{
-    Driver as OurDriver, Event, MessageHandler, PeerUrl, Polling, SnapshotBody, SnapshotReader,
-    StreamStats, Transport as OurTransport, TransportConfig,
+    Driver as OurDriver, Event, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader, StreamStats,
+    Transport as OurTransport, TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
 
@@ -32,7 +32,7 @@ pub(crate) const ABOUT_ADAPTIVE: &str = "as raftwire, but a reader without data 
     to 100 us if answers usually come within 30 us.";
 
 /// Longer than any round trip, so that the reader never sleeps.
-const POLLED: Duration = Duration::from_millis(1);
+pub(crate) const POLLED: Duration = Duration::from_millis(1);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -89,35 +89,8 @@ impl Raft {
 }
 
 impl Ours {
-    pub(crate) fn start_polling(
-        start: Start<'_>,
-        stub: &Arc<Stub<Message>>,
-    ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, |config| config.polling = Polling::For(POLLED))
-    }
-
-    pub(crate) fn start_sleeping(
-        start: Start<'_>,
-        stub: &Arc<Stub<Message>>,
-    ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, |config| config.polling = Polling::Never)
-    }
-
-    pub(crate) fn start_adaptive(
-        start: Start<'_>,
-        stub: &Arc<Stub<Message>>,
-    ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, |config| config.polling = Polling::Adaptive)
-    }
-
-    pub(crate) fn start_without_parts(
-        start: Start<'_>,
-        stub: &Arc<Stub<Message>>,
-    ) -> Result<(Self, String), String> {
-        Self::start_with(start, stub, |config| config.snapshot_limits.sends_parts = false)
-    }
-
-    fn start_with(
+    /// Starts a variant of raftwire. `adjust` changes its settings.
+    pub(crate) fn start_with(
         start: Start<'_>,
         stub: &Arc<Stub<Message>>,
         adjust: fn(&mut TransportConfig),

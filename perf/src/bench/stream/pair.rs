@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use super::protocol::{
-    AnswerEvery, Certificates, Connect, FOLLOWER, LEADER, Ran, Run, SendSnapshot, Start, Url, Usage,
+    AnswerEvery, Certificates, Connect, FOLLOWER, LEADER, Ran, Run, SendSnapshot, Start, Usage,
 };
 use super::tls::negotiated;
 use crate::bench::error::BenchError;
-use crate::bench::process::{Consumed, Contender, Nothing, Process};
+use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process, Url};
 use crate::bench::report::About;
 use crate::bench::syscalls::Counter;
 use crate::bench::trial::Trial;
@@ -20,9 +20,6 @@ pub(crate) struct Pair {
     leader: Process,
     follower: Process,
 }
-
-/// Any id. Both ends must have the same.
-const CLUSTER: &str = "cdf818194e3a8c32";
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(40);
@@ -103,19 +100,17 @@ impl Pair {
             self.follower.reset_peak_memory();
             let (ran, received, follower) = self.run(run)?;
             if ran.messages > 0 && ran.seconds > 0.0 {
+                let latencies_us = ran.rtt_us.map(|us| vec![us.p50, us.p99, us.p999]);
                 return Ok(Trial {
                     operations: ran.messages,
                     seconds: ran.seconds,
-                    latencies_us: ran
-                        .rtt_us
-                        .map_or_else(Vec::new, |us| vec![us.p50, us.p99, us.p999]),
+                    latencies_us: latencies_us.unwrap_or_default(),
                     leader: ran.usage / ran.messages,
                     // Messages that the leader sent at the end of its time still arrive.
                     followers: follower / received,
-                    peak_bytes: vec![
-                        self.leader.peak_memory_bytes(),
-                        self.follower.peak_memory_bytes(),
-                    ],
+                    peak_bytes: [&self.leader, &self.follower]
+                        .map(Process::peak_memory_bytes)
+                        .into(),
                     fsyncs: None,
                 });
             }
@@ -152,16 +147,7 @@ impl Pair {
             peak_bytes.push(end.peak_memory_bytes() - idle_bytes);
         }
         let [leader, followers] = consumed;
-        let latencies_us = Vec::new();
-        Ok(Trial {
-            operations: 1,
-            seconds,
-            latencies_us,
-            leader,
-            followers,
-            peak_bytes,
-            fsyncs: None,
-        })
+        Ok(Trial { operations: 1, seconds, leader, followers, peak_bytes, ..Trial::default() })
     }
 
     /// Returns the system calls of both processes for one message, if they can be counted.

@@ -9,7 +9,7 @@ use crate::bench::process::Consumed;
 pub(crate) const LEADER: u64 = 1;
 pub(crate) const FOLLOWER: u64 = 2;
 
-/// `start`: listens.
+/// `start`: listens, and answers with its `Url`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Start<'a> {
     pub(crate) id: u64,
@@ -27,12 +27,6 @@ pub(crate) struct Start<'a> {
 pub(crate) struct Certificates<'a> {
     /// The folder for a certificate that the end generates, as etcd does for `--peer-auto-tls`.
     pub(crate) auto: &'a str,
-}
-
-/// The answer to `start`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Url {
-    pub(crate) url: String,
 }
 
 /// `connect`: connects with the other end.

@@ -15,7 +15,7 @@ use crate::bench::report::row::{LAST_RELEASE, OURS, Part, RATE, Row, SNAPSHOT, T
 use crate::bench::report::{PartRun, Report};
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{Scratch, remove_on_signals};
-use crate::bench::trial::{Settings, run_trials, summarize};
+use crate::bench::trial::{Plan, Settings, run_trials, summarize};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of snapshot")]
@@ -88,14 +88,9 @@ pub(crate) fn measure(
         row.set(&THROUGHPUT, row.value(&RATE).map(|rate| rate * megabytes));
         report.rows.push(row);
     }
-    Ok(PartRun {
-        part: Part::Snapshot,
-        elapsed_s: 0.0,
-        repetitions: plan.repetitions,
-        measurement_ms: 0.0,
-        conditions: [(TMPFS.to_owned(), text(&options.tmpfs))].into(),
-        contenders: all.into_iter().map(|it| it.about).collect(),
-    })
+    let conditions = [(TMPFS.to_owned(), text(&options.tmpfs))].into();
+    let contenders = all.into_iter().map(|it| it.about).collect();
+    Ok(Plan { budget: Duration::ZERO, ..plan }.part_run(Part::Snapshot, conditions, contenders))
 }
 
 fn write_database(path: &std::path::Path, mib: u32, seed: u64) -> std::io::Result<()> {

@@ -11,6 +11,7 @@ use hdrhistogram::Histogram;
 
 use super::message::{Arrived, Message};
 use super::protocol::{Answers, Ran, RoundTrips, Run};
+use crate::bench::pace::{latencies, record};
 use crate::bench::process::Consumed;
 use crate::bench::shape::{FIRST_INDEX, Shape};
 
@@ -186,7 +187,7 @@ impl<M: Message> Leader<M> {
             started: now,
             consumed: Consumed::default(),
             sent_at: now,
-            round_trips_ns: (run.answers == Answers::RoundTrip).then(histogram),
+            round_trips_ns: (run.answers == Answers::RoundTrip).then(latencies),
             ran: None,
         }
     }
@@ -221,8 +222,7 @@ impl<M: Message> Leader<M> {
         }
         self.answered = answered;
         if let Some(histogram) = &mut self.round_trips_ns {
-            let ns = u64::try_from(self.sent_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            histogram.saturating_record(ns);
+            record(histogram, self.sent_at.elapsed());
         }
         if self.limit.is_none()
             && (answered / group).is_multiple_of(self.answers_per_clock)
@@ -276,11 +276,6 @@ impl<M: Message> Follower<M> {
         }
         Ok(())
     }
-}
-
-fn histogram() -> Histogram<u64> {
-    let histogram = Histogram::new_with_bounds(1, 60_000_000_000, 3);
-    histogram.unwrap_or_else(|_| unreachable!("the bounds are valid"))
 }
 
 fn percentiles(histogram: &Histogram<u64>) -> RoundTrips {
