@@ -4,13 +4,18 @@
 //! allocator counts the whole process, so this test has a binary of its own.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
-use bytes::{Buf, BufMut, Bytes};
+mod appends;
+
+use appends::{Appends, Shape, shape};
+use bytes::{Buf, BufMut};
 use futures_util::{Sink, Stream};
+use raftwire::MemberId;
 use raftwire::buf::{Pool, PoolConfig, ReceiveBuffer, WriteQueue};
 use raftwire::codec::framed::MsgAppV2;
 use raftwire::codec::{CodecConfig, FrameKind, msgappv2};
-use raftwire::raftpb::{Entry, Message, MessageType, RaftMessage};
+use raftwire::raftpb::{Message, RaftMessage};
 use raftwire_testkit::CountingAllocator;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -24,23 +29,10 @@ use tokio_util::codec::Framed;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
-/// The size of the messages, and their number.
-struct Shape {
-    entries: usize,
-    entry_bytes: usize,
-    messages: u64,
-    /// How many messages the consumer holds.
-    held: usize,
-}
-
 impl Shape {
     fn frame_bytes(&self) -> usize {
         self.entries * (self.entry_bytes + 20)
     }
-}
-
-const fn shape(entries: usize, entry_bytes: usize, messages: u64, held: usize) -> Shape {
-    Shape { entries, entry_bytes, messages, held }
 }
 
 /// All tested shapes. There are fewer of the largest messages, which have 4 MiB each, to limit time
@@ -56,44 +48,6 @@ const SHAPES: [Shape; 9] = [
     shape(64, 1 << 10, 100_000, 1000),
     shape(64, 64 << 10, 2_000, 32),
 ];
-
-/// Creates a leader's messages. They share the payloads, like the entries of a log.
-struct Leader {
-    message: Message,
-}
-
-impl Leader {
-    fn new(shape: &Shape) -> Self {
-        let entry = |_| Entry {
-            term: 5,
-            data: Some(Bytes::from(vec![7; shape.entry_bytes])),
-            ..Entry::default()
-        };
-        let mut entries: Vec<_> = (0..shape.entries).map(entry).collect();
-        for (position, entry) in entries.iter_mut().enumerate() {
-            entry.index = 1 + position as u64;
-        }
-        let message = Message {
-            message_type: MessageType::APP,
-            term: 5,
-            log_term: 5,
-            entries: entries.into(),
-            ..Message::default()
-        };
-        Self { message }
-    }
-
-    fn next(&mut self) -> &Message {
-        let message = &mut self.message;
-        let count = message.entries.len() as u64;
-        message.index += count;
-        message.commit = message.index;
-        for entry in message.entries.iter_mut() {
-            entry.index += count;
-        }
-        message
-    }
-}
 
 /// Returns how many messages may be in the channel to the consumer.
 ///
@@ -161,11 +115,8 @@ fn consumer(
         let mut bytes = 0;
         let mut warm = false;
         while let Some(message) = receiver.receive() {
-            bytes += message
-                .entries
-                .iter()
-                .map(|entry| entry.data.as_ref().map_or(0, |data| data.len() as u64))
-                .sum::<u64>();
+            let data = message.entries.iter().filter_map(|entry| entry.data.as_ref());
+            bytes += data.map(|data| data.len() as u64).sum::<u64>();
             last.push_back(message);
             if !warm && last.len() == most {
                 wait.recv().unwrap();
@@ -178,7 +129,6 @@ fn consumer(
         }
         bytes
     };
-    #[allow(clippy::disallowed_methods, reason = "a test may start a thread")]
     (channel, go, std::thread::spawn(consume))
 }
 
@@ -188,16 +138,11 @@ fn peak_rss_kib() -> u64 {
     line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok()).unwrap_or_default()
 }
 
-#[allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
-fn now() -> Instant {
-    Instant::now()
-}
-
 /// Encodes and decodes messages of `shape`, and returns the number of allocations after the
 /// warm-up.
 fn run(shape: &Shape) -> u64 {
     let pool = Pool::new(PoolConfig::default());
-    let mut leader = Leader::new(shape);
+    let mut leader = Appends::new(shape, MemberId(0), MemberId(0));
     let mut encoder = msgappv2::Encoder::new(CodecConfig::default());
     let mut queue = WriteQueue::new();
     let mut decoder = msgappv2::Decoder::<Message>::new(CodecConfig::default());
@@ -211,7 +156,7 @@ fn run(shape: &Shape) -> u64 {
     let mut sent = 0;
     let mut app_entries = 0;
     let mut before = 0;
-    let now = now();
+    let now = Instant::now();
     for number in 0..warm_up + shape.messages {
         if number == warm_up {
             before = ALLOCATOR.allocations();
@@ -299,7 +244,7 @@ fn run_framed(shape: &Shape, held: usize) -> u64 {
     let codec = MsgAppV2::<Message>::with_pool(CodecConfig::default(), pool);
     let mut framed = pin!(Framed::new(Loopback::default(), codec));
     let mut context = Context::from_waker(Waker::noop());
-    let mut leader = Leader::new(shape);
+    let mut leader = Appends::new(shape, MemberId(0), MemberId(0));
     let most = if held == 0 { 0 } else { held_warming_up(shape) };
     let mut last = VecDeque::with_capacity(most + 1);
     let blocks = 4 * PoolConfig::default().block_bytes / shape.frame_bytes();
@@ -311,12 +256,13 @@ fn run_framed(shape: &Shape, held: usize) -> u64 {
             before = ALLOCATOR.allocations();
         }
         assert!(framed.as_mut().poll_ready(&mut context).is_ready());
-        framed.as_mut().start_send(leader.next()).unwrap();
+        let sent = leader.next();
+        framed.as_mut().start_send(sent).unwrap();
         assert!(framed.as_mut().poll_flush(&mut context).is_ready());
         let Poll::Ready(Some(Ok(frame))) = framed.as_mut().poll_next(&mut context) else {
             panic!("what was sent has arrived");
         };
-        assert_eq!(frame.message, leader.message);
+        assert_eq!(&frame.message, sent);
         last.push_back(frame.message);
         if last.len() > if number < warm_up { most } else { held } {
             last.pop_front();

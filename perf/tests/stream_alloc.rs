@@ -7,18 +7,20 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
-use bytes::Bytes;
-use raftwire::raftpb::{Entry, Message, MessageType};
+mod appends;
+
+use appends::{Appends, Shape, shape};
+use raftwire::raftpb::{Message, MessageType};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::{Driver, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::CountingAllocator;
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{ChildStdin, ChildStdout, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Waker};
@@ -28,15 +30,6 @@ use std::time::{Duration, Instant};
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
-/// The size of the messages in a round.
-struct Shape {
-    entries: usize,
-    entry_bytes: usize,
-    messages: u64,
-    /// How many messages the follower's consumer keeps.
-    held: usize,
-}
-
 impl Shape {
     /// The number of messages in flight: 1024, but at most 32 MiB.
     fn window(&self) -> u64 {
@@ -45,10 +38,6 @@ impl Shape {
 }
 
 const WINDOW_BYTES: usize = 32 << 20;
-
-const fn shape(entries: usize, entry_bytes: usize, messages: u64, held: usize) -> Shape {
-    Shape { entries, entry_bytes, messages, held }
-}
 
 /// All sizes that are tested. Rounds with larger messages have fewer of them.
 const SHAPES: [Shape; 10] = [
@@ -133,9 +122,8 @@ struct Leader {
     acknowledged: Condvar,
 }
 
-/// The message that is sent again and again, with new indexes.
 struct Log {
-    message: Message,
+    appends: Appends,
     sent: u64,
     acknowledged: u64,
     /// How many messages are sent in total.
@@ -144,22 +132,8 @@ struct Log {
 
 impl Leader {
     fn new(transport: Transport<Message>, shape: &Shape) -> Self {
-        let entry = |position| Entry {
-            term: 5,
-            index: 1 + position as u64,
-            data: Some(Bytes::from(vec![7; shape.entry_bytes])),
-            ..Entry::default()
-        };
-        let message = Message {
-            message_type: MessageType::APP,
-            from: MemberId(LEADER.0),
-            to: MemberId(FOLLOWER.0),
-            term: 5,
-            log_term: 5,
-            entries: (0..shape.entries).map(entry).collect(),
-            ..Message::default()
-        };
-        let log = Log { message, sent: 0, acknowledged: 0, goal: 0 };
+        let appends = Appends::new(shape, LEADER, FOLLOWER);
+        let log = Log { appends, sent: 0, acknowledged: 0, goal: 0 };
         Self { transport, log: Mutex::new(log), acknowledged: Condvar::new() }
     }
 
@@ -168,14 +142,7 @@ impl Leader {
             return;
         }
         log.sent += 1;
-        let message = &mut log.message;
-        let count = message.entries.len() as u64;
-        message.index += count;
-        message.commit = message.index;
-        for entry in message.entries.iter_mut() {
-            entry.index += count;
-        }
-        self.transport.send(message).unwrap();
+        self.transport.send(log.appends.next()).unwrap();
     }
 
     /// Sends `messages` more, with `window` of them in flight, and waits for all answers.
@@ -205,7 +172,7 @@ impl MessageHandler<Message> for Leader {
 
 /// The process of the follower.
 struct FollowerProcess {
-    process: Child,
+    _process: Killed,
     commands: ChildStdin,
     answers: BufReader<ChildStdout>,
     line: String,
@@ -225,7 +192,7 @@ impl FollowerProcess {
             .unwrap();
         let commands = process.stdin.take().unwrap();
         let answers = BufReader::new(process.stdout.take().unwrap());
-        Self { process, commands, answers, line: String::with_capacity(1 << 10) }
+        Self { _process: Killed(process), commands, answers, line: String::with_capacity(1 << 10) }
     }
 
     /// Sends a command and returns the answer.
@@ -238,13 +205,6 @@ impl FollowerProcess {
                 return answer.trim_end().parse().unwrap();
             }
         }
-    }
-}
-
-impl Drop for FollowerProcess {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -269,6 +229,24 @@ fn connect(number: usize, shape: &Shape, follower: &mut FollowerProcess) -> Memb
     leader
 }
 
+/// Repeats `round` until each end makes exactly `expected` allocations in it. Returns the number of rounds.
+fn repeat(what: &str, expected: u64, follower: &mut FollowerProcess, round: impl Fn()) -> u64 {
+    let mut rounds = Vec::new();
+    loop {
+        follower.call("begin", 0);
+        let before = ALLOCATOR.allocations();
+        round();
+        let ours = ALLOCATOR.allocations() - before;
+        let theirs = follower.call("end", 0);
+        if (ours, theirs) == (expected, expected) {
+            println!("{what}: {expected} allocations at each end, after {rounds:?}");
+            return rounds.len() as u64 + 1;
+        }
+        rounds.push((ours, theirs));
+        assert!(rounds.len() < ROUNDS_MAX, "{what}: {rounds:?}");
+    }
+}
+
 /// Repeats a round of messages until it does not allocate, apart from rustls.
 fn exchange_messages(number: usize, follower: &mut FollowerProcess) {
     let shape = &SHAPES[number];
@@ -277,32 +255,13 @@ fn exchange_messages(number: usize, follower: &mut FollowerProcess) {
         _ => (shape.window(), 0),
     };
     let leader = connect(number, shape, follower);
-    let mut rounds = Vec::new();
-    loop {
-        follower.call("begin", 0);
-        let before = ALLOCATOR.allocations();
-        leader.raft.run(shape.messages, window);
-        let ours = ALLOCATOR.allocations() - before;
-        let theirs = follower.call("end", 0);
-        rounds.push((ours, theirs));
-        if (ours, theirs) == (expected, expected) {
-            break;
-        }
-        let what = format!("{} x {} B", shape.entries, shape.entry_bytes);
-        assert!(rounds.len() < ROUNDS_MAX, "{what}: {rounds:?}");
-    }
-    println!(
-        "{:>2} x {:>5} B: {expected} allocations at each end for {} messages, after {:?}",
-        shape.entries,
-        shape.entry_bytes,
-        shape.messages,
-        &rounds[..rounds.len() - 1],
-    );
+    let what =
+        format!("{} messages of {} x {} B", shape.messages, shape.entries, shape.entry_bytes);
+    let rounds = repeat(&what, expected, follower, || leader.raft.run(shape.messages, window));
     let stats = leader.transport.peer(FOLLOWER).unwrap();
     assert_eq!(stats.lost_messages(), 0);
-    assert_eq!(stats.streams[0].written_messages, rounds.len() as u64 * shape.messages);
-    let processed = follower.call("stop", 0);
-    assert_eq!(processed, rounds.len() as u64 * shape.messages);
+    assert_eq!(stats.streams[0].written_messages, rounds * shape.messages);
+    assert_eq!(follower.call("stop", 0), rounds * shape.messages);
 }
 
 /// The number of an additional shape: streams with link heartbeats only.
@@ -316,10 +275,8 @@ fn exchange_heartbeats(follower: &mut FollowerProcess) {
         let streams = leader.transport.peer(FOLLOWER).unwrap().streams;
         streams.map(|stream| (stream.written_bytes, stream.read_bytes))
     };
-    let mut rounds = Vec::new();
-    loop {
-        follower.call("begin", 0);
-        let (before, start) = (ALLOCATOR.allocations(), bytes());
+    repeat("heartbeats", 0, follower, || {
+        let start = bytes();
         // On `msgapp` a heartbeat has 6 bytes, including the framing of its chunk.
         wait_until("50 heartbeats both ways", || {
             let passed = |(now, then): (&(u64, u64), &(u64, u64))| {
@@ -327,15 +284,7 @@ fn exchange_heartbeats(follower: &mut FollowerProcess) {
             };
             bytes().iter().zip(&start).all(passed)
         });
-        let ours = ALLOCATOR.allocations() - before;
-        let theirs = follower.call("end", 0);
-        rounds.push((ours, theirs));
-        if (ours, theirs) == (0, 0) {
-            break;
-        }
-        assert!(rounds.len() < ROUNDS_MAX, "heartbeats: {rounds:?}");
-    }
-    println!("heartbeats: 0 and 0 allocations, after {:?}", &rounds[..rounds.len() - 1]);
+    });
     assert_eq!(follower.call("stop", 0), 0);
 }
 
@@ -362,11 +311,11 @@ struct InboxState {
 const INBOX_MESSAGES_MAX: usize = 64;
 
 /// How many messages may arrive after the last check of the limit.
-const TURN_MESSAGES_MAX: usize = 256;
+const LATE_MESSAGES_MAX: usize = 256;
 
 impl Inbox {
     fn new() -> Self {
-        let messages = VecDeque::with_capacity(INBOX_MESSAGES_MAX + 2 * TURN_MESSAGES_MAX);
+        let messages = VecDeque::with_capacity(INBOX_MESSAGES_MAX + 2 * LATE_MESSAGES_MAX);
         let state = InboxState { messages, waker: None, is_closed: false };
         Self { state: Mutex::new(state), changed: Condvar::new() }
     }

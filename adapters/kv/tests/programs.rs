@@ -1,10 +1,10 @@
 //! Runs both programs as a user does.
 
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 const KV: &str = env!(concat!("CARGO_BIN_EXE_", env!("CARGO_PKG_NAME")));
@@ -76,7 +76,7 @@ fn the_file_of_the_first_version_keeps_opening() {
     }
 }
 
-struct Node(Child, BufReader<ChildStdout>);
+struct Node(Killed, BufReader<ChildStdout>);
 
 impl Node {
     fn start(dir: &Path, id: &str) -> Self {
@@ -84,7 +84,7 @@ impl Node {
         command.args([id, "127.0.0.1:0"]).current_dir(dir);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let answers = BufReader::new(child.stdout.take().unwrap());
-        Self(child, answers)
+        Self(Killed(child), answers)
     }
 
     fn read_line(&mut self) -> String {
@@ -97,7 +97,7 @@ impl Node {
     fn ask(&mut self, request: &str) -> String {
         let deadline = Instant::now() + Duration::from_secs(120);
         loop {
-            writeln!(self.0.stdin.as_ref().unwrap(), "{request}").unwrap();
+            writeln!(self.0.0.stdin.as_ref().unwrap(), "{request}").unwrap();
             let answer = self.read_line();
             if answer == "None" || answer.starts_with("Some") {
                 return answer;
@@ -105,11 +105,5 @@ impl Node {
             assert!(Instant::now() < deadline, "{request}: {answer}");
             std::thread::sleep(Duration::from_millis(50));
         }
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }

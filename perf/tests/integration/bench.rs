@@ -1,19 +1,17 @@
 //! `raftwire bench` from end to end. A test cannot judge how good the figures are.
 
-use crate::support::{command, run, stderr};
+use crate::support::{assert_exit, clean_text, command, kill, run, stderr, stdout, wait_within};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Duration;
 
 /// Runs a part of the benchmark with two repetitions, and returns its report.
 fn measure(part: &str, options: &[&str]) -> Value {
     let arguments = [&["bench", part, "--repetitions", "2", "--json"], options].concat();
-    let output = run(arguments, b"");
-    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let report: Value = serde_json::from_str(&clean_text(&run(arguments, b""))).unwrap();
     assert_eq!(report["schema"], "raftwire-bench/4");
     assert_eq!((&report["parts"][0]["part"], report["parts"][1].is_null()), (&part.into(), true));
     report
@@ -34,6 +32,17 @@ fn metric(row: &Value, name: &str) -> Option<f64> {
 
 fn expect(row: &Value, name: &str) -> f64 {
     metric(row, name).unwrap_or_else(|| panic!("{name}: {row}"))
+}
+
+fn assert_positive(row: &Value, names: &[&str]) {
+    for name in names {
+        assert!(expect(row, name) > 0.0, "{name}: {row}");
+    }
+}
+
+/// Returns the values of these keys in each row of a report.
+fn columns<'a, const N: usize>(report: &'a Value, keys: [&str; N]) -> Vec<[&'a str; N]> {
+    list(report, "rows").iter().map(|row| keys.map(|key| text(row, key))).collect()
 }
 
 #[test]
@@ -83,9 +92,7 @@ fn measures_every_transport_between_two_processes() {
     let has_syscalls = report["parts"][0]["conditions"]["syscalls_by"] != "not measured";
     for row in rows {
         assert!(row["samples"].as_u64() > Some(0), "{row}");
-        for name in ["rate", "cpu", "leader_memory", "follower_memory"] {
-            assert!(expect(row, name) > 0.0, "{name}: {row}");
-        }
+        assert_positive(row, &["rate", "cpu", "leader_memory", "follower_memory"]);
         assert_eq!(list(&row["metrics"]["rate"], "repetitions").len(), 2);
         assert_eq!(metric(row, "syscalls").is_some(), has_syscalls);
     }
@@ -95,10 +102,9 @@ fn measures_every_transport_between_two_processes() {
 fn measures_connections_with_tls() {
     let report = measure("stream", &["--tls", "--shape", "1x64", "--duration", "5ms"]);
     assert!(text(&report["parts"][0]["conditions"], "tls").starts_with("TLSv1_3 with "));
-    let rows = list(&report, "rows").iter();
-    let measured = rows.map(|row| ["operation", "medium", "contender"].map(|key| text(row, key)));
+    let measured = columns(&report, ["operation", "medium", "contender"]);
     let operations = ["send", "send, few answers", "round trip", "send by requests"];
-    assert!(measured.eq(operations.map(|operation| [operation, "TLS", "raftwire"])));
+    assert_eq!(measured, operations.map(|operation| [operation, "TLS", "raftwire"]));
 }
 
 /// Returns a folder on the disk that the sources are built on.
@@ -124,17 +130,12 @@ fn measures_commits_and_their_phases() {
     let (limits, commits): (Vec<_>, Vec<_>) =
         commits.partition(|row| row["contender"] == "bare fsync");
     for row in &limits {
-        assert!(["rate", "cpu"].iter().all(|name| expect(row, name) > 0.0), "{row}");
+        assert_positive(row, &["rate", "cpu"]);
     }
-    let commits = commits.into_iter();
-    for row in commits.clone() {
-        check_commit(row);
-    }
+    commits.iter().copied().for_each(check_commit);
     let phases = rows.iter().filter(|row| row["operation"] == "phases of a commit, mean");
-    for row in phases.clone() {
-        check_phases(row);
-    }
-    let ours = commits.filter(|row| row["contender"] == "raftwire");
+    phases.clone().for_each(check_phases);
+    let ours = commits.iter().filter(|row| row["contender"] == "raftwire");
     assert_eq!([ours.count(), phases.count(), limits.len()], [rows.len().min(4); 3]);
 
     // Nothing is decided without etcd.
@@ -173,19 +174,8 @@ fn check_commit(row: &Value) {
 }
 
 fn check_phases(row: &Value) {
-    let phases = [
-        "queue",
-        "encode",
-        "write",
-        "wire",
-        "decode",
-        "wal_wait",
-        "wal_write",
-        "fsync",
-        "ack",
-        "apply",
-    ];
-    let sum: f64 = phases.map(|phase| expect(row, phase)).iter().sum();
+    let phases = "queue encode write wire decode wal_wait wal_write fsync ack apply";
+    let sum: f64 = phases.split(' ').map(|phase| expect(row, phase)).sum();
     assert!((sum / expect(row, "latency") - 1.0).abs() < 0.02, "{sum}: {row}");
     let samples = row["samples"].as_f64().unwrap();
     let invalid = expect(row, "invalid_samples") * samples;
@@ -215,19 +205,15 @@ fn an_open_loop_keeps_its_rate_on_five_members() {
 
 #[test]
 fn measures_a_cluster_through_its_api() {
-    let options = ["--clients", "16", "--duration", "100ms"];
-    let report = measure_on_disk(
-        "client",
-        &[&options[..], &["--operation", "put,range,mixed,watch,keep-alive"]].concat(),
-    );
+    let operations = "put,range,mixed,watch,keep-alive";
+    let options = ["--clients", "16", "--duration", "100ms", "--operation", operations];
+    let report = measure_on_disk("client", &options);
     let rows = list(&report, "rows");
     let operations: Vec<&str> = rows.iter().map(|row| text(row, "operation")).collect();
     assert_eq!(operations, ["put", "range", "mixed", "watch", "lease keep-alive"]);
     for row in rows {
         assert_eq!((text(row, "input"), text(row, "medium")), ("16 clients", "disk"));
-        for name in ["rate", "max", "leader_cpu", "follower_cpu", "leader_memory"] {
-            assert!(expect(row, name) > 0.0, "{name}: {row}");
-        }
+        assert_positive(row, &["rate", "max", "leader_cpu", "follower_cpu", "leader_memory"]);
         // The members do not report them.
         assert_eq!(metric(row, "allocations"), None, "{row}");
     }
@@ -249,7 +235,7 @@ fn measures_a_cluster_through_its_api() {
 }
 
 #[test]
-fn the_last_release_takes_turns_and_is_no_rival() {
+fn the_last_release_is_measured_and_is_no_rival() {
     // This build stands in for the release.
     let common = ["--last-release", env!("CARGO_BIN_EXE_raftwire"), "--duration=10ms"];
     for (part, load) in [("client", "--operation=keep-alive"), ("commit", "--proposers=1")] {
@@ -265,7 +251,7 @@ fn the_last_release_takes_turns_and_is_no_rival() {
 #[test]
 fn shows_an_old_report_with_its_losses() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-25.json");
-    let text = String::from_utf8(run(["bench", "--from", path, "--verbose"], b"").stdout).unwrap();
+    let text = stdout(&run(["bench", "--from", path, "--verbose"], b""));
     assert!(text.contains("x the bytes allocated of etcd") && text.contains("by chance"), "{text}");
 }
 
@@ -282,9 +268,7 @@ fn measures_what_kubernetes_does() {
     ];
     assert_eq!(loads.collect::<Vec<_>>(), expected);
     for row in rows {
-        for name in ["rate", "cpu", "context_switches", "memory", "same_work_memory"] {
-            assert!(expect(row, name) > 0.0, "{name}: {row}");
-        }
+        assert_positive(row, &["rate", "cpu", "context_switches", "memory", "same_work_memory"]);
     }
     assert!(expect(&rows[0], "written") >= 3.0 * 4096.0, "{}", rows[0]);
     // Two repetitions of 100 ms.
@@ -308,7 +292,6 @@ fn measures_the_database_and_the_store() {
 fn measures_one_member_with_its_upkeep_and_restart() {
     let report = measure_on_disk("database", &["--objects=10", "--data=1MB", "--duration=50ms"]);
     let rows = list(&report, "rows");
-    let measured = rows.iter().map(|row| [text(row, "operation"), text(row, "input")]);
     let expected = [
         ["restart", "10x4KiB"],
         ["put when quiet", "1MB"],
@@ -316,7 +299,7 @@ fn measures_one_member_with_its_upkeep_and_restart() {
         ["put during a snapshot", "1MB"],
         ["restart", "1MB"],
     ];
-    assert_eq!(measured.collect::<Vec<_>>(), expected);
+    assert_eq!(columns(&report, ["operation", "input"]), expected);
     for (at, name) in [(0, "first_read"), (1, "p50"), (2, "upkeep"), (3, "max"), (4, "memory")] {
         assert!(expect(&rows[at], name) > 0.0, "{name}: {}", rows[at]);
     }
@@ -345,7 +328,7 @@ fn a_part_prints_its_progress_and_its_tables() {
         let output = run([&part, more].concat(), b"");
         let progress = stderr(&output);
         assert!(progress.starts_with("[1/1] database   0 % storing 1x4KiB"), "{progress}");
-        let text = String::from_utf8(output.stdout).unwrap();
+        let text = stdout(&output);
         ["RESTART", "1 repetitions of"].map(|words| text.contains(words))
     };
     assert_eq!((printed(&[]), printed(&["--verbose"])), ([true, false], [true, true]));
@@ -358,9 +341,7 @@ fn refuses_a_folder_on_the_wrong_medium() {
         (["--tmpfs", "/proc"], "/proc: it is no tmpfs"),
         (["--disk", "/nowhere"], "/nowhere: No such file"),
     ] {
-        let output = run(["bench", "commit"].into_iter().chain(options), b"");
-        assert_eq!(output.status.code(), Some(2), "{options:?}");
-        assert!(stderr(&output).contains(said), "{options:?}: {}", stderr(&output));
+        assert_exit(&run(["bench", "commit"].into_iter().chain(options), b""), 2, said);
     }
 }
 
@@ -382,22 +363,17 @@ const OPTIONS: [(&str, &[&str]); 11] = [
 #[test]
 fn lists_the_options_of_a_part_and_refuses_others() {
     for part in ["codec", "stream", "commit", "client", "database"] {
-        let help = run(["bench", part, "--help"], b"");
-        let help = String::from_utf8(help.stdout).unwrap();
+        let help = stdout(&run(["bench", part, "--help"], b""));
         assert!(help.contains("--duration") && help.contains("--against"), "{help}");
         for (option, parts) in OPTIONS {
             assert_eq!(help.contains(option), parts.contains(&part), "{part}: {help}");
             if !parts.contains(&part) {
                 let output = run(["bench", part, option, "3"], b"");
-                assert_eq!(output.status.code(), Some(2));
-                let said = stderr(&output);
-                assert!(said.contains(&format!("unexpected argument '{option}'")), "{said}");
+                assert_exit(&output, 2, &format!("unexpected argument '{option}'"));
             }
         }
     }
-    let output = run(["bench", "commit", "--members", "4"], b"");
-    assert_eq!(output.status.code(), Some(2));
-    assert!(stderr(&output).contains("expected 3, 5 or 7"), "{}", stderr(&output));
+    assert_exit(&run(["bench", "commit", "--members", "4"], b""), 2, "expected 3, 5 or 7");
 }
 
 #[test]
@@ -410,17 +386,18 @@ fn an_interrupt_removes_the_data_and_ends_the_members() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    wait_until(|| has_log(folder.path()));
+    let patience = Duration::from_secs(60);
+    wait_within(patience, "a log", || has_log(folder.path()));
     // Two clusters of three. The second one records its commits.
     let members = children_of(child.id());
     assert!(members.len() >= 3);
-    let interrupted = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
-    assert!(interrupted.unwrap().success());
+    kill("-INT", child.id());
     let mut said = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
     assert!(said.any(|line| line.contains("interrupted")));
     assert_eq!(child.wait().unwrap().code(), Some(130));
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "data is removed");
-    wait_until(|| members.iter().all(|id| !Path::new(&format!("/proc/{id}/exe")).exists()));
+    let has_ended = |id| !Path::new(&format!("/proc/{id}/exe")).exists();
+    wait_within(patience, "the end of the members", || members.iter().all(has_ended));
 }
 
 /// Returns true once the third member of a cluster has a log.
@@ -434,14 +411,6 @@ fn has_log(folder: &Path) -> bool {
 fn children_of(id: u32) -> Vec<String> {
     let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
     children.split_whitespace().map(str::to_owned).collect()
-}
-
-fn wait_until(is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < Duration::from_secs(60));
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 #[test]
@@ -473,10 +442,6 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
     let libraries = text(conditions, "openraft, raft-rs");
     assert!(libraries.starts_with("openraft 0.10.") && libraries.contains(", raft 0."));
     let rows = list(&report, "rows");
-    let measured: Vec<_> = rows
-        .iter()
-        .map(|row| ["operation", "input", "contender"].map(|key| text(row, key)))
-        .collect();
     let mut expected = Vec::new();
     let all = ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket", "bare raft"];
     for (operation, left_out) in [
@@ -489,17 +454,14 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
     }
     let contenders = ["raftwire", "raftwire, 1 group", "raftwire, no groups"];
     expected.extend(contenders.map(|name| ["send in groups", "50 groups", name]));
-    assert_eq!(measured, expected);
+    assert_eq!(columns(&report, ["operation", "input", "contender"]), expected);
     assert!(rows.iter().all(|row| expect(row, "rate") > 0.0), "{rows:?}");
     for row in rows.iter().filter(|row| text(row, "operation").starts_with("commit")) {
         if row["contender"] == "bare raft" {
             assert_eq!([metric(row, "sent"), metric(row, "cpu_above_raft")], [None; 2]);
             continue;
         }
-        assert!(
-            expect(row, "leader_writes") > 0.0 && expect(row, "follower_writes") > 0.0,
-            "{row}"
-        );
+        assert_positive(row, &["leader_writes", "follower_writes"]);
         assert!(expect(row, "sent") > 2.0 * 65_536.0, "each follower gets each value: {row}");
         assert!(expect(row, "cpu_above_raft") < expect(row, "cpu"), "{row}");
     }
@@ -513,7 +475,7 @@ fn embed_fails_if_a_follower_skips_a_value_or_its_program_is_missing() {
     ] {
         let arguments = ["bench", "embed", "--duration", "2ms"];
         let output = command().args(arguments).env(variable, value).output().unwrap();
-        assert!(stderr(&output).contains(said), "{}", stderr(&output));
-        assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0));
+        assert_exit(&output, code, said);
+        assert!(output.stdout.is_empty(), "{said}");
     }
 }

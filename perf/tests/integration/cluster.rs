@@ -4,19 +4,19 @@
 
 mod released;
 
-use crate::support::command;
+use crate::support::{assert_exit, command, kill, spawn, stderr, wait_within};
 use raftwire::transport::Driver;
 use raftwire_memberkit::client::Client;
-use raftwire_mvcc::KeyValue;
-use raftwire_mvcc::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use raftwire_mvcc::messages::PutRequest;
+use raftwire_testkit::process::Killed;
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::net::TcpSocket;
 
 /// How long a test waits for the next line of output.
@@ -26,7 +26,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running `raftwire cluster`. If the test fails, dropping this kills the command and so its members.
 struct Cluster {
-    child: Child,
+    child: Killed,
     stdin: Option<ChildStdin>,
     stdout: Receiver<String>,
     log: Option<JoinHandle<String>>,
@@ -42,25 +42,13 @@ struct Cluster {
 impl Cluster {
     /// Starts the command, and waits until it accepts input.
     fn start(dir: &Path, options: &[&str]) -> Self {
-        let mut child = command()
-            .args(["cluster", "--dir"])
-            .arg(dir)
-            .args(options)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut stderr = child.stderr.take().unwrap();
-        let log = thread::spawn(move || {
-            let mut log = String::new();
-            stderr.read_to_string(&mut log).unwrap();
-            log
-        });
+        let mut child = spawn(command().args(["cluster", "--dir"]).arg(dir).args(options));
+        let stderr = child.stderr.take().unwrap();
+        let log = thread::spawn(move || io::read_to_string(stderr).unwrap());
         let mut cluster = Self {
             stdin: child.stdin.take(),
             stdout: lines(child.stdout.take().unwrap()),
-            child,
+            child: Killed(child),
             log: Some(log),
             printed: Vec::new(),
             members: BTreeMap::new(),
@@ -101,24 +89,22 @@ impl Cluster {
         writeln!(self.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
+    /// Runs `call` with a client of a member.
+    fn ask<T>(&self, member: usize, call: impl AsyncFnOnce(&Client) -> T) -> T {
+        let address = &self.endpoints[member - 1];
+        self.clients.handle().block_on(async { call(&Client::new(address)).await })
+    }
+
     /// Puts a value through a member.
     fn put(&self, member: usize, value: &'static str) {
-        self.clients.handle().block_on(async {
-            let client = Client::new(&self.endpoints[member - 1]);
-            let put = PutRequest { key: "color".into(), value: value.into(), ..Default::default() };
-            client.call::<_, PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
-        });
+        let put = PutRequest { key: "color".into(), value: value.into(), ..Default::default() };
+        self.ask(member, async |client| client.put(put).await.unwrap());
     }
 
     /// Reads the value and its version through a member.
     fn get(&self, member: usize) -> (String, i64) {
-        self.clients.handle().block_on(async {
-            let client = Client::new(&self.endpoints[member - 1]);
-            let range = RangeRequest { key: "color".into(), ..Default::default() };
-            let found: RangeResponse = client.call("/etcdserverpb.KV/Range", range).await.unwrap();
-            let pair = <KeyValue as prost::Message>::decode(found.kvs[0].clone()).unwrap();
-            (String::from_utf8(pair.value.to_vec()).unwrap(), pair.version)
-        })
+        let pair = self.ask(member, async |client| client.get("color").await.unwrap());
+        (String::from_utf8(pair.value.to_vec()).unwrap(), pair.version)
     }
 
     /// Waits for a leader, and returns its number.
@@ -131,14 +117,16 @@ impl Cluster {
         }
     }
 
-    fn signal(&self, signal: &str) {
-        kill(signal, &self.child.id().to_string());
+    /// Sends a signal, and does the same as [`ended`](Self::ended).
+    fn stop(self, signal: &str) -> String {
+        kill(signal, self.child.0.id());
+        self.ended()
     }
 
     /// Waits until the command ends. Checks that it succeeded and that no member is left. Returns the log.
     fn ended(mut self) -> String {
         let rest: Vec<String> = self.stdout.iter().collect();
-        let status = self.child.wait().unwrap();
+        let status = self.child.0.wait().unwrap();
         let log = self.log.take().unwrap().join().unwrap();
         assert!(status.success(), "{status}: {rest:?} {log}");
         for process in self.members.values() {
@@ -153,9 +141,6 @@ impl Drop for Cluster {
         if thread::panicking() {
             eprintln!("{}", self.printed.join("\n"));
         }
-        // The command still runs only if the test failed.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -168,8 +153,11 @@ fn lines(stdout: ChildStdout) -> Receiver<String> {
     lines
 }
 
-fn kill(signal: &str, process: &str) {
-    assert!(Command::new("kill").args([signal, process]).status().unwrap().success());
+/// Runs the command, which must fail at its start.
+fn refused(dir: &Path, options: &[&str], said: &str) -> Output {
+    let output = command().args(["cluster", "--dir"]).arg(dir).args(options).output().unwrap();
+    assert_exit(&output, 2, said);
+    output
 }
 
 /// Reserves two ports until the sockets are dropped. They do not listen, so a member can.
@@ -231,21 +219,12 @@ fn executes_commands_while_members_stop_and_start() {
 #[test]
 fn uses_the_given_ports_and_names_a_taken_one() {
     let dir = tempfile::tempdir().unwrap();
-    let run = |port: u16| {
-        let mut command = command();
-        command
-            .args(["cluster", "--members=1", &format!("--port={port}"), "--dir"])
-            .arg(dir.path());
-        let output = command.output().unwrap();
-        assert_eq!(output.status.code(), Some(2));
-        String::from_utf8(output.stderr).unwrap()
+    let refused = |port: u16, said: &str| {
+        refused(dir.path(), &["--members=1", &format!("--port={port}")], said)
     };
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let error = run(taken.local_addr().unwrap().port());
-    assert!(
-        error.contains(&format!("cannot listen on {}", taken.local_addr().unwrap())),
-        "{error}"
-    );
+    let address = taken.local_addr().unwrap();
+    refused(address.port(), &format!("cannot listen on {address}"));
 
     let ports = two_ports_in_a_row();
     let port = ports[0].local_addr().unwrap().port();
@@ -253,30 +232,27 @@ fn uses_the_given_ports_and_names_a_taken_one() {
         Cluster::start(dir.path(), &["--members=1", &format!("--port={port}"), "--verbose"]);
     assert_eq!(cluster.endpoints, [format!("127.0.0.1:{port}")]);
     cluster.put(1, "blue");
-    cluster.signal("-INT");
     // The log has no colours, because standard error is not a terminal.
-    let log = cluster.ended();
+    let log = cluster.stop("-INT");
     assert!(log.starts_with("1 | ") && !log.contains('\x1b'), "{log}");
-    let error = run(port + 1);
-    assert!(error.contains(&format!("on port {port}; leave out --port")), "{error}");
+    refused(port + 1, &format!("on port {port}; leave out --port"));
 
     // The member cannot start, and the command shows why.
     let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let error = run(port);
-    assert!(error.contains("member-1.log ends with: ") && error.contains("in use"), "{error}");
+    let error = stderr(&refused(port, "member-1.log ends with: "));
+    assert!(error.contains("in use"), "{error}");
 }
 
 #[test]
 fn stops_at_a_signal_and_continues_with_the_same_data() {
     let dir = tempfile::tempdir().unwrap();
-    for (turn, signal) in [(1, "-INT"), (2, "-TERM")] {
+    for (version, signal) in [(1, "-INT"), (2, "-TERM")] {
         let mut cluster = Cluster::start(dir.path(), &["--peer-auto-tls"]);
         cluster.put(1, "blue");
-        assert_eq!(cluster.get(2), ("blue".to_owned(), turn));
+        assert_eq!(cluster.get(2), ("blue".to_owned(), version));
         // The input is not a terminal, so its end does not stop the cluster.
         drop(cluster.stdin.take());
-        cluster.signal(signal);
-        cluster.ended();
+        cluster.stop(signal);
     }
 }
 
@@ -285,53 +261,39 @@ fn reports_the_death_of_a_member() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(dir.path(), &[]);
     let follower = cluster.leader() % 3 + 1;
-    kill("-KILL", &cluster.members[&follower].clone());
+    kill("-KILL", &cluster.members[&follower]);
     let line = cluster.until(&format!("member {follower} died"));
     assert!(line.contains("signal: 9") && line.contains(&format!("start {follower}")), "{line}");
     cluster.type_in(&format!("start {follower}"));
     cluster.until(&format!("member {follower} serves clients"));
-    cluster.signal("-INT");
-    cluster.ended();
+    cluster.stop("-INT");
 }
 
 #[test]
 fn members_stop_if_the_command_is_killed() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(dir.path(), &[]);
-    cluster.signal("-KILL");
-    cluster.child.wait().unwrap();
-    let begin = Instant::now();
-    while cluster.members.values().any(|process| is_running(process)) {
-        assert!(begin.elapsed() < END_TIMEOUT, "members still run");
-        thread::sleep(Duration::from_millis(10));
-    }
+    kill("-KILL", cluster.child.0.id());
+    cluster.child.0.wait().unwrap();
+    let have_ended = || !cluster.members.values().any(|process| is_running(process));
+    wait_within(END_TIMEOUT, "the end of the members", have_ended);
     // The cluster can be started again.
-    let cluster = Cluster::start(dir.path(), &[]);
-    cluster.signal("-INT");
-    cluster.ended();
+    Cluster::start(dir.path(), &[]).stop("-INT");
 }
 
 #[test]
 fn refuses_unusable_directories() {
-    let refused = |dir: &Path, options: &[&str]| {
-        let output = command().args(["cluster", "--dir"]).arg(dir).args(options).output().unwrap();
-        assert_eq!(output.status.code(), Some(2));
-        assert!(output.stdout.is_empty());
-        String::from_utf8(output.stderr).unwrap()
+    let refused = |dir: &Path, options: &[&str], said: &str| {
+        assert!(refused(dir, options, said).stdout.is_empty(), "{said}");
     };
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &["--members", "1"]);
-    let error = refused(dir.path(), &[]);
-    assert!(error.contains("is in use by another raftwire cluster"), "{error}");
-    cluster.signal("-INT");
-    cluster.ended();
-    let error = refused(dir.path(), &["--members", "3"]);
-    assert!(error.contains("holds a cluster of 1 members"), "{error}");
+    refused(dir.path(), &[], "is in use by another raftwire cluster");
+    cluster.stop("-INT");
+    refused(dir.path(), &["--members", "3"], "holds a cluster of 1 members");
 
     let other = tempfile::tempdir().unwrap();
     std::fs::write(other.path().join("file"), "").unwrap();
-    let error = refused(other.path(), &[]);
-    assert!(error.contains("holds other files and no cluster"), "{error}");
-    let error = refused(&other.path().join("file"), &[]);
-    assert!(error.contains("is a file; name a directory"), "{error}");
+    refused(other.path(), &[], "holds other files and no cluster");
+    refused(&other.path().join("file"), &[], "is a file; name a directory");
 }

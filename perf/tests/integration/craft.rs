@@ -1,7 +1,8 @@
 //! Tests `raftwire craft`. It must write the same bytes as etcd, and `inspect | craft` must return its input.
 
 use crate::support::{
-    DIALECTS, Session, clean, empty_snapshot, inspect, run, session_named, sessions, stderr,
+    DIALECTS, Session, assert_exit, clean, command, empty_snapshot, inspect, run, session_named,
+    sessions, stderr, stdout,
 };
 use serde_json::{Value, json};
 use std::process::{Output, Stdio};
@@ -24,61 +25,40 @@ fn messages(output: &Output) -> Vec<Value> {
     clean(output).into_iter().map(|mut frame| frame["message"].take()).collect()
 }
 
-#[test]
-fn writes_the_same_bytes_as_etcd_for_frames() {
-    for (dialect, vectors) in DIALECTS {
-        for session in sessions(vectors) {
-            let input = lines(session.frames.iter().map(|frame| &frame.value));
-            for keep_kind in [&[][..], &["--keep-kind"]] {
-                let options = ["--stream", &session.stream, "--dialect", dialect];
-                let bytes = crafted(craft(options.iter().chain(keep_kind).copied(), &input));
-                assert_eq!(bytes, session.bytes(), "{dialect} {}", session.name);
-            }
-        }
-    }
+/// Returns what `inspect` prints for a session.
+fn inspected(session: &Session) -> Output {
+    inspect(session.options(), &session.bytes())
 }
 
 #[test]
-fn writes_the_same_bytes_as_etcd_for_messages() {
-    for (dialect, vectors) in DIALECTS {
-        for session in sessions(vectors) {
-            let input = lines(session.frames.iter().map(|frame| &frame.value["message"]));
-            let options = ["--stream", &session.stream, "--dialect", dialect];
-            let bytes = crafted(craft(options, &input));
-            assert_eq!(bytes, session.bytes(), "{dialect} {}", session.name);
-        }
-    }
-}
-
-fn through(session: &Session, dialect: &str, extra: &[&str]) -> Vec<u8> {
-    let printed = inspect(session.options(), &session.bytes());
-    let options = ["--stream", &session.stream, "--dialect", dialect];
-    let text = String::from_utf8(printed.stdout).unwrap();
-    crafted(craft(options.iter().chain(extra).copied(), &text))
-}
-
-#[test]
-fn reproduces_inspected_streams_exactly() {
-    for (dialect, vectors) in DIALECTS {
-        for session in sessions(vectors) {
-            for extra in [&[][..], &["--keep-kind"]] {
-                let bytes = through(&session, dialect, extra);
-                assert_eq!(bytes, session.bytes(), "{dialect} {}", session.name);
-            }
+fn writes_the_same_bytes_as_etcd_for_frames_messages_and_inspected_streams() {
+    for session in sessions() {
+        let frames = lines(session.frames.iter().map(|frame| &frame.value));
+        let messages = lines(session.frames.iter().map(|frame| &frame.value["message"]));
+        let printed = stdout(&inspected(&session));
+        for (what, input, option) in [
+            ("frames", &frames, None),
+            ("frames", &frames, Some("--keep-kind")),
+            ("messages", &messages, None),
+            ("inspected", &printed, None),
+            ("inspected", &printed, Some("--keep-kind")),
+        ] {
+            let Session { stream, dialect, name, .. } = &session;
+            let options = ["--stream", stream, "--dialect", dialect].into_iter().chain(option);
+            let bytes = crafted(craft(options, input));
+            assert_eq!(bytes, session.bytes(), "{dialect} {name}: {what} {option:?}");
         }
     }
 }
 
 #[test]
 fn keeps_the_messages_in_another_dialect() {
-    for (_, vectors) in DIALECTS {
-        for session in sessions(vectors) {
-            let before = messages(&inspect(session.options(), &session.bytes()));
-            for (dialect, _) in DIALECTS {
-                let bytes = through(&session, dialect, &[]);
-                let after = messages(&inspect(session.options(), &bytes));
-                assert_eq!(after, before, "{dialect} {}", session.name);
-            }
+    for session in sessions() {
+        let before = inspected(&session);
+        for (dialect, _) in DIALECTS {
+            let options = ["--stream", &session.stream, "--dialect", dialect];
+            let after = inspect(session.options(), &crafted(craft(options, &stdout(&before))));
+            assert_eq!(messages(&after), messages(&before), "{dialect} {}", session.name);
         }
     }
 }
@@ -109,8 +89,7 @@ fn keeps_the_kind_of_a_frame_that_would_lose_something() {
     assert_eq!(kinds(&crafted(craft([], &input))), ["MsgApp", "MsgApp"]);
     // etcd's encoder loses the context. `craft` does the same for a line that does not name a kind.
     let output = craft([], &lines([&message, &message]));
-    let notes = stderr(&output);
-    assert!(notes.contains("line 2: note: the frame does not carry context"), "{notes}");
+    assert_exit(&output, 0, "line 2: note: the frame does not carry context");
     assert_eq!(kinds(&crafted(output)), ["MsgApp", "AppEntries"]);
 }
 
@@ -125,12 +104,12 @@ fn keeps_a_kind_the_state_does_not_suggest() {
 
 #[test]
 fn refuses_a_kind_of_the_other_stream() {
-    let frame = json!({"kind": "AppEntries", "message": msg_app(7)}).to_string();
-    let output = craft(["--keep-kind", "--stream", "message"], &frame);
-    assert_eq!(output.status.code(), Some(1));
-    let frame = json!({"kind": "message", "message": msg_app(7)}).to_string();
-    let output = craft(["--keep-kind"], &frame);
-    assert_eq!(output.status.code(), Some(1));
+    for (kind, options) in
+        [("AppEntries", "--keep-kind --stream message"), ("message", "--keep-kind")]
+    {
+        let frame = json!({"kind": kind, "message": msg_app(7)}).to_string();
+        assert_eq!(craft(options.split(' '), &frame).status.code(), Some(1), "{kind}");
+    }
 }
 
 #[test]
@@ -196,11 +175,8 @@ fn nests_as_deep_as_the_decoder() {
     let bytes = crafted(craft(options, &nested(99)));
     let printed = inspect(["--stream", "message"], &bytes);
     assert_eq!(printed.status.code(), Some(0), "{}", stderr(&printed));
-    let text = String::from_utf8(printed.stdout).unwrap();
-    assert_eq!(crafted(craft(options, &text)), bytes);
-    let output = craft(options, &nested(1000));
-    assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("nested too deep"), "{}", stderr(&output));
+    assert_eq!(crafted(craft(options, &stdout(&printed))), bytes);
+    assert_exit(&craft(options, &nested(1000)), 1, "nested too deep");
 }
 
 #[test]
@@ -259,20 +235,16 @@ fn writes_nothing_for_an_empty_input() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn keeps_its_exit_code_when_stderr_is_full() {
+fn craft_and_inspect_keep_their_exit_codes_when_stderr_is_full() {
     let full = || std::fs::File::options().write(true).open("/dev/full").unwrap();
-    let status = crate::support::command().args(["craft", "/"]).stderr(full()).status().unwrap();
-    assert_eq!(status.code(), Some(2));
+    for tool in ["craft", "inspect"] {
+        let status = command().args([tool, "/"]).stderr(full()).status().unwrap();
+        assert_eq!(status.code(), Some(2), "{tool}");
+    }
     // The first line causes a note, and the second an error.
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("lines.jsonl");
     std::fs::write(&path, "{\"type\":\"MsgHeartbeat\",\"term\":1}\n[]\n").unwrap();
-    let status = crate::support::command()
-        .arg("craft")
-        .arg(&path)
-        .stdout(Stdio::null())
-        .stderr(full())
-        .status()
-        .unwrap();
-    assert_eq!(status.code(), Some(1));
+    let status = command().arg("craft").arg(&path).stdout(Stdio::null()).stderr(full()).status();
+    assert_eq!(status.unwrap().code(), Some(1));
 }

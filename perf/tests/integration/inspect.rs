@@ -1,37 +1,34 @@
 //! Tests `raftwire inspect` on streams that etcd wrote: whole, truncated, malformed, and with HTTP framing.
 
 use crate::support::{
-    DIALECTS, clean, command, frames, inspect, run, session_named, sessions, stderr,
+    assert_exit, clean, clean_text, command, frames, inspect, run, session_named, sessions, spawn,
+    stderr, stdout,
 };
-use std::io::{Read, Write};
-use std::process::Stdio;
+use std::io::{self, Write};
 
 #[test]
 fn prints_the_messages_of_every_dialect() {
-    for (dialect, vectors) in DIALECTS {
-        for session in sessions(vectors) {
-            let printed = clean(&inspect(session.options(), &session.bytes()));
-            assert_eq!(printed.len(), session.frames.len(), "{dialect} {}", session.name);
-            let mut offset = 0;
-            for (printed, frame) in printed.iter().zip(&session.frames) {
-                assert_eq!(printed["message"], frame.decoded, "{dialect} {}", session.name);
-                assert_eq!(printed["kind"], frame.kind);
-                assert_eq!(printed["offset"], offset);
-                assert_eq!(printed["len"], frame.bytes.len());
-                offset += frame.bytes.len();
-            }
+    for session in sessions() {
+        let name = format!("{} {}", session.dialect, session.name);
+        let printed = clean(&inspect(session.options(), &session.bytes()));
+        assert_eq!(printed.len(), session.frames.len(), "{name}");
+        let mut offset = 0;
+        for (printed, frame) in printed.iter().zip(&session.frames) {
+            assert_eq!(printed["message"], frame.decoded, "{name}");
+            assert_eq!(printed["kind"], frame.kind);
+            assert_eq!(printed["offset"], offset);
+            assert_eq!(printed["len"], frame.bytes.len());
+            offset += frame.bytes.len();
         }
     }
 }
 
 #[test]
 fn marks_no_frames_of_the_given_dialect() {
-    for (dialect, vectors) in DIALECTS {
-        for session in sessions(vectors) {
-            let options = session.options().into_iter().chain(["--dialect", dialect]);
-            for frame in clean(&inspect(options, &session.bytes())) {
-                assert_eq!(frame.get("exact"), None, "{dialect} {} {frame}", session.name);
-            }
+    for session in sessions() {
+        let options = session.options().into_iter().chain(["--dialect", session.dialect]);
+        for frame in clean(&inspect(options, &session.bytes())) {
+            assert_eq!(frame.get("exact"), None, "{} {} {frame}", session.dialect, session.name);
         }
     }
 }
@@ -42,10 +39,7 @@ fn marks_frames_that_another_dialect_encodes_differently() {
     let options = session.options().into_iter().chain(["--dialect", "3.6"]);
     for frame in clean(&inspect(options, &session.bytes())) {
         let differs = frame["kind"] == "MsgApp";
-        assert_eq!(frame.get("exact").is_some(), differs, "{frame}");
-        if differs {
-            assert_eq!(frame["exact"], false);
-        }
+        assert_eq!(frame.get("exact"), differs.then_some(&false.into()), "{frame}");
     }
 }
 
@@ -68,8 +62,7 @@ fn marks_a_whole_message_that_etcd_would_compress() {
 #[test]
 fn prints_the_keys_in_the_documented_order() {
     let session = session_named("v2-msgapp-then-appentries-1-3-0");
-    let output = inspect(session.options(), &session.frames[0].bytes);
-    let line = String::from_utf8(output.stdout).unwrap();
+    let line = stdout(&inspect(session.options(), &session.frames[0].bytes));
     let expected = concat!(
         r#"{"offset":0,"len":50,"kind":"MsgApp","message":{"type":"MsgApp","to":2,"from":1,"#,
         r#""term":2,"logTerm":2,"index":10,"entries":[{"type":"EntryNormal","term":2,"#,
@@ -96,23 +89,18 @@ fn takes_member_ids_from_the_command_line() {
 fn prints_the_complete_frames_of_a_truncated_stream() {
     let session = session_named("v2-msgapp-then-appentries-1-3-0");
     let bytes = session.bytes();
-    let ends: Vec<usize> = session
-        .frames
-        .iter()
-        .scan(0, |end, frame| {
-            *end += frame.bytes.len();
-            Some(*end)
-        })
-        .collect();
+    let mut ends = vec![0];
+    for frame in &session.frames {
+        ends.push(ends.last().unwrap() + frame.bytes.len());
+    }
     for cut in 0..bytes.len() {
         let output = inspect(session.options(), &bytes[..cut]);
-        let whole = ends.iter().filter(|end| **end <= cut).count();
+        let whole = ends[1..].iter().filter(|end| **end <= cut).count();
         assert_eq!(frames(&output).len(), whole, "{cut}");
-        if cut == 0 || ends.contains(&cut) {
+        if ends.contains(&cut) {
             clean(&output);
         } else {
-            assert_eq!(output.status.code(), Some(1), "{cut}");
-            assert!(stderr(&output).contains("stream ended inside a frame"), "{}", stderr(&output));
+            assert_exit(&output, 1, "stream ended inside a frame");
             assert!(stderr(&output).contains("at byte "), "{}", stderr(&output));
         }
     }
@@ -125,10 +113,8 @@ fn prints_the_frames_before_a_malformed_frame() {
     let good = bytes.len();
     bytes.extend_from_slice(&[9; 40]);
     let output = inspect(session.options(), &bytes);
-    assert_eq!(output.status.code(), Some(1));
+    assert_exit(&output, 1, &format!("at byte {good}"));
     assert_eq!(frames(&output).len(), session.frames.len());
-    let place = format!("at byte {good}");
-    assert!(stderr(&output).contains(&place), "{}", stderr(&output));
     assert_eq!(stderr(&output).lines().count(), 1);
 }
 
@@ -140,9 +126,7 @@ fn reads_the_streams_of_raft_rs_nodes() {
     let bytes = [&(message.len() as u64).to_be_bytes()[..], &message].concat();
     let printed = clean(&inspect(["--stream", "message", "--raft-rs"], &bytes));
     assert_eq!(printed[0]["message"]["term"], 7);
-    let output = inspect(["--stream", "message"], &bytes);
-    assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("add --raft-rs"), "{}", stderr(&output));
+    assert_exit(&inspect(["--stream", "message"], &bytes), 1, "add --raft-rs");
 }
 
 #[test]
@@ -211,35 +195,29 @@ fn skips_a_response_head() {
 #[test]
 fn reports_the_position_of_invalid_http_framing() {
     let session = session_named("v2-link-heartbeat-only");
-    let refused = |file: &[u8]| {
-        let output = inspect(session.options(), file);
-        assert_eq!(output.status.code(), Some(1));
-        (frames(&output).len(), stderr(&output))
-    };
-    let (count, error) = refused(b"2\r\n\0\0\r\n");
-    assert_eq!(count, 2);
-    assert!(error.contains("at byte 7 of the file"), "{error}");
-    let (count, error) = refused(b"1\r\n\0\r\nx");
-    assert_eq!(count, 1);
-    assert!(error.contains("at byte 6 of the file"), "{error}");
-    let (count, error) = refused(b"1\r\n\0\r\n0\r\n\r\nHTTP/1.1 200 OK\r\n");
-    assert_eq!(count, 1);
-    assert!(error.contains("after the end of the HTTP body at byte 11 "), "{error}");
-    let (_, error) = refused(b"HTTP/1.1 410 Gone\r\n\r\n");
-    assert!(error.contains("410"), "{error}");
-    let (_, error) = refused(b"HTTP/1.1 200 OK\r\nServer: etc");
-    assert!(error.contains("ended inside"), "{error}");
-    let (_, error) = refused(b"GET /raft/stream/msgapp/1 HTTP/1.1\r\n\r\n");
-    assert!(error.contains("name the file with its response"), "{error}");
+    for (file, count, said) in [
+        ("2\r\n\0\0\r\n", 2, "at byte 7 of the file"),
+        ("1\r\n\0\r\nx", 1, "at byte 6 of the file"),
+        (
+            "1\r\n\0\r\n0\r\n\r\nHTTP/1.1 200 OK\r\n",
+            1,
+            "after the end of the HTTP body at byte 11 ",
+        ),
+        ("HTTP/1.1 410 Gone\r\n\r\n", 0, "410"),
+        ("HTTP/1.1 200 OK\r\nServer: etc", 0, "ended inside"),
+        ("GET /raft/stream/msgapp/1 HTTP/1.1\r\n\r\n", 0, "name the file with its response"),
+    ] {
+        let output = inspect(session.options(), file.as_bytes());
+        assert_exit(&output, 1, said);
+        assert_eq!(frames(&output).len(), count, "{said}");
+    }
 }
 
 #[test]
 fn prints_a_table_line_for_each_frame() {
     let session = session_named("v2-msgapp-then-appentries-1-3-0");
     let args = ["inspect", "-"].into_iter().chain(session.options());
-    let output = run(args, &session.bytes());
-    assert_eq!(output.status.code(), Some(0));
-    let text = String::from_utf8(output.stdout).unwrap();
+    let text = clean_text(&run(args, &session.bytes()));
     assert_eq!(text.lines().count(), session.frames.len());
     for (line, frame) in text.lines().zip(&session.frames) {
         assert!(line.contains(&frame.kind), "{line}");
@@ -274,28 +252,13 @@ fn distinguishes_usage_and_io_errors_from_malformed_streams() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
-fn keeps_its_exit_code_when_stderr_is_full() {
-    let full = || std::fs::File::options().write(true).open("/dev/full").unwrap();
-    let status = command().args(["inspect", "/"]).stderr(full()).status().unwrap();
-    assert_eq!(status.code(), Some(2));
-}
-
-#[test]
 fn ends_without_an_error_when_its_output_is_closed() {
-    let mut child = command()
-        .args(["inspect", "--format", "json"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = spawn(command().args(["inspect", "--format", "json"]));
     drop(child.stdout.take());
     // The input never ends, so the command must stop because of its output.
     let mut stdin = child.stdin.take().unwrap();
     while stdin.write_all(&[0; 4096]).is_ok() {}
-    let output = child.wait_with_output().unwrap();
-    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
+    clean_text(&child.wait_with_output().unwrap());
 }
 
 /// `inspect` needs only the memory of the largest frame, however long the stream is.
@@ -308,17 +271,9 @@ fn memory_does_not_grow_with_the_stream() {
     let data = "61".repeat(1000);
     let line = serde_json::json!({"type": "MsgApp", "term": 1, "entries": [{"data": data}]});
     let first = run(["craft"], line.to_string().as_bytes()).stdout;
-    let mut child = command()
-        .args(["inspect", "--dialect", "3.4", "--format", "json"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = spawn(command().args(["inspect", "--dialect", "3.4", "--format", "json"]));
     let mut stdout = child.stdout.take().unwrap();
-    let reader = std::thread::spawn(move || {
-        let mut buffer = vec![0; 1 << 16];
-        while stdout.read(&mut buffer).unwrap() > 0 {}
-    });
+    let reader = std::thread::spawn(move || io::copy(&mut stdout, &mut io::sink()).unwrap());
     let mut stdin = child.stdin.take().unwrap();
     let piece = first.repeat((1 << 16) / first.len());
     for _ in 0..STREAM_BYTES / piece.len() {

@@ -1,6 +1,6 @@
 //! Tests `raftwire inspect --wal` on valid, torn, damaged and missing logs. It never changes a file.
 
-use crate::support::{command, frames, stderr};
+use crate::support::{assert_exit, clean_text, command, frames, stderr, stdout};
 use raftwire::MemberId;
 use raftwire::raftpb::{
     ConfChange, ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Dialect, Entry,
@@ -14,6 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::sync::Arc;
+use tempfile::TempDir;
 
 const MEMBER: u64 = 0x8211_f1d0_f64f_3269;
 
@@ -70,6 +71,13 @@ fn written(dir: &Path) -> PathBuf {
     log
 }
 
+/// Returns a new data directory, and the log in it.
+fn new_log() -> (TempDir, PathBuf) {
+    let temp = tempfile::tempdir().unwrap();
+    let log = written(temp.path());
+    (temp, log)
+}
+
 fn inspect<'a>(dir: &Path, options: impl IntoIterator<Item = &'a str>) -> Output {
     command().arg("inspect").arg("--wal").arg(dir).args(options).output().unwrap()
 }
@@ -87,11 +95,8 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn prints_a_line_for_each_record() {
-    let temp = tempfile::tempdir().unwrap();
-    let log = written(temp.path());
-    let output = inspect(&log, []);
-    let text = String::from_utf8(output.stdout.clone()).unwrap();
-    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
+    let (_temp, log) = new_log();
+    let text = clean_text(&inspect(&log, []));
     let lines: Vec<_> =
         text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).collect();
     let behind_offset = |line: &Vec<&str>| line[2.min(line.len())..].join(" ");
@@ -126,14 +131,13 @@ fn prints_a_line_for_each_record() {
     assert_eq!(printed, expected);
     assert_eq!(lines[18].join(" "), "0000000000000001-0000000000000007.wal");
     assert!(lines.last().unwrap().join(" ").ends_with(", not torn"), "{:?}", lines.last());
-    let shorter = String::from_utf8(inspect(&log, ["--preview", "2"]).stdout).unwrap();
+    let shorter = stdout(&inspect(&log, ["--preview", "2"]));
     assert!(shorter.contains(" put \"ke\"…(+2 B) \"va\"…(+2 B) id=7\n"), "{shorter}");
 }
 
 #[test]
 fn prints_all_fields_as_json() {
-    let temp = tempfile::tempdir().unwrap();
-    let log = written(temp.path());
+    let (_temp, log) = new_log();
     let (code, lines) = json_lines(&log);
     assert_eq!(code, Some(0));
     let conf_state = json!({"voters": [MEMBER, 2], "learners": [], "voters_outgoing": [],
@@ -175,7 +179,7 @@ fn prints_all_fields_as_json() {
     assert_eq!(holding("confChangeV2")[0]["changes"][0]["nodeId"], 2);
 
     // The keys are in the documented order.
-    let text = String::from_utf8(inspect(&log, ["--format", "json"]).stdout).unwrap();
+    let text = stdout(&inspect(&log, ["--format", "json"]));
     let line = text.lines().find(|line| line.contains("\"put\"")).unwrap();
     let keys = ["segment", "offset", "len", "kind", "crc", "entry", "type", "request", "put"];
     let positions = keys.map(|key| line.find(&format!("\"{key}\":")).unwrap());
@@ -184,8 +188,7 @@ fn prints_all_fields_as_json() {
 
 #[test]
 fn finds_the_log_in_a_data_directory_while_it_is_open() {
-    let temp = tempfile::tempdir().unwrap();
-    let log = written(temp.path());
+    let (temp, log) = new_log();
     let expected = inspect(&log, []).stdout;
     let open =
         Wal::open(Arc::new(OsDisk::new()), &log, &SnapshotRecord::default(), WalOptions::default());
@@ -214,25 +217,13 @@ fn prints_the_log_of_each_member_of_a_cluster() {
     let segment = logs[0].join("0000000000000000-0000000000000000.wal");
     fs::write(&segment, [9; 64]).unwrap();
     let output = inspect(cluster.path(), []);
-    assert_eq!(output.status.code(), Some(1));
+    assert_exit(&output, 1, segment.to_str().unwrap());
     assert!(output.stdout.ends_with(&one));
-    assert!(stderr(&output).contains(segment.to_str().unwrap()), "{}", stderr(&output));
-}
-
-#[test]
-fn explains_that_a_log_is_a_directory() {
-    let temp = tempfile::tempdir().unwrap();
-    let file = written(temp.path()).join("0000000000000000-0000000000000000.wal");
-    let output = inspect(&file, []);
-    assert_eq!(output.status.code(), Some(2));
-    let text = stderr(&output);
-    assert!(text.contains("holds no log; name a member's data directory"), "{text}");
 }
 
 #[test]
 fn reports_a_torn_end_and_does_not_repair_it() {
-    let temp = tempfile::tempdir().unwrap();
-    let log = written(temp.path());
+    let (_temp, log) = new_log();
     let (_, whole) = json_lines(&log);
     let last = log.join("0000000000000001-0000000000000007.wal");
     let end = whole.last().unwrap()["end"]["offset"].as_u64().unwrap();
@@ -244,17 +235,15 @@ fn reports_a_torn_end_and_does_not_repair_it() {
     let torn = &lines.last().unwrap()["end"];
     assert!(torn["torn"].as_str().unwrap().contains("the segment ends after"), "{torn}");
     let output = inspect(&log, []);
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let text = stdout(&output);
     assert!(text.lines().last().unwrap().contains(", torn: the frame has "), "{text}");
-    let offset = torn["offset"].as_u64().unwrap();
-    assert!(stderr(&output).contains(&format!("is torn at byte {offset}")), "{}", stderr(&output));
+    assert_exit(&output, 1, &format!("is torn at byte {}", torn["offset"].as_u64().unwrap()));
     assert_eq!(contents(&log), before);
 }
 
 #[test]
 fn prints_the_records_before_a_damaged_record() {
-    let temp = tempfile::tempdir().unwrap();
-    let log = written(temp.path());
+    let (_temp, log) = new_log();
     let (_, whole) = json_lines(&log);
     let first = log.join("0000000000000000-0000000000000000.wal");
     let mut bytes = fs::read(&first).unwrap();
@@ -262,21 +251,22 @@ fn prints_the_records_before_a_damaged_record() {
     bytes[put] ^= 1;
     fs::write(&first, bytes).unwrap();
     let output = inspect(&log, ["--format", "json"]);
-    assert_eq!(output.status.code(), Some(1));
+    assert_exit(&output, 1, "the record has CRC ");
     // `inspect` cannot tell which snapshots are usable.
     assert_eq!(frames(&output), whole[1..8]);
-    assert!(stderr(&output).contains("the record has CRC "), "{}", stderr(&output));
     assert!(stderr(&output).contains(" at byte "), "{}", stderr(&output));
 }
 
 #[test]
-fn a_directory_without_a_log_is_a_usage_error() {
-    let temp = tempfile::tempdir().unwrap();
-    for (dir, said) in [(temp.path(), "holds no log"), (&temp.path().join("none"), "No such file")]
-    {
+fn a_path_without_a_log_is_a_usage_error() {
+    let (temp, (_data, log)) = (tempfile::tempdir().unwrap(), new_log());
+    let segment = log.join("0000000000000000-0000000000000000.wal");
+    let no_log = "holds no log; name a member's data directory";
+    let missing = temp.path().join("none");
+    for (dir, said) in [(temp.path(), no_log), (&segment, no_log), (&missing, "No such file")] {
         let output = inspect(dir, []);
-        assert_eq!((output.status.code(), output.stdout.len()), (Some(2), 0));
-        assert!(stderr(&output).contains(said), "{}", stderr(&output));
+        assert_exit(&output, 2, said);
+        assert!(output.stdout.is_empty(), "{said}");
     }
     let output = inspect(temp.path(), ["--stream", "message"]);
     assert_eq!(output.status.code(), Some(2));

@@ -1,6 +1,6 @@
 //! Reads the recording and the report that the released commit wrote.
 
-use crate::support::{clean, inspect, run, stderr};
+use crate::support::{clean, inspect, json_lines, run, stderr};
 use raftwire_memberkit::released::path;
 use serde_json::Value;
 use std::fs;
@@ -24,8 +24,7 @@ fn assert_keeps(old: &Value, new: &Value, compares_values: bool) {
 
 #[test]
 fn prints_all_frames_of_a_released_recording() {
-    let printed = fs::read_to_string(path("d55bb19/tap.jsonl")).unwrap();
-    let printed = printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let printed = json_lines(&fs::read_to_string(path("d55bb19/tap.jsonl")).unwrap());
     let found = clean(&inspect([path("d55bb19/tap").to_str().unwrap()], b""));
     assert_keeps(&Value::Array(printed), &Value::Array(found), true);
 }

@@ -1,6 +1,6 @@
 //! Tests `raftwire replace`. Scripts stand in for an etcd that misbehaves.
 
-use crate::support::{command, stderr};
+use crate::support::{assert_exit, command, stderr};
 use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
@@ -43,9 +43,8 @@ impl Place {
 
     /// Checks that the command has failed, and has left no data and no plot.
     fn expect_failure(&self, output: &Output, code: i32, said: &str) {
-        let error = stderr(output);
-        assert!(error.contains(said) && !error.contains('\x1b'), "{error}");
-        assert_eq!(output.status.code(), Some(code), "{error}");
+        assert_exit(output, code, said);
+        assert!(!output.stderr.contains(&0x1b), "{}", stderr(output));
         assert_eq!(fs::read_dir(self.path("data")).unwrap().count(), 0);
         assert!(!self.path("replace.svg").exists());
     }

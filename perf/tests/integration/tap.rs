@@ -2,69 +2,27 @@
 
 #![cfg(unix)]
 
-use crate::support::{clean, command, inspect, session_named};
+use crate::support::tap::Tap;
+use crate::support::{
+    Frame, assert_exit, clean, command, frames, inspect, run, session_named, stderr, stdout,
+};
 use raftwire_testkit::process;
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread;
-use tempfile::TempDir;
 
-/// A running `raftwire tap`. Dropping this kills it if the test fails.
-struct Tap {
-    child: Child,
-    address: SocketAddr,
-    out: TempDir,
+/// Starts a server, and a tap in front of it.
+fn start(raftwire: Command, options: &[&str]) -> (TcpListener, Tap) {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let tap = Tap::start_with(raftwire, &server.local_addr().unwrap().to_string(), options);
+    (server, tap)
 }
 
-impl Tap {
-    fn start(to: SocketAddr, options: &[&str]) -> Self {
-        let out = tempfile::tempdir().unwrap();
-        let mut child = command()
-            .args(["tap", "--listen", "127.0.0.1:0", "--to", &to.to_string(), "--out"])
-            .arg(out.path())
-            .args(options)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let address = line.trim_end().strip_prefix("listening on ").unwrap().parse().unwrap();
-        Self { child, address, out }
-    }
-
-    fn connect(&self) -> TcpStream {
-        TcpStream::connect(self.address).unwrap()
-    }
-
-    /// Stops the tap. Returns the index, the directory of the recording, and the standard error.
-    fn stop(self) -> (Vec<Value>, TempDir, String) {
-        self.stop_with(0)
-    }
-
-    /// Does the same as [`stop`](Self::stop), but expects this exit code.
-    fn stop_with(mut self, code: i32) -> (Vec<Value>, TempDir, String) {
-        let id = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
-        let mut complaints = String::new();
-        self.child.stderr.take().unwrap().read_to_string(&mut complaints).unwrap();
-        assert_eq!(self.child.wait().unwrap().code(), Some(code), "{complaints}");
-        let out = std::mem::replace(&mut self.out, tempfile::tempdir().unwrap());
-        let index = std::fs::read_to_string(out.path().join("index.jsonl")).unwrap();
-        let index = index.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        (index, out, complaints)
-    }
-}
-
-impl Drop for Tap {
-    fn drop(&mut self) {
-        // The tap still runs only if the test failed.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+fn connect(tap: &Tap) -> TcpStream {
+    TcpStream::connect(tap.address).unwrap()
 }
 
 fn recorded(out: &Path, direction: &Value) -> Vec<u8> {
@@ -82,26 +40,35 @@ fn receive_all(stream: &mut TcpStream) -> Vec<u8> {
     bytes
 }
 
-#[test]
-fn records_both_directions() {
-    const BYTES: usize = 3 << 20;
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tap = Tap::start(server.local_addr().unwrap(), &[]);
-    let (request, answer) = (pattern(1, BYTES), pattern(2, BYTES + 17));
+/// Sends `request`, closes this direction, and returns the answer.
+fn ask(tap: &Tap, request: &[u8]) -> Vec<u8> {
+    let mut client = connect(tap);
+    client.write_all(request).unwrap();
+    client.shutdown(Shutdown::Write).unwrap();
+    receive_all(&mut client)
+}
+
+/// Checks that a request and its answer pass the tap unchanged.
+///
+/// The server answers only after the client has closed its direction. So the tap must forward the end of one direction at once.
+fn exchange(server: &TcpListener, tap: &Tap, request: &[u8], answer: &[u8]) {
     thread::scope(|scope| {
-        // Each side answers only after the other has closed its direction. So the tap must forward the end
-        // of one direction at once.
         scope.spawn(|| {
             let (mut client, _) = server.accept().unwrap();
             assert!(receive_all(&mut client) == request);
-            client.write_all(&answer).unwrap();
+            client.write_all(answer).unwrap();
         });
-        let mut client = tap.connect();
-        client.write_all(&request).unwrap();
-        client.shutdown(Shutdown::Write).unwrap();
-        assert!(receive_all(&mut client) == answer);
+        assert!(ask(tap, request) == answer);
     });
-    let (index, out, complaints) = tap.stop();
+}
+
+#[test]
+fn records_both_directions() {
+    const BYTES: usize = 3 << 20;
+    let (server, tap) = start(command(), &[]);
+    let (request, answer) = (pattern(1, BYTES), pattern(2, BYTES + 17));
+    exchange(&server, &tap, &request, &answer);
+    let (index, out, complaints) = tap.stop(0);
     assert_eq!((index.len(), complaints.as_str()), (1, ""));
     let connection = &index[0];
     assert!(recorded(out.path(), &connection["to_server"]) == request);
@@ -116,8 +83,7 @@ fn records_both_directions() {
 #[test]
 fn records_each_connection_in_separate_files() {
     const CONNECTIONS: usize = 40;
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tap = Tap::start(server.local_addr().unwrap(), &[]);
+    let (server, tap) = start(command(), &[]);
     thread::scope(|scope| {
         scope.spawn(|| {
             for _ in 0..CONNECTIONS {
@@ -131,16 +97,13 @@ fn records_each_connection_in_separate_files() {
         for number in 0..CONNECTIONS {
             let tap = &tap;
             scope.spawn(move || {
-                let mut client = tap.connect();
                 let line = format!("GET /raft/stream/message/{number} HTTP/1.1\r\n\r\n");
                 let bytes = [line.as_bytes(), &pattern(number, 10_000 + number)].concat();
-                client.write_all(&bytes).unwrap();
-                client.shutdown(Shutdown::Write).unwrap();
-                assert!(receive_all(&mut client) == bytes);
+                assert!(ask(tap, &bytes) == bytes);
             });
         }
     });
-    let (index, out, _) = tap.stop();
+    let (index, out, _) = tap.stop(0);
     let mut numbers: Vec<usize> = index
         .iter()
         .map(|connection| {
@@ -158,21 +121,10 @@ fn records_each_connection_in_separate_files() {
 
 #[test]
 fn continues_to_forward_after_the_limit() {
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tap = Tap::start(server.local_addr().unwrap(), &["--limit", "1000"]);
+    let (server, tap) = start(command(), &["--limit", "1000"]);
     let request = pattern(3, 100_000);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            let (mut client, _) = server.accept().unwrap();
-            assert!(receive_all(&mut client) == request);
-            client.write_all(b"short").unwrap();
-        });
-        let mut client = tap.connect();
-        client.write_all(&request).unwrap();
-        client.shutdown(Shutdown::Write).unwrap();
-        assert_eq!(receive_all(&mut client), b"short");
-    });
-    let (index, out, _) = tap.stop();
+    exchange(&server, &tap, &request, b"short");
+    let (index, out, _) = tap.stop(0);
     assert_eq!(recorded(out.path(), &index[0]["to_server"]), request[..1000]);
     assert_eq!(index[0]["to_server"]["bytes"], request.len());
     assert_eq!(index[0]["to_server"]["recorded_bytes"], 1000);
@@ -183,15 +135,14 @@ fn continues_to_forward_after_the_limit() {
 fn keeps_the_recording_when_it_is_stopped() {
     let session = session_named("v2-msgapp-then-appentries-1-3-0");
     let answer = answer(&session.frames);
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tap = Tap::start(server.local_addr().unwrap(), &[]);
-    let mut client = tap.connect();
+    let (server, tap) = start(command(), &[]);
+    let mut client = connect(&tap);
     let (mut accepted, _) = server.accept().unwrap();
     accepted.write_all(&answer).unwrap();
     let mut received = vec![0; answer.len()];
     client.read_exact(&mut received).unwrap();
     assert!(received == answer);
-    let (index, out, _) = tap.stop();
+    let (index, out, _) = tap.stop(0);
     assert_eq!(index[0]["to_client"]["end"], "stopped");
     // The tap closes both connections.
     assert!(matches!(client.read(&mut received), Ok(0) | Err(_)));
@@ -201,23 +152,22 @@ fn keeps_the_recording_when_it_is_stopped() {
     assert!(recorded == answer);
     let cut = inspect(session.options(), &recorded);
     assert_eq!(cut.status.code(), Some(1));
-    assert_eq!(crate::support::frames(&cut).len(), session.frames.len());
+    assert_eq!(frames(&cut).len(), session.frames.len());
     let whole = [&recorded[..], b"0\r\n\r\n"].concat();
     clean(&inspect(session.options(), &whole));
 }
 
 #[test]
 fn ends_both_connections_if_one_is_reset() {
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tap = Tap::start(server.local_addr().unwrap(), &[]);
-    let mut client = tap.connect();
+    let (server, tap) = start(command(), &[]);
+    let mut client = connect(&tap);
     client.write_all(b"unread").unwrap();
     let (accepted, _) = server.accept().unwrap();
     // If a socket with unread bytes is closed, the system resets the connection.
     accepted.peek(&mut [0]).unwrap();
     drop(accepted);
     assert!(matches!(client.read(&mut [0]), Ok(0) | Err(_)));
-    let (index, out, _) = tap.stop();
+    let (index, out, _) = tap.stop(0);
     assert!(index[0]["to_client"]["end"]["read_error"].is_string(), "{}", index[0]);
     assert_eq!(index[0]["to_server"]["end"], "aborted");
     assert_eq!(recorded(out.path(), &index[0]["to_server"]), b"unread");
@@ -228,11 +178,11 @@ fn reports_an_unreachable_server() {
     // Use the port of a connected socket. No process listens there, and no other process can.
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let holder = TcpStream::connect(server.local_addr().unwrap()).unwrap();
-    let unreachable = holder.local_addr().unwrap();
-    let tap = Tap::start(unreachable, &[]);
-    assert!(matches!(tap.connect().read(&mut [0]), Ok(0) | Err(_)));
-    let (index, _out, _) = tap.stop();
-    assert!(index[0]["error"].as_str().unwrap().contains(&unreachable.to_string()));
+    let unreachable = holder.local_addr().unwrap().to_string();
+    let tap = Tap::start(&unreachable);
+    assert!(matches!(connect(&tap).read(&mut [0]), Ok(0) | Err(_)));
+    let (index, _out, _) = tap.stop(0);
+    assert!(index[0]["error"].as_str().unwrap().contains(&unreachable));
     assert_eq!(index[0]["to_server"], Value::Null);
 }
 
@@ -240,53 +190,25 @@ fn reports_an_unreachable_server() {
 fn never_overwrites_a_recording() {
     let out = tempfile::tempdir().unwrap();
     std::fs::write(out.path().join("index.jsonl"), "").unwrap();
-    let output = command()
-        .args(["tap", "--listen", "127.0.0.1:0", "--to", "127.0.0.1:1", "--out"])
-        .arg(out.path())
-        .output()
-        .unwrap();
-    assert_eq!(output.status.code(), Some(2));
-    let output = command().args(["tap", "--listen", "127.0.0.1:0"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(2));
-    let output = command()
-        .args(["tap", "--listen", "nowhere", "--to", "127.0.0.1:1", "--out"])
-        .arg(out.path().join("new"))
-        .output()
-        .unwrap();
-    assert_eq!(output.status.code(), Some(2));
+    let new = out.path().join("new");
+    for (listen, out) in [("127.0.0.1:0", out.path()), ("nowhere", new.as_path())] {
+        let out = out.to_str().unwrap();
+        let output = run(["tap", "--listen", listen, "--to", "127.0.0.1:1", "--out", out], b"");
+        assert_eq!(output.status.code(), Some(2), "{listen}");
+    }
+    assert_eq!(run(["tap", "--listen", "127.0.0.1:0"], b"").status.code(), Some(2));
     // A failed command creates no index. Otherwise the next attempt would be refused.
-    assert!(!out.path().join("new/index.jsonl").exists());
+    assert!(!new.join("index.jsonl").exists());
 }
 
 #[test]
 fn continues_to_forward_when_the_disk_is_full() {
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let out = tempfile::tempdir().unwrap();
     // The shell sets the limit for file sizes to 0, and ignores the signal that the system sends at the limit.
-    let mut child = process::command("sh")
-        .args([
-            "-c",
-            "trap '' XFSZ; ulimit -f 0; exec \"$@\"",
-            "sh",
-            env!("CARGO_BIN_EXE_raftwire"),
-        ])
-        .args(["tap", "--listen", "127.0.0.1:0", "--to"])
-        .arg(server.local_addr().unwrap().to_string())
-        .arg("--out")
-        .arg(out.path())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut line = String::new();
-    BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    let address: SocketAddr =
-        line.trim_end().strip_prefix("listening on ").unwrap().parse().unwrap();
-    let tap = Tap { child, address, out };
-    let connect = || {
-        let client = tap.connect();
-        (client, server.accept().unwrap().0)
-    };
+    let mut shell = process::command("sh");
+    shell.args(["-c", "trap '' XFSZ; ulimit -f 0; exec \"$@\"", "sh"]);
+    shell.arg(env!("CARGO_BIN_EXE_raftwire"));
+    let (server, tap) = start(shell, &[]);
+    let connect = || (connect(&tap), server.accept().unwrap().0);
     let pass = |from: &mut TcpStream, to: &mut TcpStream| {
         from.write_all(b"passes").unwrap();
         let mut received = [0; 6];
@@ -306,13 +228,13 @@ fn continues_to_forward_when_the_disk_is_full() {
         pass(&mut open_client, &mut open_server);
         pass(&mut open_server, &mut open_client);
     }
-    let (index, _out, complaints) = tap.stop_with(2);
+    let (index, _out, complaints) = tap.stop(2);
     assert!(index.is_empty());
     assert_eq!(complaints.matches("cannot write the index").count(), 1, "{complaints}");
 }
 
 /// Returns the response of a member to a request for a stream.
-fn answer(frames: &[crate::support::Frame]) -> Vec<u8> {
+fn answer(frames: &[Frame]) -> Vec<u8> {
     let mut answer = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
     for frame in frames {
         write!(answer, "{:x}\r\n", frame.bytes.len()).unwrap();
@@ -330,8 +252,7 @@ fn inspect_finds_the_stream_and_its_members_in_a_recording() {
         ("/raft/stream/message/2", "X-Raft-To: 1\r\n", "msg-heartbeat"),
         ("/raft/stream/message/3", "X-Raft-To: 1\r\n", "refused"),
     ];
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tap = Tap::start(server.local_addr().unwrap(), &[]);
+    let (server, tap) = start(command(), &[]);
     let mut open = Vec::new();
     for (target, headers, session) in STREAMS {
         let request = format!("GET {target} HTTP/1.1\r\n{headers}\r\n");
@@ -339,7 +260,7 @@ fn inspect_finds_the_stream_and_its_members_in_a_recording() {
             "refused" => b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".to_vec(),
             session => answer(&session_named(session).frames),
         };
-        let mut client = tap.connect();
+        let mut client = connect(&tap);
         let (mut accepted, _) = server.accept().unwrap();
         client.write_all(request.as_bytes()).unwrap();
         accepted.read_exact(&mut vec![0; request.len()]).unwrap();
@@ -347,34 +268,32 @@ fn inspect_finds_the_stream_and_its_members_in_a_recording() {
         client.read_exact(&mut vec![0; answer.len()]).unwrap();
         open.push((client, accepted));
     }
-    let (_, out, _) = tap.stop();
+    let (_, out, _) = tap.stop(0);
 
     let of = |path: &Path| command().args(["inspect", "--format", "json"]).arg(path).output();
     let all = of(out.path()).unwrap();
-    let error = crate::support::stderr(&all);
-    assert_eq!((all.status.code(), error.lines().count()), (Some(0), 1), "{error}");
-    assert!(error.contains("conn-0004-to-client.bin: HTTP response of status 404"), "{error}");
+    assert_exit(&all, 0, "conn-0004-to-client.bin: HTTP response of status 404");
+    assert_eq!(stderr(&all).lines().count(), 1, "{}", stderr(&all));
     let mut expected = Vec::new();
     for (number, session) in [(1, STREAMS[0].2), (3, STREAMS[2].2)] {
         let name = format!("conn-000{number}-to-client.bin");
         // `inspect` prints the same frames for the file alone, and reports that the last chunk is missing.
         let one = of(&out.path().join(&name)).unwrap();
         assert_eq!(one.status.code(), Some(1));
-        let frames = crate::support::frames(&one);
+        let printed = frames(&one);
         let decoded = session_named(session).frames.into_iter().map(|frame| frame.decoded);
-        let messages = frames.iter().map(|frame| frame["message"].clone());
+        let messages = printed.iter().map(|frame| frame["message"].clone());
         assert_eq!(messages.collect::<Vec<_>>(), decoded.collect::<Vec<_>>());
-        expected.extend(frames.into_iter().map(|mut frame| {
+        expected.extend(printed.into_iter().map(|mut frame| {
             frame["recording"] = name.clone().into();
             frame
         }));
     }
-    assert_eq!(crate::support::frames(&all), expected);
+    assert_eq!(frames(&all), expected);
     // `craft` can read these lines.
-    assert_eq!(crate::support::run(["craft"], &all.stdout).status.code(), Some(0));
+    assert_eq!(run(["craft"], &all.stdout).status.code(), Some(0));
 
-    let table = command().arg("inspect").arg(out.path()).output().unwrap();
-    let text = String::from_utf8(table.stdout).unwrap();
+    let text = stdout(&command().arg("inspect").arg(out.path()).output().unwrap());
     assert!(text.starts_with("conn-0001-to-client.bin: msgappv2 from 1 to 2\n"), "{text}");
     assert!(text.contains("\nconn-0003-to-client.bin: message from 1 to 2\n"), "{text}");
 }

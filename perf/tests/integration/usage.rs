@@ -1,6 +1,6 @@
 //! Tests invalid command lines. Each error names the argument or the file, and says what to do.
 
-use crate::support::{run, stderr};
+use crate::support::{assert_exit, run};
 use std::net::TcpListener;
 
 #[test]
@@ -20,7 +20,7 @@ fn explains_how_to_correct_the_command_line() {
     let tap_into = |out| [&tap[..], &[out]].concat();
     let tap_at = |listen, to| vec!["tap", "--listen", listen, "--to", to, "--out", &new];
 
-    let (usage, malformed) = (Some(2), Some(1));
+    let (usage, malformed) = (2, 1);
     for (arguments, code, said) in [
         (
             tap_at("7402", "127.0.0.1:1"),
@@ -38,7 +38,7 @@ fn explains_how_to_correct_the_command_line() {
         (vec!["cluster", "--dir", &file], usage, "is a file; name a directory"),
         (vec!["cluster", "--dir", dir], usage, "name a new or an empty directory"),
         (vec!["inspect", &new], usage, "new: No such file"),
-        (vec!["inspect", &empty], Some(0), "empty is empty"),
+        (vec!["inspect", &empty], 0, "empty is empty"),
         (vec!["inspect", dir], usage, "for a member's log, use --wal"),
         (vec!["inspect", &recording], usage, "says how each connection ended"),
         (vec!["inspect", &file], malformed, "add --stream message"),
@@ -54,13 +54,8 @@ fn explains_how_to_correct_the_command_line() {
         ),
     ] {
         let output = run(arguments.iter().copied(), b"");
-        let error = stderr(&output);
-        assert!(error.contains(said), "{arguments:?}: {error}");
-        assert_eq!(
-            (output.status.code(), output.stdout.len()),
-            (code, 0),
-            "{arguments:?}: {error}"
-        );
+        assert_exit(&output, code, said);
+        assert!(output.stdout.is_empty(), "{arguments:?}");
     }
     assert!(!std::path::Path::new(&new).exists(), "a refused command creates no directory");
 }

@@ -1,7 +1,6 @@
 //! Starts the clusters that earlier commits wrote.
 
 use super::Cluster;
-use raftwire_memberkit::client::Client;
 use raftwire_memberkit::released::{contents, recorded_contents, unpack};
 use serde_json::Value;
 use std::fs;
@@ -9,9 +8,7 @@ use std::net::TcpListener;
 
 impl Cluster {
     fn contents(&self, member: usize) -> String {
-        self.clients
-            .handle()
-            .block_on(async { contents(&Client::new(&self.endpoints[member - 1])).await.unwrap() })
+        self.ask(member, async |client| contents(client).await.unwrap())
     }
 
     fn quit(mut self) {

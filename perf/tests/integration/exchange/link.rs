@@ -4,6 +4,7 @@ use super::member::{Member, SEED, STREAMS, wait_until};
 use super::rafthttp::Rafthttp;
 use super::secure::Security;
 use raftwire::raftpb::Dialect;
+use raftwire::transport::PeerUrl;
 use std::thread;
 
 /// How many messages of each stream are sent at once. rafthttp queues 4096 received messages of both
@@ -19,9 +20,19 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) fn open(security: &Security, release: &str, dialect: Dialect) -> Self {
-        let (mut ours, mut etcd) = security.start(release, dialect);
-        ours.start(&etcd.url);
-        etcd.connect(ours.url());
+        let (ours, etcd) = security.start(release, dialect);
+        let urls = [ours.url().clone(), etcd.url.clone()];
+        Self::connect(ours, etcd, urls)
+    }
+
+    /// Connects both ends. The URLs are those at which etcd reaches us, and we reach etcd.
+    pub(crate) fn connect(
+        mut ours: Member,
+        mut etcd: Rafthttp,
+        [to_us, to_etcd]: [PeerUrl; 2],
+    ) -> Self {
+        ours.start(&to_etcd);
+        etcd.connect(&to_us);
         ours.wait_open();
         Self { ours, etcd, exchanged: 0 }
     }
@@ -48,7 +59,7 @@ impl Link {
     }
 
     /// Checks that each end received exactly what the other sent.
-    pub(crate) fn check(&mut self) {
+    fn check(&mut self) {
         let Self { ours, etcd, exchanged } = self;
         for kind in STREAMS {
             assert_eq!(ours.sent.count(kind), *exchanged);
@@ -68,7 +79,9 @@ impl Link {
     pub(crate) fn check_counters(&self, since_start: u64) {
         for kind in STREAMS {
             let stream = || self.ours.stats().streams[kind as usize];
-            wait_until("a turn's end", || stream().received_messages >= since_start);
+            wait_until("the counter of received messages", || {
+                stream().received_messages >= since_start
+            });
             let found = (stream().received_messages, stream().written_messages);
             assert_eq!(found, (since_start, since_start), "each took its own stream: {kind}");
         }
@@ -89,5 +102,10 @@ impl Link {
         self.ours.start(&self.etcd.url);
         self.etcd.connect(self.ours.url());
         self.ours.wait_open();
+    }
+
+    pub(crate) fn stop(&mut self) {
+        self.ours.stop();
+        self.etcd.stop();
     }
 }

@@ -2,6 +2,7 @@
 
 use super::digest::Digests;
 use super::messages::Messages;
+use crate::support::wait_within;
 use raftwire::raftpb::{Dialect, Message};
 use raftwire::tls::Tls;
 use raftwire::transport::{
@@ -13,7 +14,7 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub(crate) const OURS: MemberId = MemberId(1);
 pub(crate) const ETCDS: MemberId = MemberId(2);
@@ -25,12 +26,8 @@ pub(crate) const STREAMS: [StreamKind; 2] = [StreamKind::MsgApp, StreamKind::Mes
 /// The limit for each wait. On a busy machine an exchange takes more than a minute.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(240);
 
-pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        thread::sleep(Duration::from_millis(1));
-    }
+pub(crate) fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    wait_within(PATIENCE, what, holds);
 }
 
 /// Takes the place of raft, and keeps digests of the messages and the events.
@@ -153,8 +150,8 @@ impl Member {
     /// Waits until all four streams are open.
     pub(crate) fn wait_open(&self) {
         wait_until("four open streams", || {
-            let [msgapp, message] = self.stats().streams;
-            [msgapp, message]
+            self.stats()
+                .streams
                 .iter()
                 .all(|stream| stream.is_incoming_open && stream.is_outgoing_open)
         });

@@ -94,8 +94,8 @@ impl Messages {
         }
         Message {
             message_type: MessageType::APP,
-            from: MemberId(self.from.0),
-            to: MemberId(self.to.0),
+            from: self.from,
+            to: self.to,
             term: self.term,
             log_term: before.term,
             index: before.index,
@@ -123,8 +123,8 @@ impl Messages {
         let rng = &mut self.others;
         let mut message = Message {
             message_type: TYPES[rng.usize(..TYPES.len())],
-            from: MemberId(self.from.0),
-            to: MemberId(self.to.0),
+            from: self.from,
+            to: self.to,
             ..Message::default()
         };
         if !matches!(message.message_type, MessageType::PROP | MessageType::READ_INDEX) {

@@ -1,17 +1,17 @@
 //! Runs etcd's own rafthttp: the program `transport` of `perf/peers/go`. Its README describes the operations.
 
 use super::digest::Digested;
+use super::member::{CLUSTER, ETCDS, OURS};
 use raftwire::transport::{PeerUrl, StreamKind};
-use raftwire::{ClusterId, MemberId};
-use raftwire_testkit::process;
+use raftwire_testkit::process::{self, Killed};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{ChildStdin, ChildStdout, Stdio};
 
 /// One end of a link.
 pub(crate) struct Rafthttp {
-    child: Child,
+    child: Killed,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     /// The address of its listener.
@@ -22,13 +22,7 @@ pub(crate) struct Rafthttp {
 
 impl Rafthttp {
     /// Starts the program for the etcd release `3.5`, `3.6` or `3.7`, with these optional settings.
-    pub(crate) fn start(
-        mut settings: Value,
-        release: &str,
-        id: MemberId,
-        peer: MemberId,
-        cluster: ClusterId,
-    ) -> Self {
+    pub(crate) fn start(mut settings: Value, release: &str) -> Self {
         let folder = std::env::var_os("RAFTWIRE_PEERS").expect(
             "set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh, or use .ci/run interop",
         );
@@ -41,14 +35,14 @@ impl Rafthttp {
         let mut started = Self {
             stdin: child.stdin.take().unwrap(),
             stdout: BufReader::new(child.stdout.take().unwrap()),
-            child,
+            child: Killed(child),
             url: "http://127.0.0.1:1".parse().unwrap(),
             version: String::new(),
         };
         settings["op"] = "start".into();
-        settings["id"] = id.0.into();
-        settings["peer"] = peer.0.into();
-        settings["cluster"] = cluster.to_string().into();
+        settings["id"] = ETCDS.0.into();
+        settings["peer"] = OURS.0.into();
+        settings["cluster"] = CLUSTER.to_string().into();
         let answer = started.ask(&settings);
         started.url = answer["url"].as_str().unwrap().parse().unwrap();
         started.version = answer["version"].as_str().unwrap().to_owned();
@@ -126,16 +120,8 @@ impl Rafthttp {
     }
 
     /// Stops the program.
-    pub(crate) fn stop(mut self) {
+    pub(crate) fn stop(&mut self) {
         self.ask(&json!({"op": "stop"}));
-        assert!(self.child.wait().unwrap().success());
-    }
-}
-
-impl Drop for Rafthttp {
-    fn drop(&mut self) {
-        // The program still runs if the test failed.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        assert!(self.child.0.wait().unwrap().success());
     }
 }

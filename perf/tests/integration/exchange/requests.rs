@@ -47,16 +47,12 @@ impl Proxies {
 fn streams_may_be_split_anywhere() {
     for (release, dialect) in RELEASES {
         for security in Security::each() {
-            let (mut ours, mut etcd) = security.start(release, dialect);
+            let (ours, etcd) = security.start(release, dialect);
             let proxies = Proxies::start(&ours, &etcd);
-            let [to_us, to_etcd] = proxies.urls(&ours);
-            ours.start(&to_etcd);
-            etcd.connect(&to_us);
-            ours.wait_open();
-            let mut link = Link { ours, etcd, exchanged: 0 };
+            let urls = proxies.urls(&ours);
+            let mut link = Link::connect(ours, etcd, urls);
             link.exchange(1000);
-            link.ours.stop();
-            link.etcd.stop();
+            link.stop();
         }
     }
 }
@@ -131,11 +127,8 @@ impl Posting {
     }
 }
 
-fn posts(release: &str, dialect: Dialect) {
-    Security::each().iter().for_each(|security| posts_with(security, release, dialect));
-}
-
-fn posts_with(security: &Security, release: &str, dialect: Dialect) {
+fn posts(security: &Security, release: &str, dialect: Dialect) {
+    println!("requests with etcd {release}, TLS {}", security.ours.is_some());
     let mut link = Posting::start(security, release, dialect);
     for _ in 0..30 {
         link.exchange(false);
@@ -160,18 +153,8 @@ fn posts_with(security: &Security, release: &str, dialect: Dialect) {
 
 #[test]
 #[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_5_exchanges_requests() {
-    posts("3.5", Dialect::V3_4);
-}
-
-#[test]
-#[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_6_exchanges_requests() {
-    posts("3.6", Dialect::V3_6);
-}
-
-#[test]
-#[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_7_exchanges_requests() {
-    posts("3.7", Dialect::V3_7);
+fn each_release_exchanges_requests() {
+    for (release, dialect) in RELEASES {
+        Security::each().iter().for_each(|security| posts(security, release, dialect));
+    }
 }

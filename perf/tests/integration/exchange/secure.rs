@@ -1,6 +1,6 @@
 //! Streams over TLS. Each end accepts and opens connections.
 
-use super::member::{CLUSTER, ETCDS, Member, OURS};
+use super::member::Member;
 use super::rafthttp::Rafthttp;
 use super::streams::exchanges_with;
 use raftwire::raftpb::Dialect;
@@ -37,8 +37,7 @@ impl Security {
 
     /// Starts both ends. They are not connected yet.
     pub(crate) fn start(&self, release: &str, dialect: Dialect) -> (Member, Rafthttp) {
-        let settings = json!({"tls": self.etcds});
-        let etcd = Rafthttp::start(settings, release, ETCDS, OURS, CLUSTER);
+        let etcd = Rafthttp::start(json!({"tls": self.etcds}), release);
         (Member::new(dialect, self.ours.clone()), etcd)
     }
 }

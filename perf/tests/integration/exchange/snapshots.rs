@@ -1,13 +1,14 @@
 //! Sends a database of 1 GiB from our transport to etcd's own rafthttp, and back, over loopback.
 
+use super::member::{CLUSTER, ETCDS, OURS};
 use super::rafthttp::Rafthttp;
 use super::secure::Security;
+use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType, Snapshot, SnapshotMetadata};
 use raftwire::transport::{
     Driver, Event, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader, Transport,
     TransportConfig,
 };
-use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::process::folder_in;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -18,10 +19,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
-
-const OURS: MemberId = MemberId(1);
-const ETCDS: MemberId = MemberId(2);
-const CLUSTER: ClusterId = ClusterId(0xcdf8_1819_4e3a_8c32);
 
 const PIECE_BYTES: usize = 1 << 20;
 const PIECES: u32 = 1024;
@@ -104,7 +101,7 @@ fn a_database_arrives_unchanged_in_both_directions() {
         transport.start(inbox, driver.handle()).unwrap();
         transport.serve(listener).unwrap();
         let settings = json!({"snapshots": folder.path(), "tls": security.etcds});
-        let mut etcd = Rafthttp::start(settings, release, ETCDS, OURS, CLUSTER);
+        let mut etcd = Rafthttp::start(settings, release);
         transport.add_peer(ETCDS, &[etcd.url.clone()]).unwrap();
         etcd.connect(&url);
 

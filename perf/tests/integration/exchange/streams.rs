@@ -15,11 +15,17 @@ const OPENED: [&str; 4] = [
     "msgapp stream to 2 opened",
 ];
 
-fn exchanges(release: &str, dialect: Dialect) {
-    Security::each().iter().for_each(|security| exchanges_with(security, release, dialect));
+fn exchanges(release: &str, dialects: &[Dialect]) {
+    for &dialect in dialects {
+        Security::each().iter().for_each(|security| exchanges_with(security, release, dialect));
+    }
 }
 
 pub(crate) fn exchanges_with(security: &Security, release: &str, dialect: Dialect) {
+    println!(
+        "streams with etcd {release}, our dialect {dialect:?}, TLS {}",
+        security.ours.is_some()
+    );
     let started = Instant::now();
     let mut link = Link::open(security, release, dialect);
     // The digests take most of the time. TLS does not see the messages, so fewer are enough.
@@ -44,12 +50,7 @@ pub(crate) fn exchanges_with(security: &Security, release: &str, dialect: Dialec
 
     link.ours.stop();
     assert_eq!(link.ours.stats().lost_messages(), 0);
-    let stopped = [
-        "message stream from 2 ended: stopped",
-        "message stream to 2 ended: stopped",
-        "msgapp stream from 2 ended: stopped",
-        "msgapp stream to 2 ended: stopped",
-    ];
+    let stopped = OPENED.map(|event| event.replace("opened", "ended: stopped"));
     assert_eq!(link.ours.inbox.take_events(), stopped);
     println!(
         "etcd {}, our dialect {dialect:?}: {} messages of each stream each way in {:.1} s, equal",
@@ -63,43 +64,19 @@ pub(crate) fn exchanges_with(security: &Security, release: &str, dialect: Dialec
 #[test]
 #[ignore = "needs the Go peers: .ci/run interop"]
 fn etcd_3_5_exchanges_messages_with_our_3_4() {
-    exchanges("3.5", Dialect::V3_4);
+    exchanges("3.5", &[Dialect::V3_4]);
 }
 
 #[test]
 #[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_6_exchanges_messages_with_our_3_4() {
-    exchanges("3.6", Dialect::V3_4);
+fn etcd_3_6_exchanges_messages_with_each_of_our_dialects() {
+    exchanges("3.6", &[Dialect::V3_4, Dialect::V3_6, Dialect::V3_7]);
 }
 
 #[test]
 #[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_6_exchanges_messages_with_our_3_6() {
-    exchanges("3.6", Dialect::V3_6);
-}
-
-#[test]
-#[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_6_exchanges_messages_with_our_3_7() {
-    exchanges("3.6", Dialect::V3_7);
-}
-
-#[test]
-#[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_7_exchanges_messages_with_our_3_4() {
-    exchanges("3.7", Dialect::V3_4);
-}
-
-#[test]
-#[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_7_exchanges_messages_with_our_3_6() {
-    exchanges("3.7", Dialect::V3_6);
-}
-
-#[test]
-#[ignore = "needs the Go peers: .ci/run interop"]
-fn etcd_3_7_exchanges_messages_with_our_3_7() {
-    exchanges("3.7", Dialect::V3_7);
+fn etcd_3_7_exchanges_messages_with_each_of_our_dialects() {
+    exchanges("3.7", &[Dialect::V3_4, Dialect::V3_6, Dialect::V3_7]);
 }
 
 /// Opens links without TLS and with it.
@@ -118,17 +95,12 @@ fn etcd_learns_that_it_was_removed() {
         link.exchange(1);
         link.ours.transport().remove_peer(ETCDS);
         // rafthttp reports this on the channel that stops etcd.
-        let mut said = String::new();
+        let mut said = None;
         wait_until("a critical error", || {
-            match link.etcd.try_ask(&json!({"op": "received", "stream": "msgapp"})) {
-                Ok(_) => false,
-                Err(error) => {
-                    said = error;
-                    true
-                }
-            }
+            said = link.etcd.try_ask(&json!({"op": "received", "stream": "msgapp"})).err();
+            said.is_some()
         });
-        assert_eq!(said, "the member has been permanently removed from the cluster");
+        assert_eq!(said.unwrap(), "the member has been permanently removed from the cluster");
         wait_until("our event", || {
             let events = link.ours.inbox.take_events();
             events.iter().any(|event| {
@@ -136,8 +108,7 @@ fn etcd_learns_that_it_was_removed() {
                     && event.ends_with(": removed member")
             })
         });
-        link.ours.stop();
-        link.etcd.stop();
+        link.stop();
     }
 }
 
@@ -151,7 +122,6 @@ fn an_idle_link_stays_open() {
     for mut link in links {
         link.exchange(10);
         assert_eq!(link.ours.inbox.take_events(), OPENED);
-        link.ours.stop();
-        link.etcd.stop();
+        link.stop();
     }
 }

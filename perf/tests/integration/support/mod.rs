@@ -1,10 +1,13 @@
 //! Runs the command `raftwire`, and reads the golden sessions.
 
+pub(crate) mod tap;
+
 use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
 /// Each dialect's name on the command line, and the vectors that etcd wrote in it.
 pub(crate) const DIALECTS: [(&str, &str); 3] = [
@@ -15,10 +18,11 @@ pub(crate) const DIALECTS: [(&str, &str); 3] = [
 
 /// A stream that etcd wrote.
 pub(crate) struct Session {
+    pub(crate) dialect: &'static str,
     pub(crate) name: String,
     pub(crate) stream: String,
-    pub(crate) local: String,
-    pub(crate) remote: String,
+    local: String,
+    remote: String,
     pub(crate) frames: Vec<Frame>,
 }
 
@@ -42,19 +46,23 @@ impl Session {
     }
 }
 
-pub(crate) fn sessions(vectors: &str) -> Vec<Session> {
-    let sessions: Vec<Value> = serde_json::from_str(vectors).unwrap();
-    sessions.iter().map(session).collect()
+/// Returns the sessions of all dialects.
+pub(crate) fn sessions() -> impl Iterator<Item = Session> {
+    DIALECTS.into_iter().flat_map(|(dialect, vectors)| {
+        let sessions: Vec<Value> = serde_json::from_str(vectors).unwrap();
+        sessions.into_iter().map(move |value| session(dialect, &value))
+    })
 }
 
 /// Returns the session with that name in etcd 3.4's vectors.
 pub(crate) fn session_named(name: &str) -> Session {
-    sessions(DIALECTS[0].1).into_iter().find(|session| session.name == name).unwrap()
+    sessions().find(|session| session.dialect == "3.4" && session.name == name).unwrap()
 }
 
-fn session(value: &Value) -> Session {
+fn session(dialect: &'static str, value: &Value) -> Session {
     let text = |key: &str| value[key].as_str().unwrap().to_owned();
     Session {
+        dialect,
         name: text("name"),
         stream: text("stream"),
         local: value["local"].to_string(),
@@ -89,15 +97,18 @@ pub(crate) fn command() -> Command {
     command
 }
 
+/// Starts a command with a pipe for its input, its output and its errors.
+pub(crate) fn spawn(command: &mut Command) -> Child {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+pub(crate) fn kill(signal: &str, process: impl ToString) {
+    assert!(Command::new("kill").args([signal, &process.to_string()]).status().unwrap().success());
+}
+
 /// Runs the command with `input` on its stdin.
 pub(crate) fn run<'a>(args: impl IntoIterator<Item = &'a str>, input: &[u8]) -> Output {
-    let mut child = command()
-        .args(args)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = spawn(command().args(args));
     let mut stdin = child.stdin.take().unwrap();
     std::thread::scope(|scope| {
         // Writing fails if the command refuses its input early.
@@ -111,18 +122,48 @@ pub(crate) fn inspect<'a>(options: impl IntoIterator<Item = &'a str>, input: &[u
     run(["inspect", "--format", "json"].into_iter().chain(options), input)
 }
 
-/// Returns the printed frames. The command must have succeeded without errors.
-pub(crate) fn clean(output: &Output) -> Vec<Value> {
+/// Returns the output. The command must have succeeded without errors.
+#[track_caller]
+pub(crate) fn clean_text(output: &Output) -> String {
     assert_eq!((output.status.code(), stderr(output)), (Some(0), String::new()));
-    frames(output)
+    stdout(output)
+}
+
+/// Returns the printed frames. The command must have succeeded without errors.
+#[track_caller]
+pub(crate) fn clean(output: &Output) -> Vec<Value> {
+    json_lines(&clean_text(output))
 }
 
 /// Returns the printed frames.
 pub(crate) fn frames(output: &Output) -> Vec<Value> {
-    let text = std::str::from_utf8(&output.stdout).unwrap();
+    json_lines(&stdout(output))
+}
+
+pub(crate) fn json_lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+pub(crate) fn stdout(output: &Output) -> String {
+    String::from_utf8(output.stdout.clone()).unwrap()
 }
 
 pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
+}
+
+/// Checks the exit code, and that the standard error contains `said`.
+#[track_caller]
+pub(crate) fn assert_exit(output: &Output, code: i32, said: &str) {
+    let error = stderr(output);
+    assert!(error.contains(said), "expected {said:?}: {error}");
+    assert_eq!(output.status.code(), Some(code), "{error}");
+}
+
+pub(crate) fn wait_within(patience: Duration, what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + patience;
+    while !holds() {
+        assert!(Instant::now() < deadline, "not within {patience:?}: {what}");
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
