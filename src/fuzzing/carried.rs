@@ -1,4 +1,6 @@
 //! Predicts what a message looks like after it was encoded and decoded.
+//!
+//! The targets in `encode.rs` and `decode.rs` compare the results of the real codecs with this prediction.
 
 use crate::MemberId;
 use crate::codec::FrameKind;

@@ -1,4 +1,6 @@
 //! The codecs of both streams behind one type, and a reader that never waits.
+//!
+//! The targets and the integration tests call the real codecs through it, and `naive.rs` has the codec to compare with.
 
 use crate::MemberId;
 use crate::buf::{Need, Pool, PoolConfig, ReceiveBuffer, Space, WriteQueue};

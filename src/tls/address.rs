@@ -1,4 +1,6 @@
 //! Checks that a client's certificate belongs to the address from which the client has connected.
+//!
+//! `handshake.rs` calls it after the handshake, and `reverse.rs` finds the host names of an address.
 
 use super::handshake::invalid;
 use super::reverse::has_name;

@@ -1,4 +1,6 @@
 //! Reads the names and the dates in a certificate.
+//!
+//! `x509` parses the bytes, and `verify.rs` decides whether a certificate is accepted.
 
 use super::TlsError;
 use super::files::Files;

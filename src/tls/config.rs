@@ -1,4 +1,6 @@
 //! The settings of TLS.
+//!
+//! They only name the files and the checks. `files.rs` reads the files, and `verify.rs` checks certificates.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Why the settings of TLS, or their files, are invalid.
+//!
+//! A refused certificate is not such an error: `handshake.rs` returns it as an `io::Error`.
 
 use std::fmt;
 use std::io;

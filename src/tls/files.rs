@@ -1,4 +1,6 @@
 //! Reads the files of a [`TlsConfig`], and makes rustls's configurations of them.
+//!
+//! `handshake.rs` decides when to read them again, and `revoked.rs` follows the file of revoked certificates.
 
 use super::chain::Roots;
 use super::pem::{Pem, joined};

@@ -1,4 +1,6 @@
 //! Accepts and opens connections.
+//!
+//! `files.rs` makes the configurations for rustls, and `verify.rs` checks the other side's certificate.
 
 use super::address::check_address;
 use super::files::{Files, RELOAD_PERIOD, Sides};

@@ -1,4 +1,6 @@
 //! Chooses the cryptography.
+//!
+//! This file picks rustls's provider and its cipher suites, and `files.rs` builds the configurations with them.
 
 use super::{TlsConfig, TlsError, TlsVersion};
 use tokio_rustls::rustls::SupportedCipherSuite;

@@ -1,4 +1,6 @@
 //! Generates certificates that nobody has signed.
+//!
+//! They are for etcd's `--auto-tls` and `--peer-auto-tls`, and `files.rs` reads them like any other certificate.
 
 use super::{KeyPairFiles, TlsConfig, TlsError};
 use jiff::Timestamp;

@@ -1,4 +1,6 @@
 //! Checks the certificate of the other side during a handshake, so that it learns of a refusal.
+//!
+//! This file checks the names, `chain.rs` checks the issuers, and `address.rs` checks a client's address afterwards.
 
 use super::AllowedNames;
 use super::chain::{Check, Roots, refusal};

@@ -1,4 +1,6 @@
 //! The extensions of a certificate, and what they allow.
+//!
+//! The larger ones have their own files: `names.rs`, `constraints.rs` and `policies.rs`.
 
 use super::Flaw;
 use super::constraints::NameConstraints;

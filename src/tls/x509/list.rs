@@ -1,4 +1,6 @@
 //! Reads a list of revoked certificates.
+//!
+//! `tls/lists.rs` decides whether a list applies to a certificate, and `tls/revoked.rs` follows its file.
 
 use super::Signature;
 use super::names::common_name;

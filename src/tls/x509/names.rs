@@ -1,4 +1,6 @@
 //! The names in a certificate: that of its subject, and the alternative ones.
+//!
+//! `constraints.rs` checks whether a CA may issue the alternative names.
 
 use super::Flaw;
 use super::schema::{Any, Attribute};
