@@ -36,13 +36,13 @@ pub type Body = fn(&[u8], &Env);
 
 /// The targets of the features that are on, by the name of their corpus.
 pub const TARGETS: &[(&str, Body)] = &[
-    ("msgappv2_decode", msgappv2_decode),
-    ("message_decode", message_decode),
+    ("msgappv2_decode", |input, env| decode::stream(Stream::MsgAppV2, input, env)),
+    ("message_decode", |input, env| decode::stream(Stream::Message, input, env)),
     ("groups_decode", groups::stream),
     #[cfg(feature = "framed")]
     ("framed", framed::adapters),
-    ("msgappv2_encode", encode::msgappv2),
-    ("message_encode", encode::message),
+    ("msgappv2_encode", |input, env| encode::stream(Stream::MsgAppV2, input, env)),
+    ("message_encode", |input, env| encode::stream(Stream::Message, input, env)),
     ("raftpb_message", raftpb::message),
     ("raftpb_entry", raftpb::entry),
     ("raftpb_others", raftpb::others),
@@ -65,14 +65,6 @@ pub const TARGETS: &[(&str, Body)] = &[
     #[cfg(feature = "tls-no-provider")]
     ("certificates", crate::tls::fuzzing::certificates),
 ];
-
-fn msgappv2_decode(input: &[u8], env: &Env) {
-    decode::stream(Stream::MsgAppV2, input, env);
-}
-
-fn message_decode(input: &[u8], env: &Env) {
-    decode::stream(Stream::Message, input, env);
-}
 
 /// Runs committed inputs through `targets`. The folder `corpus` has a folder for each target.
 ///

@@ -21,8 +21,7 @@ pub(super) fn frames(input: &[u8], env: &Env) {
     let expand = |byte: &u8| std::iter::repeat_n(*byte, if *byte == 0xff { 4 << 10 } else { 1 });
     let stream: Vec<u8> = input.rest().iter().flat_map(expand).collect();
 
-    let peak = (env.peak_of)(&mut || drop(decode(&stream, empty())));
-    assert!(peak <= 32 * stream.len() + 1024, "{peak} bytes for {}", stream.len());
+    env.check_peak(32 * stream.len() + 1024, || drop(decode(&stream, empty())));
     let whole = decode(&stream, empty());
     assert_eq!(whole, decode(&stream, repeat(1)), "byte by byte");
     assert_eq!(whole, decode(&stream, sizes), "in pieces");

@@ -101,18 +101,11 @@ fn tiles(outcome: &Outcome, bytes: &[u8]) {
         offset += frame.len;
     }
     let len = bytes.len() as u64;
+    assert_eq!(outcome.offset, offset, "the current frame follows the last complete one");
     match outcome.end {
-        Ok(deviations) if deviations.is_empty() => {
-            assert_eq!(offset, len, "the whole stream is decoded");
-            assert_eq!(outcome.offset, offset);
-        }
-        Ok(_) => {
-            assert!(offset < len, "the stream ends inside a frame");
-            assert_eq!(outcome.offset, offset);
-        }
-        Err(error) => {
-            assert!((offset..=len).contains(&error.offset), "{error} of {len} bytes");
-        }
+        Ok(deviations) if deviations.is_empty() => assert_eq!(offset, len, "all is decoded"),
+        Ok(_) => assert!(offset < len, "the stream ends inside a frame"),
+        Err(error) => assert!((offset..=len).contains(&error.offset), "{error} of {len} bytes"),
     }
 }
 
@@ -209,11 +202,9 @@ fn survives_encoding(stream: Stream, config: &CodecConfig, etcd: &Outcome, env: 
 
 fn stays_small(stream: Stream, config: &CodecConfig, bytes: &[u8], env: &Env) {
     for size in [bytes.len().max(1), 1] {
-        let peak = (env.peak_of)(&mut || {
+        env.check_peak(peak_max(bytes), || {
             let sizes = std::iter::repeat(size);
             codecs::decode_into::<Message>(stream, config, bytes, sizes, env.now, drop);
         });
-        let max = peak_max(bytes);
-        assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", bytes.len());
     }
 }

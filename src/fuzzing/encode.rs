@@ -22,15 +22,7 @@ use std::io::IoSlice;
 /// The maximum number of messages in one input.
 const MESSAGES_MAX: usize = 64;
 
-pub(super) fn msgappv2(input: &[u8], env: &Env) {
-    stream(Stream::MsgAppV2, input, env);
-}
-
-pub(super) fn message(input: &[u8], env: &Env) {
-    stream(Stream::Message, input, env);
-}
-
-fn stream(stream: Stream, input: &[u8], env: &Env) {
+pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
     let mut input = Input(input);
     let mut config = decode::config(&mut input);
     other_end(&mut config);

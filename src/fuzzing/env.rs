@@ -1,4 +1,6 @@
 //! The environment of a fuzz target.
+//!
+//! `fuzz/src/lib.rs` makes one that counts memory for the fuzzers, and tests use [`Env::uncounted`].
 
 use std::time::Instant;
 
@@ -21,5 +23,13 @@ impl Env {
             0
         };
         Self { now, peak_of }
+    }
+
+    /// Checks that `run` allocates at most `max` bytes at a time.
+    #[track_caller]
+    pub(super) fn check_peak(&self, max: usize, run: impl FnOnce()) {
+        let mut run = Some(run);
+        let peak = (self.peak_of)(&mut || run.take().expect("it runs once")());
+        assert!(peak <= max, "{peak} bytes, {max} at most");
     }
 }

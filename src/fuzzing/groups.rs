@@ -42,11 +42,9 @@ pub(super) fn stream(input: &[u8], env: &Env) {
         Err(error) => assert!((offset..=bytes.len() as u64).contains(&error.offset), "{error}"),
     }
     for size in [bytes.len().max(1), 1] {
-        let peak = (env.peak_of)(&mut || {
+        env.check_peak(peak_max(bytes), || {
             assert_eq!(decode_into(&config, bytes, repeat(size), env, |_, _| {}), end);
         });
-        let max = peak_max(bytes);
-        assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", bytes.len());
     }
     let unlimited = CodecConfig { limits: Limits::default(), ..config };
     for (group, frame) in frames.iter().filter(|it| !may_become_too_deep(&it.1.message)) {

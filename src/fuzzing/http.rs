@@ -80,9 +80,7 @@ fn head<H: Debug + PartialEq>(
     }
     assert_eq!(known.unwrap_or(Ok(None)), whole, "a prefix and the whole input differ");
 
-    let peak = (env.peak_of)(&mut || drop(parse(bytes, limits)));
-    let max = head_peak_max(bytes, limits);
-    assert!(peak <= max, "{peak} bytes allocated for {}, {max} at most", bytes.len());
+    env.check_peak(head_peak_max(bytes, limits), || drop(parse(bytes, limits)));
 
     let (head, len) = match whole {
         Ok(Some(whole)) => whole,
@@ -299,10 +297,7 @@ pub(super) fn body(input: &[u8], env: &Env) {
         assert_eq!(whole.payload, bytes[..whole.consumed], "a body without framing is its payload");
     }
 
-    let peak = (env.peak_of)(&mut || {
-        steps(&mut body.clone(), bytes, &mut cuts.clone(), |_| {});
-    });
-    assert_eq!(peak, 0, "nothing is allocated");
+    env.check_peak(0, || _ = steps(&mut body.clone(), bytes, &mut cuts.clone(), |_| {}));
 
     let again = chunked(&whole.payload, cuts.clone());
     let decoded = decode(Body::chunked(), &again, cuts);

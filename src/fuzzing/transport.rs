@@ -1,4 +1,6 @@
 //! Fuzz targets for the transport, which uses its public interface and scripted sockets.
+//!
+//! This file has the runtime and the sockets, and each submodule has the targets for one kind of connection.
 
 mod client;
 mod server;
@@ -8,13 +10,15 @@ pub(super) use client::{client_connection, stream_receive};
 pub(super) use server::server_connection;
 pub(super) use snapshot_parts::snapshot_parts;
 
+use super::codecs::BLOCK_BYTES;
+use crate::buf::{Pool, PoolConfig};
 use crate::raftpb::Message;
-use crate::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
-use crate::{GroupId, MemberId};
+use crate::transport::{BoxSocket, Dial, DialFuture, PeerUrl, TransportConfig};
+use crate::{ClusterId, GroupId, MemberId};
 use std::future::{Future, pending};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -39,6 +43,15 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 async fn within_patience(what: impl Future<Output = ()>) {
     let waited = tokio::time::timeout(Duration::from_secs(60), what).await;
     assert!(waited.is_ok(), "it never ends");
+}
+
+/// Returns the settings of a transport with small blocks. It dials these sockets, the last first.
+fn config(has_groups: bool, sockets: Vec<BoxSocket>) -> TransportConfig {
+    let mut config = TransportConfig::new(ME, ClusterId(7));
+    config.has_groups = has_groups;
+    config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
+    config.dial = Some(Arc::new(Dialer(Mutex::new(sockets))));
+    config
 }
 
 /// The state that a test shares with its socket.
@@ -76,7 +89,7 @@ impl AsyncRead for Script {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if let Some(path) = this.path {
-            let written = this.played.written.lock().unwrap_or_else(PoisonError::into_inner);
+            let written = lock(&this.played.written);
             if !written.starts_with(path.as_bytes()) {
                 // Other requests get no answer.
                 return Poll::Pending;
@@ -99,7 +112,7 @@ impl AsyncWrite for Script {
         _: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let mut written = self.played.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = lock(&self.played.written);
         written.extend_from_slice(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
@@ -124,7 +137,7 @@ struct Dialer(Mutex<Vec<BoxSocket>>);
 
 impl Dial for Dialer {
     fn dial(&self, _: &PeerUrl) -> DialFuture {
-        match self.0.lock().unwrap_or_else(PoisonError::into_inner).pop() {
+        match lock(&self.0).pop() {
             Some(socket) => Box::pin(async { Ok(socket) }),
             None => Box::pin(pending()),
         }
@@ -138,4 +151,8 @@ fn sizes_of(whole: impl Iterator<Item = usize> + Send + 'static) -> Sizes {
 /// Whether a member sends messages of this type to others.
 fn is_peer_type(message: &Message) -> bool {
     matches!(message.message_type.0, 2..=9 | 13..=18)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -17,25 +17,23 @@
 //! - Memory stays below [`peak_max`].
 
 use super::{
-    Dialer, ME, Messages, PEER, RUNTIME, Script, Sizes, WITH_GROUPS, is_peer_type, sizes_of,
+    ME, Messages, PEER, RUNTIME, Script, Sizes, WITH_GROUPS, config, is_peer_type, lock, sizes_of,
     within_patience,
 };
-use crate::buf::{POOLED_VECS_MAX, Pool, PoolConfig};
 use crate::codec::{CodecConfig, Limits, Mode};
-use crate::fuzzing::codecs::{self, BLOCK_BYTES, Outcome, Stream};
+use crate::fuzzing::codecs::{self, Outcome, Stream};
 use crate::fuzzing::env::Env;
-use crate::fuzzing::groups;
 use crate::fuzzing::http::naive::{self, Decoded};
 use crate::fuzzing::input::Input;
+use crate::fuzzing::{decode, groups};
 use crate::http::{BodyError, BodyErrorKind, HeadLimits, ResponseHead};
-use crate::raftpb::{Entry, Message, MessageType, RESPONSES_MAX, RaftMessage};
+use crate::raftpb::{Message, MessageType, RaftMessage};
 use crate::transport::{
     BoxSocket, ConnectionError, Direction, Event, MessageClass, MessageHandler, Transport,
-    TransportConfig,
 };
-use crate::{ClusterId, GroupId, MemberId};
+use crate::{GroupId, MemberId};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -62,7 +60,7 @@ impl MessageHandler<Message> for Receiving {
 
     fn group_message(&self, _: MemberId, group: GroupId, message: Message) {
         if !self.is_dropping {
-            self.received.lock().unwrap_or_else(PoisonError::into_inner).push((group, message));
+            lock(&self.received).push((group, message));
         }
     }
 
@@ -86,7 +84,7 @@ impl MessageHandler<Message> for Receiving {
             }
             _ => return,
         };
-        *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
+        *lock(&self.end) = Some(text);
         self.has_ended.notify_one();
     }
 }
@@ -193,11 +191,8 @@ impl Case {
 
 /// Returns a transport that dials these sockets, the last first.
 fn dialing(codec: &CodecConfig, has_groups: bool, sockets: Vec<BoxSocket>) -> Transport<Message> {
-    let mut config = TransportConfig::new(ME, ClusterId(7));
+    let mut config = config(has_groups, sockets);
     config.codec = codec.clone();
-    config.has_groups = has_groups;
-    config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
-    config.dial = Some(Arc::new(Dialer(Mutex::new(sockets))));
     // Once there are no more sockets, dialing takes this long.
     config.timeouts.connect = Duration::from_millis(10);
     let transport = Transport::new(config).expect("the settings are valid");
@@ -237,9 +232,8 @@ fn receive(
         within_patience(raft.has_ended.notified()).await;
         transport.stop().await;
     });
-    let received =
-        std::mem::take(&mut *raft.received.lock().unwrap_or_else(PoisonError::into_inner));
-    let end = raft.end.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let received = std::mem::take(&mut *lock(&raft.received));
+    let end = lock(&raft.end).take();
     (received, end.expect("it ended"))
 }
 
@@ -248,10 +242,7 @@ fn receive(
 /// It is that of a decoder (`peak_max` in `decode.rs`), the bytes once more in the script, and a
 /// transport.
 fn peak_max(bytes: &[u8]) -> usize {
-    let keys = bytes.iter().filter(|byte| **byte & 0x7f == 14 << 3 | 2).count();
-    let responses = 3 * size_of::<Message>() * keys.min(RESPONSES_MAX);
-    let store = POOLED_VECS_MAX * (size_of::<Vec<Entry>>() + size_of::<usize>());
-    42 * bytes.len() + responses + 2 * BLOCK_BYTES + store + (64 << 10)
+    decode::peak_max(bytes) + 2 * bytes.len() + (60 << 10)
 }
 
 pub(in crate::fuzzing) fn stream_receive(input: &[u8], env: &Env) {
@@ -271,13 +262,7 @@ pub(in crate::fuzzing) fn stream_receive(input: &[u8], env: &Env) {
     }
 
     for sizes in [sizes_of(std::iter::empty()), sizes_of(cuts)] {
-        let mut sizes = Some(sizes);
-        let peak = (env.peak_of)(&mut || {
-            let sizes = sizes.take().unwrap_or_else(|| sizes_of(std::iter::empty()));
-            drop(case.receive(body, sizes, true));
-        });
-        let max = peak_max(body);
-        assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", body.len());
+        env.check_peak(peak_max(body), || drop(case.receive(body, sizes, true)));
     }
 }
 
@@ -361,11 +346,6 @@ pub(in crate::fuzzing) fn client_connection(input: &[u8], env: &Env) {
         assert!((missing..=count).contains(&lost), "{lost} messages are lost");
     }
 
-    let mut sizes = Some(sizes_of(cuts));
-    let peak = (env.peak_of)(&mut || {
-        let sizes = sizes.take().unwrap_or_else(|| sizes_of(std::iter::empty()));
-        drop(run(sizes));
-    });
-    let max = peak_max(bytes);
-    assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", bytes.len());
+    let sizes = sizes_of(cuts);
+    env.check_peak(peak_max(bytes), || drop(run(sizes)));
 }

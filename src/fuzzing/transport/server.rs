@@ -12,10 +12,9 @@
 //! - Memory stays below [`peak_max`].
 
 use super::{
-    Dialer, ME, Messages, PEER, RUNTIME, Script, Sizes, WITH_GROUPS, is_peer_type, sizes_of,
+    ME, Messages, PEER, RUNTIME, Script, Sizes, WITH_GROUPS, config, is_peer_type, lock, sizes_of,
     within_patience,
 };
-use crate::buf::{Pool, PoolConfig};
 use crate::codec::CodecConfig;
 use crate::fuzzing::codecs::{self, BLOCK_BYTES, Stream};
 use crate::fuzzing::env::Env;
@@ -25,10 +24,9 @@ use crate::http::{HeadLimits, RequestHead, ResponseHead};
 use crate::raftpb::Message;
 use crate::transport::{
     HttpHandler, HttpRequest, HttpResponse, MessageHandler, ResponseFuture, StreamKind, Transport,
-    TransportConfig,
 };
 use crate::{ClusterId, GroupId, MemberId};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 
 const REMOVED: MemberId = MemberId(0xdead);
 /// The id of the transcripts from which the seeds come.
@@ -56,7 +54,7 @@ impl MessageHandler<Message> for Inbox {
     }
 
     fn group_message(&self, _: MemberId, group: GroupId, message: Message) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((group, message));
+        lock(&self.0).push((group, message));
     }
 }
 
@@ -75,12 +73,10 @@ static SERVERS: LazyLock<[Server; 4]> = LazyLock::new(|| {
     let small = HeadLimits { bytes_max: 512, headers_max: 8 };
     let large = HeadLimits { bytes_max: usize::MAX, ..limits };
     [(limits, false), (small, false), (large, false), (limits, true)].map(|(limits, has_groups)| {
-        let mut config = TransportConfig::new(ME, CLUSTER.parse().unwrap_or(ClusterId(0)));
+        let mut config = config(has_groups, Vec::new());
+        config.cluster = CLUSTER.parse().unwrap_or(ClusterId(0));
         config.head = limits;
-        config.has_groups = has_groups;
         config.http_handler = Some(Arc::new(Echo));
-        config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
-        config.dial = Some(Arc::new(Dialer(Mutex::default())));
         let codec = config.codec.clone();
         let transport = Transport::new(config).expect("the settings are valid");
         transport.add_peer(PEER, &[]).expect("it is another member");
@@ -107,8 +103,8 @@ impl Server {
         let played = script.played.clone();
         self.transport.accept(Box::new(script), None).expect("it never stops");
         RUNTIME.block_on(within_patience(played.is_dropped.notified()));
-        let mut written = played.written.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut received = self.received.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = lock(&played.written);
+        let mut received = lock(&self.received.0);
         (std::mem::take(&mut written), std::mem::take(&mut received))
     }
 
@@ -362,12 +358,6 @@ pub(in crate::fuzzing) fn server_connection(input: &[u8], env: &Env) {
     assert_eq!(bytewise.messages, messages, "each accepted message is delivered once");
 
     for sizes in [sizes_of(std::iter::empty()), sizes_of(cuts)] {
-        let mut sizes = Some(sizes);
-        let peak = (env.peak_of)(&mut || {
-            let sizes = sizes.take().unwrap_or_else(|| sizes_of(std::iter::empty()));
-            drop(server.serve(bytes, sizes));
-        });
-        let max = peak_max(bytes);
-        assert!(peak <= max, "{peak} bytes for {} bytes, {max} at most", bytes.len());
+        env.check_peak(peak_max(bytes), || drop(server.serve(bytes, sizes)));
     }
 }

@@ -8,17 +8,15 @@
 //! - The handler gets exactly the snapshots that were ended, each once, with its group and its bytes.
 //! - Memory stays below [`PEAK_MAX`], whatever length a request announces.
 
-use super::{Dialer, ME, PEER, RUNTIME, Script, sizes_of, within_patience};
-use crate::buf::{Pool, PoolConfig};
-use crate::fuzzing::codecs::BLOCK_BYTES;
+use super::{ME, PEER, RUNTIME, Script, config, lock, sizes_of, within_patience};
 use crate::fuzzing::env::Env;
 use crate::fuzzing::input::Input;
 use crate::http::{HeadLimits, ResponseHead};
 use crate::raftpb::{Dialect, Message, MessageType, Snapshot, SnapshotMetadata, Wire};
-use crate::transport::{MessageHandler, SnapshotReader, Transport, TransportConfig};
-use crate::{ClusterId, GroupId, MemberId};
+use crate::transport::{MessageHandler, SnapshotReader, Transport};
+use crate::{GroupId, MemberId};
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const REQUESTS_MAX: usize = 32;
 
@@ -40,13 +38,13 @@ impl MessageHandler<Message> for Mutex<Received> {
     }
 
     fn group_message(&self, _: MemberId, group: GroupId, _: Message) {
-        self.lock().unwrap_or_else(PoisonError::into_inner).delivered.push(group);
+        lock(self).delivered.push(group);
     }
 
     fn save_snapshot(&self, _: MemberId, _: &Message, from: &mut SnapshotReader) -> io::Result<()> {
         let mut database = Vec::new();
         from.read_to_end(&mut database)?;
-        self.lock().unwrap_or_else(PoisonError::into_inner).saved.push((from.group(), database));
+        lock(self).saved.push((from.group(), database));
         Ok(())
     }
 }
@@ -168,17 +166,13 @@ impl Model {
 }
 
 pub(in crate::fuzzing) fn snapshot_parts(input: &[u8], env: &Env) {
-    let peak = (env.peak_of)(&mut || run(Input(input)));
-    assert!(peak <= PEAK_MAX, "{peak} bytes, {PEAK_MAX} at most");
+    env.check_peak(PEAK_MAX, || run(Input(input)));
 }
 
 fn run(mut input: Input<'_>) {
     let mut model = Model::new(input.byte() & 1 == 1);
     let sizes = input.sizes();
-    let mut config = TransportConfig::new(ME, ClusterId(7));
-    config.has_groups = model.has_groups;
-    config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
-    config.dial = Some(Arc::new(Dialer(Mutex::default())));
+    let mut config = config(model.has_groups, Vec::new());
     // A canceled snapshot frees its place on another thread, so a lower limit would make the status depend on timing.
     config.snapshot_limits.receiving_max = REQUESTS_MAX;
     let transport = Transport::new(config).expect("the settings are valid");
@@ -193,7 +187,7 @@ fn run(mut input: Input<'_>) {
             let played = script.played.clone();
             transport.accept(Box::new(script), None).expect("it was not stopped");
             played.is_dropped.notified().await;
-            let written = played.written.lock().unwrap_or_else(PoisonError::into_inner);
+            let written = lock(&played.written);
             let response = ResponseHead::parse(&written, &HeadLimits::default());
             let found = response.ok().flatten().map(|(head, _)| head.status);
             assert_eq!(
@@ -206,5 +200,5 @@ fn run(mut input: Input<'_>) {
         }
         transport.stop().await;
     }));
-    assert_eq!(*received.lock().unwrap_or_else(PoisonError::into_inner), model.expected);
+    assert_eq!(*lock(&received), model.expected);
 }
