@@ -78,6 +78,7 @@ fn decode(
             }
         }
     }
+    assert_eq!(decoder.offset(), frames.iter().map(|frame| frame.len).sum::<u64>());
     (frames, decoder.finish(&received))
 }
 

@@ -185,7 +185,7 @@ fn sends_the_same_bytes_as_etcd() {
 /// Lists all captured cases in which this server differs from etcd.
 #[test]
 fn differs_from_etcd_in_known_cases_only() {
-    // `tests/transport` has the cases in which the body matters.
+    // `tests/integration/transport` has the cases in which the body matters.
     let with_body = ["pipeline", "snapshot", "expect continue"];
     let differs = |name: &str| {
         let has_body = with_body.iter().any(|other| name.starts_with(other));

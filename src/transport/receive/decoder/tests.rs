@@ -31,11 +31,11 @@ impl Session {
     fn bytes(&self) -> Vec<u8> {
         self.frames.concat()
     }
-}
 
-fn hex(text: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(byte).collect()
+    fn decoder(&self, body: &Body) -> StreamDecoder<Message> {
+        let received = ReceiveBuffer::new(large_pool());
+        StreamDecoder::new(self.kind.into(), self.config.clone(), body.clone(), received)
+    }
 }
 
 fn sessions() -> Vec<Session> {
@@ -59,7 +59,7 @@ fn sessions() -> Vec<Session> {
             .as_array()
             .unwrap()
             .iter()
-            .map(|frame| hex(frame["hex"].as_str().unwrap()))
+            .map(|frame| const_hex::decode(frame["hex"].as_str().unwrap()).unwrap())
             .collect(),
     };
     let sessions: Vec<_> = files.iter().flatten().map(session).collect();
@@ -73,10 +73,13 @@ fn now() -> Instant {
 }
 
 fn pool(blocks_max: usize) -> Pool {
-    let mut config = PoolConfig::default();
-    config.block_bytes = 4 << 10;
-    config.budget_bytes = blocks_max * config.block_bytes;
-    Pool::new(config)
+    let block_bytes = 4 << 10;
+    let budget_bytes = blocks_max * block_bytes;
+    Pool::new(PoolConfig { block_bytes, budget_bytes, ..PoolConfig::default() })
+}
+
+fn large_pool() -> Pool {
+    pool(1 << 12)
 }
 
 type Frames = Vec<Frame<Message>>;
@@ -93,6 +96,13 @@ impl StreamDecoder<Message> {
     }
 }
 
+/// Copies as many of `bytes` as fit, and returns their number.
+fn fill(mut room: impl BufMut, bytes: &[u8]) -> usize {
+    let count = room.remaining_mut().min(bytes.len());
+    room.put_slice(&bytes[..count]);
+    count
+}
+
 /// Receives `raw` in pieces that end at these offsets, followed by the end of the connection.
 fn receive(
     decoder: &mut StreamDecoder<Message>,
@@ -102,12 +112,7 @@ fn receive(
     let (now, mut frames, mut at) = (now(), Vec::new(), 0);
     for end in ends {
         while at < end {
-            let Space::Room(mut room) = decoder.space(now).unwrap() else {
-                panic!("there is memory");
-            };
-            let count = room.remaining_mut().min(end - at);
-            room.put_slice(&raw[at..at + count]);
-            at += count;
+            at += fill(decoder.space(now).unwrap().room().unwrap(), &raw[at..end]);
             loop {
                 match decoder.next() {
                     Ok(Some(frame)) => frames.push(frame),
@@ -129,20 +134,16 @@ fn receive(
     (frames, error)
 }
 
-fn stream_decoder(
-    kind: StreamKind,
-    config: &codec::CodecConfig,
-    body: &Body,
-) -> StreamDecoder<Message> {
-    let received = ReceiveBuffer::new(pool(1 << 12));
-    StreamDecoder::new(kind.into(), config.clone(), body.clone(), received)
+/// Returns a decoder with the default settings.
+fn stream_decoder(kind: StreamKind, body: Body, pool: Pool) -> StreamDecoder<Message> {
+    StreamDecoder::new(kind.into(), codec::CodecConfig::default(), body, ReceiveBuffer::new(pool))
 }
 
 /// Decodes a session without HTTP framing.
 fn decode_unframed(session: &Session) -> Frames {
     let bytes = session.bytes();
     let body = Body::until_close();
-    let mut decoder = stream_decoder(session.kind, &session.config, &body);
+    let mut decoder = session.decoder(&body);
     let (frames, end) = receive(&mut decoder, &bytes, [bytes.len()]);
     assert!(matches!(end, ConnectionError::Closed), "{}: {end:?}", session.name);
     assert_eq!(frames.len(), session.frames.len(), "{}", session.name);
@@ -210,7 +211,7 @@ fn decodes_every_body_however_it_is_split() {
         let expected = decode_unframed(&session);
         for (how, body, raw) in bodies(&session) {
             let receive_cut = |ends: &mut dyn Iterator<Item = usize>| {
-                let mut decoder = stream_decoder(session.kind, &session.config, &body);
+                let mut decoder = session.decoder(&body);
                 let (frames, end) = receive(&mut decoder, &raw, ends);
                 let context = format!("{} in {how}", session.name);
                 assert!(matches!(end, ConnectionError::Closed), "{context}: {end:?}");
@@ -257,7 +258,7 @@ fn reports_truncated_bodies_and_frames() {
             };
             for cut in cuts(raw.len()) {
                 let context = format!("{} in {how}, {cut} bytes", session.name);
-                let mut decoder = stream_decoder(session.kind, &session.config, &body);
+                let mut decoder = session.decoder(&body);
                 let (frames, end) = receive(&mut decoder, &raw[..cut], [cut]);
                 let payload = payload_of(cut);
                 assert_eq!(frames, expected[..whole(payload)], "{context}");
@@ -284,7 +285,7 @@ fn reports_truncated_bodies_and_frames() {
                 (Body::chunked(), chunked([&bytes[..cut]])),
                 (Body::length(cut as u64), bytes[..cut].to_vec()),
             ] {
-                let mut decoder = stream_decoder(session.kind, &session.config, &body);
+                let mut decoder = session.decoder(&body);
                 let (frames, end) = receive(&mut decoder, &raw, [raw.len()]);
                 assert_eq!(frames, expected[..whole(cut)], "{} at {cut}", session.name);
                 match end {
@@ -315,7 +316,7 @@ fn rejects_bytes_after_the_body_once_its_messages_are_delivered() {
                 raw.extend_from_slice(more);
                 let ends: [&[usize]; 3] = [&[raw.len()], &[end - 1, raw.len()], &[end, raw.len()]];
                 for ends in ends {
-                    let mut decoder = stream_decoder(session.kind, &session.config, &body);
+                    let mut decoder = session.decoder(&body);
                     let ends = ends.iter().copied();
                     let (frames, found) = receive(&mut decoder, &raw, ends);
                     assert_eq!(frames, expected, "{} in {how}", session.name);
@@ -337,7 +338,7 @@ fn delivers_the_messages_before_invalid_framing() {
     for bad in [&b"x\r\n"[..], b"\r\n", b"5\n", b"5;\x01", b"11111111111111111", b"-1\r\n"] {
         let raw = [good, bad].concat();
         for cut in 1..=raw.len() {
-            let mut decoder = stream_decoder(session.kind, &session.config, &Body::chunked());
+            let mut decoder = session.decoder(&Body::chunked());
             let (frames, end) = receive(&mut decoder, &raw, [cut, raw.len()]);
             assert_eq!(frames, expected[..2], "{}", bad.escape_ascii());
             let ConnectionError::Body(error) = end else {
@@ -358,7 +359,7 @@ fn delivers_the_messages_of_a_chunk_with_an_invalid_end() {
     let good = &good[..good.len() - CHUNK_END.len() - LAST_CHUNK.len()];
     for bad in [&b"x"[..], b"xy", b"xyz", b"\rx", b"\n"] {
         let raw = [good, bad].concat();
-        let mut decoder = stream_decoder(session.kind, &session.config, &Body::chunked());
+        let mut decoder = session.decoder(&Body::chunked());
         let (frames, end) = receive(&mut decoder, &raw, [raw.len()]);
         assert!(matches!(end, ConnectionError::Body(_)), "{}: {end:?}", bad.escape_ascii());
         assert_eq!(frames, expected[..1], "{}", bad.escape_ascii());
@@ -371,33 +372,39 @@ fn misses_the_rest_of_a_chunk_also_between_frames() {
     let raw = chunked([&frame.repeat(10)[..]]);
     let head = raw.iter().position(|byte| *byte == b'\n').unwrap() + 1;
     for (frames, missing) in [(1, Some(9 * frame.len())), (10, None)] {
-        let config = codec::CodecConfig::default();
-        let mut decoder = stream_decoder(StreamKind::Message, &config, &Body::chunked());
+        let mut decoder = stream_decoder(StreamKind::Message, Body::chunked(), large_pool());
         let (received, _) = receive(&mut decoder, &raw, [head + frames * frame.len()]);
         assert_eq!((received.len(), decoder.missing_bytes()), (frames, missing));
     }
 }
 
-/// A frame with one entry of this length.
-fn large(kind: StreamKind, bytes: usize) -> Vec<u8> {
-    let message = Message {
-        message_type: if kind == StreamKind::MsgApp { MessageType::APP } else { MessageType::PROP },
-        entries: vec![Entry { data: Some(vec![7; bytes].into()), index: 1, ..Entry::default() }]
-            .into(),
-        ..Message::default()
-    };
+/// Encodes a stream whose messages have these entries, in term `term`.
+fn encode(kind: StreamKind, term: u64, lists: impl IntoIterator<Item = Vec<Entry>>) -> Vec<u8> {
     let mut queue = crate::buf::WriteQueue::new();
-    match kind {
-        StreamKind::MsgApp => {
-            let mut encoder = msgappv2::Encoder::new(codec::CodecConfig::default());
-            encoder.encode(&message, &mut queue).unwrap();
-        }
-        StreamKind::Message => {
-            let mut encoder = message::Encoder::new(codec::CodecConfig::default());
-            encoder.encode(&message, &mut queue).unwrap();
-        }
+    let mut msgappv2 = msgappv2::Encoder::new(codec::CodecConfig::default());
+    let mut other = message::Encoder::new(codec::CodecConfig::default());
+    for entries in lists {
+        let (index, entries) = (entries[0].index - 1, entries.into());
+        let of = |message_type| Message {
+            message_type,
+            term,
+            log_term: term,
+            index,
+            entries,
+            ..Message::default()
+        };
+        match kind {
+            StreamKind::MsgApp => msgappv2.encode(&of(MessageType::APP), &mut queue).unwrap(),
+            StreamKind::Message => other.encode(&of(MessageType::PROP), &mut queue).unwrap(),
+        };
     }
     queue.copy_to_bytes(queue.remaining()).to_vec()
+}
+
+/// A frame with one entry of this length.
+fn large(kind: StreamKind, bytes: usize) -> Vec<u8> {
+    let entry = Entry { data: Some(vec![7; bytes].into()), index: 1, ..Entry::default() };
+    encode(kind, 0, [vec![entry]])
 }
 
 /// Calls `next_payload`, and returns how many bytes it moved to close a gap: the old payload if its
@@ -407,16 +414,8 @@ fn count_moved_bytes(decoder: &mut StreamDecoder<Message>) -> (bool, usize) {
     let more = decoder.next_payload().unwrap();
     let added = decoder.payload - had;
     let is_moved_up = decoder.buffer.unparsed().as_ptr() as usize != start;
-    (
-        more,
-        if had == 0 {
-            0
-        } else if is_moved_up {
-            had
-        } else {
-            added
-        },
-    )
+    let moved = if had > 0 && !is_moved_up { added } else { had };
+    (more, moved)
 }
 
 /// Does the same as [`StreamDecoder::next`], and counts the moved bytes.
@@ -461,21 +460,12 @@ fn closing_gaps_moves_each_byte_at_most_once() {
                 }
             }
             let raw = chunked(chunks.iter().copied());
-            let pool = Pool::new(PoolConfig::default());
-            let received = ReceiveBuffer::new(pool);
-            let mut decoder = StreamDecoder::<Message>::new(
-                kind.into(),
-                codec::CodecConfig::default(),
-                Body::chunked(),
-                received,
-            );
+            let mut decoder =
+                stream_decoder(kind, Body::chunked(), Pool::new(PoolConfig::default()));
             let (mut at, mut moved, mut frames) = (0, 0, 0);
             let now = now();
             while at < raw.len() {
-                let mut room = decoder.space(now).unwrap().room().unwrap();
-                let count = room.remaining_mut().min(raw.len() - at);
-                room.put_slice(&raw[at..at + count]);
-                at += count;
+                at += fill(decoder.space(now).unwrap().room().unwrap(), &raw[at..]);
                 while next_and_count(&mut decoder, &mut moved).is_some() {
                     frames += 1;
                 }
@@ -493,38 +483,16 @@ fn closing_gaps_moves_each_byte_at_most_once() {
 fn many_entries(kind: StreamKind) -> Vec<u8> {
     const ENTRIES: u64 = 8000;
     let entry = |index| Entry { term: 1, index, ..Entry::default() };
-    let mut message = Message {
-        message_type: if kind == StreamKind::MsgApp { MessageType::APP } else { MessageType::PROP },
-        term: 1,
-        log_term: 1,
-        entries: (1..=ENTRIES).map(entry).collect(),
-        ..Message::default()
-    };
-    let mut queue = crate::buf::WriteQueue::new();
-    let mut msgappv2 = msgappv2::Encoder::new(codec::CodecConfig::default());
-    let mut other = message::Encoder::new(codec::CodecConfig::default());
-    for _ in 0..3 {
-        match kind {
-            StreamKind::MsgApp => msgappv2.encode(&message, &mut queue).unwrap(),
-            StreamKind::Message => other.encode(&message, &mut queue).unwrap(),
-        };
-        message.index += ENTRIES;
-        for entry in message.entries.iter_mut() {
-            entry.index += ENTRIES;
-        }
-    }
-    queue.copy_to_bytes(queue.remaining()).to_vec()
+    let list = |before: u64| (before + 1..=before + ENTRIES).map(entry).collect();
+    encode(kind, 1, [0, ENTRIES, 2 * ENTRIES].map(list))
 }
 
 #[test]
 fn continues_after_waiting_for_memory() {
     for kind in StreamKind::ALL {
         let bytes = many_entries(kind);
-        let expected = {
-            let mut decoder =
-                stream_decoder(kind, &codec::CodecConfig::default(), &Body::until_close());
-            receive(&mut decoder, &bytes, [bytes.len()]).0
-        };
+        let mut unframed = stream_decoder(kind, Body::until_close(), large_pool());
+        let (expected, _) = receive(&mut unframed, &bytes, [bytes.len()]);
         assert_eq!(expected.len(), 3);
         let (mut waits, mut waits_within) = (0, 0);
         let cuts = [1 << 20, 2048, 100, 7].into_iter();
@@ -541,22 +509,12 @@ fn continues_after_waiting_for_memory() {
                 assert!(hog.space(Need::Bytes(1), now()).unwrap().room().is_some());
                 hogs.push(hog);
             }
-            let received = ReceiveBuffer::new(pool.clone());
-            let mut decoder = StreamDecoder::<Message>::new(
-                kind.into(),
-                codec::CodecConfig::default(),
-                Body::chunked(),
-                received,
-            );
+            let mut decoder = stream_decoder(kind, Body::chunked(), pool.clone());
             let (mut frames, mut at) = (Vec::new(), 0);
             let now = now();
             while at < raw.len() || decoder.is_decoding {
                 match decoder.space(now).unwrap() {
-                    Space::Room(mut room) => {
-                        let count = room.remaining_mut().min(raw.len() - at);
-                        room.put_slice(&raw[at..at + count]);
-                        at += count;
-                    }
+                    Space::Room(room) => at += fill(room, &raw[at..]),
                     Space::Decode => {}
                     Space::Wait { .. } => {
                         waits += 1;
@@ -583,17 +541,11 @@ fn is_not_over_while_waiting_for_memory() {
     let kind = StreamKind::Message;
     let bytes = many_entries(kind);
     let pool = pool(512);
-    let received = ReceiveBuffer::new(pool.clone());
-    let body = Body::length(bytes.len() as u64);
-    let mut decoder =
-        StreamDecoder::<Message>::new(kind.into(), codec::CodecConfig::default(), body, received);
+    let mut decoder = stream_decoder(kind, Body::length(bytes.len() as u64), pool.clone());
     let mut hogs = Vec::new();
     let (now, mut at) = (now(), 0);
     while at < bytes.len() {
-        let mut room = decoder.space(now).unwrap().room().unwrap();
-        let count = room.remaining_mut().min(bytes.len() - at);
-        room.put_slice(&bytes[at..at + count]);
-        at += count;
+        at += fill(decoder.space(now).unwrap().room().unwrap(), &bytes[at..]);
         // Exhaust the pool before the last message is complete.
         while at > bytes.len() - 100 {
             let mut hog = ReceiveBuffer::new(pool.clone());
