@@ -13,7 +13,6 @@ mod raft_rs;
 mod servers;
 mod support;
 mod tls;
-mod tls_version_1;
 mod transport;
 mod trust;
 mod zero_copy;

@@ -1,6 +1,6 @@
 //! Which certificates `tls` accepts, and how it follows changes of their files.
 
-use raftwire::tls::{AllowedNames, Tls, TlsConfig, TlsError, TlsStream, TlsVersion};
+use raftwire::tls::{AllowedNames, Certificate, Tls, TlsConfig, TlsError, TlsStream, TlsVersion};
 use raftwire_testkit::authority::Authority;
 use rcgen::BasicConstraints::Unconstrained;
 use rcgen::{CertificateParams, IsCa, SerialNumber, date_time_ymd};
@@ -8,7 +8,7 @@ use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt, AsyncWrite as _, AsyncWriteExt, DuplexStream, duplex};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
@@ -83,10 +83,9 @@ async fn refuses_clients_without_a_valid_certificate() {
         tls(&authority.issue_with("client", hosts, set))
     };
     // It trusts the CA of the server, but has a certificate of another CA.
-    let mut foreign = Authority::new().issue("client", &[LOCAL]);
     let stranger = Authority::new();
-    foreign.certificate = stranger.issue("client", &[LOCAL]).certificate;
-    foreign.ca = Some(authority.path("ca.crt"));
+    let foreign =
+        with(&stranger.issue("client", &[LOCAL]), |it| it.ca = Some(authority.path("ca.crt")));
     let another = tls(&authority.issue("another", &[LOCAL]));
     let cases = [
         ("valid", issue(&[LOCAL], |_| {}), LOCAL, ""),
@@ -184,10 +183,8 @@ async fn refuses_servers_without_a_valid_certificate() {
     let issue = |hosts: &[&str], set: fn(&mut CertificateParams)| {
         tls(&authority.issue_with("server", hosts, set))
     };
-    let mut foreign = Authority::new().issue("server", &[LOCAL]);
-    foreign.ca = None;
-    let foreign_ca = Authority::new();
-    foreign.certificate = foreign_ca.issue("server", &[LOCAL]).certificate;
+    let stranger = Authority::new();
+    let foreign = with(&stranger.issue("server", &[LOCAL]), |it| it.ca = None);
     let revoked = issue(&[LOCAL], |params| params.serial_number = Some(SerialNumber::from(66)));
     let cases = [
         ("valid", issue(&[LOCAL], |_| {}), &client, ""),
@@ -397,5 +394,20 @@ async fn tells_if_the_other_side_does_not_use_tls() {
     far_server.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
     for end in [tls.accept(client, None).await, tls.connect(server, LOCAL).await] {
         assert_eq!(reason(&end), "the other side does not use TLS");
+    }
+}
+
+#[test]
+fn the_dates_and_hosts_of_a_file_can_be_read() {
+    let authority = Authority::new();
+    // The two forms of a date meet in 2050.
+    for (begin, end) in [(1999, 2049), (2050, 9999)] {
+        let (begin, end) = (date_time_ymd(begin, 1, 2), date_time_ymd(end, 12, 31));
+        let set = |it: &mut CertificateParams| (it.not_before, it.not_after) = (begin, end);
+        let path = authority.issue_with("a", &["*.b.c", "::1"], set).certificate.certificate;
+        let certificate = Certificate::read_all(&path).unwrap().remove(0);
+        assert_eq!(*certificate.validity(), SystemTime::from(begin)..=SystemTime::from(end));
+        let hosts = ["a.b.c", "::1", "a"].map(|host| certificate.is_valid_for(host));
+        assert_eq!(hosts, [true, true, false]);
     }
 }

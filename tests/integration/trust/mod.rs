@@ -11,3 +11,4 @@ mod providers;
 mod quirks;
 mod random;
 mod serials;
+mod tls_version_1;
