@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test")]
 
+#[allow(dead_code, reason = "this test needs only a part")]
+#[path = "integration/support/tcp.rs"]
+mod tcp;
+
 use bytes::{Buf, BufMut, Bytes};
 use raftwire::buf::{Pool, PoolConfig, ReceiveBuffer, WriteQueue};
 use raftwire::codec::{CodecConfig, msgappv2};
@@ -9,7 +13,6 @@ use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire::transport::{GroupRouter, MessageHandler, Transport, TransportConfig};
 use raftwire::{ClusterId, GroupId, MemberId};
 use raftwire_testkit::CountingAllocator;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -68,17 +71,11 @@ impl Pair {
             let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
             // A probe allocates.
             (config.has_groups, config.timeouts.probe) = (true, Duration::ZERO);
-            let transport = Transport::new(config).unwrap();
-            transport.start(router.clone(), &Handle::current()).unwrap();
-            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-            let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-            transport.serve(listener).unwrap();
-            (transport, url)
+            tcp::start(config, router.clone(), &Handle::current())
         });
         sender.add_peer(MemberId(2), &[two]).unwrap();
         receiver.add_peer(MemberId(1), &[one]).unwrap();
-        let streams = || sender.peer(MemberId(2)).unwrap().streams;
-        while !streams().iter().all(|stream| stream.is_outgoing_open && stream.is_incoming_open) {
+        while !tcp::all_open(&sender.peer(MemberId(2)).unwrap()) {
             tokio::task::yield_now().await;
         }
         let received = Arc::new(AtomicU64::new(0));

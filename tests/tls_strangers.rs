@@ -6,7 +6,10 @@
 
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
-#![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
+#![allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
+
+#[path = "integration/support/tcp.rs"]
+mod tcp;
 
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::tls::Tls;
@@ -20,8 +23,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::{Duration, Instant};
+use tcp::{address_of, all_open, block_until};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();
@@ -61,7 +64,7 @@ struct Member {
     driver: Driver,
     transport: Transport<Message>,
     inbox: Arc<Inbox>,
-    address: SocketAddr,
+    url: PeerUrl,
 }
 
 impl Member {
@@ -69,16 +72,8 @@ impl Member {
         let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
         config.tls = Some(tls.clone());
         let (driver, inbox) = (Driver::start().unwrap(), Arc::new(Inbox::default()));
-        let transport = Transport::new(config).unwrap();
-        transport.start(inbox.clone(), driver.handle()).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        transport.serve(listener).unwrap();
-        Self { driver, transport, inbox, address }
-    }
-
-    fn url(&self) -> PeerUrl {
-        format!("https://{}", self.address).parse().unwrap()
+        let (transport, url) = tcp::start(config, inbox.clone(), driver.handle());
+        Self { driver, transport, inbox, url }
     }
 
     /// Returns the CPU time of the member's thread.
@@ -120,17 +115,10 @@ fn strangers_cost_little_and_get_nothing() {
     let authority = Authority::new();
     let tls = authority.member();
     let [one, two] = [1, 2].map(|id| Member::start(id, &tls));
-    one.transport.add_peer(MemberId(2), &[two.url()]).unwrap();
-    two.transport.add_peer(MemberId(1), &[one.url()]).unwrap();
-    let is_open = || {
-        let [msgapp, message] = one.transport.peer(MemberId(2)).unwrap().streams;
-        [msgapp, message].iter().all(|it| it.is_incoming_open && it.is_outgoing_open)
-    };
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !is_open() {
-        assert!(Instant::now() < deadline, "{:?}", one.inbox.events.lock().unwrap());
-        thread::sleep(Duration::from_millis(1));
-    }
+    one.transport.add_peer(MemberId(2), std::slice::from_ref(&two.url)).unwrap();
+    two.transport.add_peer(MemberId(1), std::slice::from_ref(&one.url)).unwrap();
+    let is_open = || all_open(&one.transport.peer(MemberId(2)).unwrap());
+    block_until("all streams", is_open);
     let hello = client_hello(&tls, &two.driver);
     let (live, cpu, start) = (ALLOCATOR.live_bytes(), one.cpu_time(), Instant::now());
     // Clear the events after `cpu_time`. That call waits for the member's thread, so no event of an opened stream comes later.
@@ -142,7 +130,7 @@ fn strangers_cost_little_and_get_nothing() {
     let texts = [&hello[..], &hello[..hello.len() / 2], request, &huge, b"", &hello];
     let (mut held, mut live_max, mut sent) = (VecDeque::new(), 0, 0);
     for (number, text) in texts.iter().cycle().take(attempts).enumerate() {
-        let mut socket = connect(one.address);
+        let mut socket = connect(address_of(&one.url));
         let _ = socket.write_all(text);
         held.push_back(socket);
         if held.len() > HELD {
@@ -160,11 +148,7 @@ fn strangers_cost_little_and_get_nothing() {
             sent += 1;
         }
     }
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while one.inbox.messages.load(Ordering::Relaxed) < sent {
-        assert!(Instant::now() < deadline, "a message was lost");
-        thread::sleep(Duration::from_millis(1));
-    }
+    block_until("all messages", || one.inbox.messages.load(Ordering::Relaxed) >= sent);
     let (cpu, elapsed) = (one.cpu_time() - cpu, start.elapsed());
     let grown = live_max.saturating_sub(live);
     println!(

@@ -4,8 +4,7 @@
 //! that messages are lost or late only if a connection breaks, and that everything works once connections no
 //! longer break.
 
-#![allow(clippy::disallowed_methods, reason = "a test may wait")]
-
+use crate::support::tcp::{all_open, block_until, start};
 use bytes::Bytes;
 use fastrand::Rng;
 use raftwire::raftpb::{Entry, Message, MessageType};
@@ -16,18 +15,14 @@ use raftwire::transport::{
 use raftwire::{ClusterId, MemberId};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
-use std::net::{Shutdown, TcpListener};
+use std::net::Shutdown;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-/// The test fails if anything takes longer than this.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 // ---------------------------------------------------------------------------------------------
 // Connections that break.
@@ -67,7 +62,7 @@ impl Killer {
         self.is_on.store(false, Ordering::SeqCst);
         self.live.lock().unwrap().clear();
         let dying = self.dying.lock().unwrap();
-        wait_until("those that are cut are given up", || {
+        block_until("those that are cut are given up", || {
             dying.iter().all(|life| life.strong_count() == 0)
         });
     }
@@ -265,11 +260,7 @@ impl Member {
         let driver = Driver::start().unwrap();
         let killer = Killer::new(seed);
         config.dial = Some(Arc::new(KillingDial(killer.clone())));
-        let transport = Transport::new(config).unwrap();
-        transport.start(raft.clone(), driver.handle()).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-        transport.serve(listener).unwrap();
+        let (transport, url) = start(config, raft.clone(), driver.handle());
         Self { id, raft, transport, killer, url, sent: HashMap::new(), refused: 0, driver }
     }
 
@@ -288,8 +279,7 @@ impl Member {
     }
 
     fn has_all_streams(&self) -> bool {
-        let streams = self.transport.peer(self.peer()).unwrap().streams;
-        streams.iter().all(|stream| stream.is_incoming_open && stream.is_outgoing_open)
+        all_open(&self.transport.peer(self.peer()).unwrap())
     }
 
     /// Whether the queues are short enough to accept more messages.
@@ -301,14 +291,6 @@ impl Member {
 
     fn received(&self, class: MessageClass) -> Vec<u64> {
         self.raft.0.lock().unwrap().received.get(&class).cloned().unwrap_or_default()
-    }
-}
-
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < PATIENCE, "{what}");
-        thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -365,12 +347,12 @@ fn run(seed: u64) {
     }
     for number in 0..4000 {
         if number % 40 == 0 {
-            wait_until("streams are opened between the kills", || {
+            block_until("streams are opened between the kills", || {
                 members.iter().all(Member::has_all_streams)
             });
         }
         let member = &mut members[random.usize(..2)];
-        wait_until("the queue is written, or the stream ends", || member.has_room());
+        block_until("the queue is written, or the stream ends", || member.has_room());
         let bytes = match random.u32(..100) {
             0 => 1 << 20,
             1..10 => random.usize(..100 << 10),
@@ -386,7 +368,7 @@ fn run(seed: u64) {
     }
     // Connections no longer break, so soon all messages arrive.
     let before = members.each_ref().map(|member| member.sent.clone());
-    wait_until("something gets through again", || {
+    block_until("something gets through again", || {
         for member in &mut members {
             TYPES.iter().for_each(|kind| member.send(*kind, 100));
         }
@@ -407,7 +389,7 @@ fn run(seed: u64) {
         for kind in TYPES {
             let class = MessageClass::of(kind);
             let last = from.sent[&class];
-            wait_until("the last are received", || {
+            block_until("the last are received", || {
                 let received = to.received(class);
                 (last - 99..=last).all(|number| received.contains(&number))
             });

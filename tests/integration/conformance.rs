@@ -1,19 +1,19 @@
 //! Decodes and encodes bytes that etcd's own encoders wrote, in three dialects.
 
-#![allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
-
+use crate::support::connection::Connection;
 use crate::support::{Session, hex, sessions};
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use raftwire::MemberId;
-use raftwire::buf::{Pool, PoolConfig, ReceiveBuffer, WriteQueue};
-use raftwire::codec::{CodecConfig, Deviations, Frame, FrameKind, Mode, message, msgappv2};
+use raftwire::buf::WriteQueue;
+use raftwire::codec::{CodecConfig, Deviations, Frame, FrameKind, Mode, msgappv2};
 use raftwire::error::{DecodeError, DecodeErrorKind, EncodeError, EncodeErrorKind};
-use raftwire::fuzzing::{Decoder, Stream};
+use raftwire::fuzzing::Encoder;
 use raftwire::raftpb::{
     ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
     Dialect, Entry, EntryType, HardState, Message, MessageType, Snapshot, SnapshotMetadata, Wire,
 };
-use std::time::Instant;
+use serde_json::Value;
+use std::fmt::Debug;
 
 /// Decodes a stream that arrives in `pieces`.
 fn decode<'a>(
@@ -23,25 +23,10 @@ fn decode<'a>(
 ) -> Result<Vec<Frame<Message>>, DecodeError> {
     let mut config = CodecConfig::new(MemberId(session.local), MemberId(session.remote));
     config.mode = mode;
-    let stream = if session.msgappv2 { Stream::MsgAppV2 } else { Stream::Message };
-    let mut decoder = Decoder::new(stream, config);
-    let mut received = ReceiveBuffer::new(Pool::new(PoolConfig::default()));
-    let mut frames = Vec::new();
-    let now = Instant::now();
-    for piece in pieces {
-        let mut piece = piece;
-        while !piece.is_empty() {
-            let mut room = received.space(decoder.needed(), now)?.room().unwrap();
-            let count = room.remaining_mut().min(piece.len());
-            room.put_slice(&piece[..count]);
-            piece.advance(count);
-            while let Some(frame) = decoder.decode(&mut received)? {
-                frames.push(frame);
-            }
-        }
-    }
-    assert_eq!(decoder.finish(&received)?, Deviations::default());
-    Ok(frames)
+    let mut connection = Connection::new(session.stream, &config);
+    pieces.into_iter().try_for_each(|piece| connection.receive(piece))?;
+    assert_eq!(connection.finish()?, Deviations::default());
+    Ok(connection.frames)
 }
 
 fn assert_frames(session: &Session, frames: &[Frame<Message>], how: &str) {
@@ -80,16 +65,11 @@ fn decodes_every_session_however_it_is_split() {
 }
 
 fn encode(session: &Session, config: CodecConfig) -> Result<Vec<Vec<u8>>, EncodeError> {
-    let mut msgappv2 = msgappv2::Encoder::new(config.clone());
-    let mut stream = message::Encoder::new(config);
+    let mut encoder = Encoder::new(session.stream, config);
     let mut queue = WriteQueue::new();
     let mut frames = Vec::new();
     for golden in &session.frames {
-        let kind = if session.msgappv2 {
-            msgappv2.encode(&golden.message, &mut queue)?
-        } else {
-            stream.encode(&golden.message, &mut queue)?
-        };
+        let kind = encoder.encode(&golden.message, &mut queue)?;
         assert_eq!(kind.name(), golden.kind, "{}", session.name);
         frames.push(queue.copy_to_bytes(queue.remaining()).to_vec());
     }
@@ -211,101 +191,75 @@ fn large_entries_have_etcds_lengths() {
     }
 }
 
-/// Decodes and encodes a message.
-type Again = Box<dyn Fn(&Bytes) -> Vec<u8>>;
-
-/// Returns the message with this name in `pb-vectors.json`, encoded, and a function that repeats
-/// it.
-fn standalone(name: &str, dialect: Dialect) -> (Vec<u8>, Again) {
-    fn both<T: Wire + Clone + PartialEq + std::fmt::Debug + 'static>(
-        value: T,
-        dialect: Dialect,
-    ) -> (Vec<u8>, Again) {
-        let bytes = value.encode(dialect);
-        let again = move |bytes: &Bytes| {
-            let decoded = T::decode(bytes).unwrap();
-            assert_eq!(decoded, value);
-            decoded.encode(dialect)
-        };
-        (bytes, Box::new(again))
+/// Checks that `value` encodes to the bytes of `vector` in each dialect, and that they decode to it.
+fn check<T: Wire + PartialEq + Debug>(value: T, vector: &Value) {
+    for (key, dialect) in ["gogo_3_4", "gogo_3_6", "protobuf_3_7"].into_iter().zip(Dialect::ETCD) {
+        let (name, expected) = (&vector["name"], hex(vector[key].as_str().unwrap()));
+        assert_eq!(value.encode(dialect), expected, "{name} {dialect:?}");
+        let decoded = T::decode(&expected.clone().into()).unwrap();
+        assert_eq!((&decoded, decoded.encode(dialect)), (&value, expected), "{name} {dialect:?}");
     }
+}
+
+/// Checks a vector of `pb-vectors.json` with the message that its name describes.
+fn check_vector(vector: &Value) {
     let data = |text: &'static str| Some(Bytes::from(text));
     let entry = |entry_type, term, index, data| Entry { entry_type, term, index, data };
     let normal = EntryType::NORMAL;
     let change =
         |id, change_type, node_id, context| ConfChange { id, change_type, node_id, context };
     let single = |change_type, node_id| ConfChangeSingle { change_type, node_id };
-    match name {
-        "Entry{}" => both(Entry::default(), dialect),
+    let ids = |ids: &[u64]| ids.iter().copied().map(MemberId).collect::<Vec<_>>();
+    let voters = |voters: &[u64]| ConfState { voters: ids(voters), ..ConfState::default() };
+    match vector["name"].as_str().unwrap() {
+        "Entry{}" => check(Entry::default(), vector),
         "Entry{term:2,index:12,data:\"hello\"}" => {
-            both(entry(normal, 2, 12, data("hello")), dialect)
+            check(entry(normal, 2, 12, data("hello")), vector)
         }
-        "Entry{term:2,index:12,data:empty}" => both(entry(normal, 2, 12, data("")), dialect),
+        "Entry{term:2,index:12,data:empty}" => check(entry(normal, 2, 12, data("")), vector),
         "Entry{type:EntryConfChange,term:1,index:1,data:0x00}" => {
-            both(entry(EntryType::CONF_CHANGE, 1, 1, data("\0")), dialect)
+            check(entry(EntryType::CONF_CHANGE, 1, 1, data("\0")), vector)
         }
-        "HardState{}" => both(HardState::default(), dialect),
+        "HardState{}" => check(HardState::default(), vector),
         "HardState{term:5,vote:2,commit:300}" => {
-            both(HardState { term: 5, vote: MemberId(2), commit: 300 }, dialect)
+            check(HardState { term: 5, vote: MemberId(2), commit: 300 }, vector)
         }
-        "ConfState{}" => both(ConfState::default(), dialect),
-        "ConfState{voters:[1,2,300],learners:[4]}" => both(
-            ConfState {
-                voters: vec![MemberId(1), MemberId(2), MemberId(300)],
-                learners: vec![MemberId(4)],
-                ..ConfState::default()
-            },
-            dialect,
-        ),
-        "ConfState{voters:[1],voters_outgoing:[1,2],learners_next:[2],auto_leave:true}" => both(
-            ConfState {
-                voters: vec![MemberId(1)],
-                voters_outgoing: vec![MemberId(1), MemberId(2)],
-                learners_next: vec![MemberId(2)],
-                auto_leave: true,
-                ..ConfState::default()
-            },
-            dialect,
-        ),
-        "SnapshotMetadata{}" => both(SnapshotMetadata::default(), dialect),
-        "Snapshot{}" => both(Snapshot::default(), dialect),
-        "Snapshot{data:\"x\",metadata:{index:10,term:2,conf_state:{voters:[1,2,3]}}}" => both(
-            Snapshot {
-                data: data("x"),
-                metadata: SnapshotMetadata {
-                    conf_state: ConfState {
-                        voters: vec![MemberId(1), MemberId(2), MemberId(3)],
-                        ..ConfState::default()
-                    },
-                    index: 10,
-                    term: 2,
-                },
-            },
-            dialect,
-        ),
-        "ConfChange{}" => both(ConfChange::default(), dialect),
-        "ConfChange{id:7,type:ConfChangeAddLearnerNode,node_id:3}" => {
-            both(change(7, ConfChangeType::ADD_LEARNER_NODE, MemberId(3), None), dialect)
+        "ConfState{}" => check(ConfState::default(), vector),
+        "ConfState{voters:[1,2,300],learners:[4]}" => {
+            check(ConfState { learners: ids(&[4]), ..voters(&[1, 2, 300]) }, vector)
         }
-        "ConfChange{id:1,type:ConfChangeRemoveNode,node_id:2,context:\"c\"}" => {
-            both(change(1, ConfChangeType::REMOVE_NODE, MemberId(2), data("c")), dialect)
-        }
-        "ConfChangeSingle{}" => both(ConfChangeSingle::default(), dialect),
-        "ConfChangeV2{}" => both(ConfChangeV2::default(), dialect),
-        "ConfChangeV2{transition:JointExplicit,changes:[{AddNode,4},{RemoveNode,1}],context:\"ctx\"}" => {
-            both(
-                ConfChangeV2 {
-                    transition: ConfChangeTransition::JOINT_EXPLICIT,
-                    changes: vec![
-                        single(ConfChangeType::ADD_NODE, MemberId(4)),
-                        single(ConfChangeType::REMOVE_NODE, MemberId(1)),
-                    ],
-                    context: data("ctx"),
-                },
-                dialect,
+        "ConfState{voters:[1],voters_outgoing:[1,2],learners_next:[2],auto_leave:true}" => {
+            let (voters_outgoing, learners_next) = (ids(&[1, 2]), ids(&[2]));
+            check(
+                ConfState { voters_outgoing, learners_next, auto_leave: true, ..voters(&[1]) },
+                vector,
             )
         }
-        "Message{}" => both(Message::default(), dialect),
+        "SnapshotMetadata{}" => check(SnapshotMetadata::default(), vector),
+        "Snapshot{}" => check(Snapshot::default(), vector),
+        "Snapshot{data:\"x\",metadata:{index:10,term:2,conf_state:{voters:[1,2,3]}}}" => {
+            let metadata = SnapshotMetadata { conf_state: voters(&[1, 2, 3]), index: 10, term: 2 };
+            check(Snapshot { data: data("x"), metadata }, vector)
+        }
+        "ConfChange{}" => check(ConfChange::default(), vector),
+        "ConfChange{id:7,type:ConfChangeAddLearnerNode,node_id:3}" => {
+            check(change(7, ConfChangeType::ADD_LEARNER_NODE, MemberId(3), None), vector)
+        }
+        "ConfChange{id:1,type:ConfChangeRemoveNode,node_id:2,context:\"c\"}" => {
+            check(change(1, ConfChangeType::REMOVE_NODE, MemberId(2), data("c")), vector)
+        }
+        "ConfChangeSingle{}" => check(ConfChangeSingle::default(), vector),
+        "ConfChangeV2{}" => check(ConfChangeV2::default(), vector),
+        "ConfChangeV2{transition:JointExplicit,changes:[{AddNode,4},{RemoveNode,1}],context:\"ctx\"}" =>
+        {
+            let transition = ConfChangeTransition::JOINT_EXPLICIT;
+            let changes = vec![
+                single(ConfChangeType::ADD_NODE, MemberId(4)),
+                single(ConfChangeType::REMOVE_NODE, MemberId(1)),
+            ];
+            check(ConfChangeV2 { transition, changes, context: data("ctx") }, vector)
+        }
+        "Message{}" => check(Message::default(), vector),
         other => panic!("no message for the vector {other}"),
     }
 }
@@ -313,17 +267,7 @@ fn standalone(name: &str, dialect: Dialect) -> (Vec<u8>, Again) {
 #[test]
 fn encodes_single_messages_as_etcd_in_every_dialect() {
     let text = include_str!("../../testdata/vectors/pb-vectors.json");
-    let vectors: serde_json::Value = serde_json::from_str(text).unwrap();
-    let vectors = vectors.as_array().unwrap();
+    let vectors: Vec<Value> = serde_json::from_str(text).unwrap();
     assert_eq!(vectors.len(), 19);
-    let keys = ["gogo_3_4", "gogo_3_6", "protobuf_3_7"];
-    for vector in vectors {
-        let name = vector["name"].as_str().unwrap();
-        for (key, dialect) in keys.into_iter().zip(Dialect::ETCD) {
-            let expected = hex(vector[key].as_str().unwrap());
-            let (bytes, again) = standalone(name, dialect);
-            assert_eq!(bytes, expected, "{name} {dialect:?}");
-            assert_eq!(again(&expected.clone().into()), expected, "{name} {dialect:?}");
-        }
-    }
+    vectors.iter().for_each(check_vector);
 }

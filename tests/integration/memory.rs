@@ -2,10 +2,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use crate::support::connection::{encoded, fill, framed};
+use bytes::{BufMut, Bytes, BytesMut};
 use raftwire::buf::{Need, Pool, PoolConfig, PoolStats, ReceiveBuffer, Space, WriteQueue};
 use raftwire::codec::framed::{FramedError, MessageStream, MsgAppV2};
-use raftwire::codec::{CodecConfig, Deviations, Frame, Limits, Mode, message, msgappv2};
+use raftwire::codec::{CodecConfig, Deviations, Limits, Mode, message, msgappv2};
 use raftwire::error::{DecodeError, DecodeErrorKind, EncodeErrorKind, Fault};
 use raftwire::raftpb::{Entry, Message, MessageType, RaftMessage};
 use std::time::{Duration, Instant};
@@ -45,10 +46,7 @@ impl Stream {
         let mut frames = Vec::new();
         // The loop is limited, to find decoders that make no progress.
         for _ in 0..100_000 {
-            let mut more = || -> Result<Option<Frame<Message>>, DecodeError> {
-                self.decoder.decode(&mut self.received)
-            };
-            match more() {
+            match self.decoder.decode(&mut self.received) {
                 Ok(Some(frame)) => {
                     frames.push(frame.message);
                     continue;
@@ -58,11 +56,7 @@ impl Stream {
             }
             match self.received.space(self.decoder.needed(), self.now) {
                 Ok(Space::Room(_)) if bytes.is_empty() => return Outcome::Frames(frames),
-                Ok(Space::Room(mut room)) => {
-                    let count = room.remaining_mut().min(bytes.len());
-                    room.put_slice(&bytes[..count]);
-                    bytes.advance(count);
-                }
+                Ok(Space::Room(room)) => fill(room, &mut bytes),
                 Ok(Space::Wait { .. }) => return Outcome::Waits,
                 Ok(_) => {}
                 Err(error) => return Outcome::Fails(error),
@@ -72,17 +66,10 @@ impl Stream {
     }
 }
 
-fn framed(body: &[u8]) -> Vec<u8> {
-    [&(body.len() as u64).to_be_bytes()[..], body].concat()
-}
-
 fn with_context(len: usize) -> (Message, Vec<u8>) {
     let context = Some(Bytes::from(vec![7; len]));
     let message = Message { message_type: MessageType::READ_INDEX, context, ..Message::default() };
-    let (mut encoder, mut queue) =
-        (message::Encoder::new(CodecConfig::default()), WriteQueue::new());
-    encoder.encode(&message, &mut queue).unwrap();
-    let bytes = queue.copy_to_bytes(queue.remaining()).to_vec();
+    let bytes = encoded(&message, CodecConfig::default());
     (message, bytes)
 }
 
@@ -306,11 +293,7 @@ fn holds_dense_messages<M: RaftMessage>() {
             rest = &bytes;
         }
         match received.space(decoder.needed(), now).unwrap() {
-            Space::Room(mut room) => {
-                let count = room.remaining_mut().min(rest.len());
-                room.put_slice(&rest[..count]);
-                rest.advance(count);
-            }
+            Space::Room(room) => fill(room, &mut rest),
             Space::Wait { .. } => break,
             _ => {}
         }

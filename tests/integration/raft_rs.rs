@@ -5,8 +5,8 @@
 //! and the test controls the ticks, so both runs take the same steps.
 
 #![allow(clippy::cast_possible_truncation, reason = "ids are small")]
-#![allow(clippy::disallowed_methods, reason = "waits for a condition, with a deadline")]
 
+use crate::support::tcp::{block_until, start};
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChange, ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
@@ -16,15 +16,13 @@ use raft::storage::MemStorage;
 use raft::{GetEntriesContext, RawNode, SnapshotStatus, Storage};
 use raftwire::raftpb::Dialect;
 use raftwire::transport::{
-    Driver, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader, StreamKind, Transport,
-    TransportConfig,
+    Driver, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader, Transport, TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
 use std::collections::VecDeque;
 use std::io;
-use std::net::TcpListener;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const NODES: u64 = 4;
 const ELECTION_TICKS: usize = 10;
@@ -72,13 +70,7 @@ impl Sockets {
             .map(|id| {
                 let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
                 config.codec.dialect = Dialect::RaftRs;
-                let deliver = Deliver(sender.clone());
-                let transport = Transport::new(config).unwrap();
-                transport.start(Arc::new(deliver), driver.handle()).unwrap();
-                let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-                let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-                transport.serve(listener).unwrap();
-                (transport, url)
+                start(config, Arc::new(Deliver(sender.clone())), driver.handle())
             })
             .unzip();
         let links = || {
@@ -91,15 +83,9 @@ impl Sockets {
         }
         let is_open = |(id, peer)| {
             let stats = transports[id as usize - 1].peer(MemberId(peer)).unwrap();
-            [StreamKind::MsgApp, StreamKind::Message]
-                .into_iter()
-                .all(|kind| stats.stream(kind).is_outgoing_open)
+            stats.streams.iter().all(|stream| stream.is_outgoing_open)
         };
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while !links().all(is_open) {
-            assert!(Instant::now() < deadline, "the streams do not open");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        block_until("the streams open", || links().all(is_open));
         Self { driver, transports, received }
     }
 }

@@ -5,11 +5,12 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
+use crate::support::tcp::{address_of, all_open, block_until, start};
 use raftwire::raftpb::{Dialect, Message, MessageType};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::{
-    BoxSocket, Driver, Event, HttpHandler, HttpRequest, HttpResponse, MessageHandler, PeerUrl,
-    ResponseFuture, Transport, TransportConfig,
+    BoxSocket, Driver, HttpHandler, HttpRequest, HttpResponse, PeerUrl, ResponseFuture, Transport,
+    TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::authority::Authority;
@@ -22,7 +23,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -195,15 +196,6 @@ impl HttpHandler for Embedder {
     }
 }
 
-/// Notifies the test of each message.
-struct Notify(Sender<Message>);
-
-impl MessageHandler<Message> for Notify {
-    fn message(&self, _: MemberId, message: Message) {
-        let _ = self.0.send(message);
-    }
-}
-
 /// Joins a real cluster over TLS, until its leader has sent us the log.
 fn joins_over_tls(release: &str, options: &[&str], tls: TlsConfig) {
     let etcd = Etcd::start(release, "https", options);
@@ -222,7 +214,8 @@ fn joins_over_tls(release: &str, options: &[&str], tls: TlsConfig) {
     let driver = Driver::start().unwrap();
     let transport = Transport::new(config).unwrap();
     let (sender, messages) = channel();
-    transport.start(Arc::new(Notify(sender)), driver.handle()).unwrap();
+    let notify = move |_, message: Message| _ = sender.send(message);
+    transport.start(Arc::new(notify), driver.handle()).unwrap();
     transport.serve(listener).unwrap();
     let peers = format!("https://{}", etcd.peers).parse().unwrap();
     transport.add_peer(server, &[peers]).unwrap();
@@ -250,14 +243,7 @@ fn joins_over_tls(release: &str, options: &[&str], tls: TlsConfig) {
         };
         let _ = transport.send(&answer);
     }
-    let is_open = || {
-        let [msgapp, message] = transport.peer(server).unwrap().streams;
-        [msgapp, message].iter().all(|stream| stream.is_incoming_open && stream.is_outgoing_open)
-    };
-    while !is_open() {
-        assert!(Instant::now() < deadline, "{:?}", transport.peer(server));
-        thread::sleep(Duration::from_millis(10));
-    }
+    block_until("all streams", || all_open(&transport.peer(server).unwrap()));
     driver.handle().block_on(transport.stop());
 }
 
@@ -291,13 +277,6 @@ fn joins_a_cluster_with_generated_certificates() {
     for release in RELEASES {
         joins_over_tls(release, &["--peer-auto-tls"], ours.clone());
     }
-}
-
-struct Ignore;
-
-impl MessageHandler<Message> for Ignore {
-    fn message(&self, _: MemberId, _: Message) {}
-    fn event(&self, _: &Event<'_>) {}
 }
 
 /// The members that requests name.
@@ -375,20 +354,27 @@ fn requests(version: &str, members: &Members) -> Vec<(&'static str, String)> {
     ]
 }
 
-const ALL: &[&str] = &["3.4", "3.5", "3.6", "3.7"];
 const NEWER: &[&str] = &["3.5", "3.6", "3.7"];
 
 /// The requests that we answer differently, from which releases, and why.
 const DIFFERENCES: [(&str, &[&str], &str); 8] = [
-    ("raft with a wrong version", ALL, "etcd's handler panics, and the client gets no response"),
-    ("stream with a wrong version", ALL, "etcd's handler panics, and the client gets no response"),
+    (
+        "raft with a wrong version",
+        &RELEASES,
+        "etcd's handler panics, and the client gets no response",
+    ),
+    (
+        "stream with a wrong version",
+        &RELEASES,
+        "etcd's handler panics, and the client gets no response",
+    ),
     ("raft with an empty message", NEWER, "etcd cuts its response off"),
     (
         "raft with an empty message",
         &["3.4"],
         "etcd 3.4.23 does not check the receiver of a message",
     ),
-    ("snapshot with garbage", ALL, "the text is that of the protobuf library"),
+    ("snapshot with garbage", &RELEASES, "the text is that of the protobuf library"),
     ("snapshot with a huge length", &["3.4"], "etcd 3.4 tries to allocate that much, and panics"),
     ("stream without a path", NEWER, "Go 1.26 redirects with 307, and older ones with 301"),
     ("stream with an unclean path", NEWER, "Go 1.26 redirects with 307, and older ones with 301"),
@@ -430,14 +416,11 @@ fn compare_over(tls: Option<&Tls>, release: &str) {
     config.tls = tls.cloned();
     config.http_handler = Some(Arc::new(Embedder(embedded.to_vec())));
     let driver = Driver::start().unwrap();
-    let transport = Transport::<Message>::new(config).unwrap();
-    transport.start(Arc::new(Ignore), driver.handle()).unwrap();
+    let (transport, url) = start(config, Arc::new(|_, _: Message| {}), driver.handle());
     let dead: PeerUrl = "http://127.0.0.1:1".parse().unwrap();
     transport.add_peer(learner, std::slice::from_ref(&dead)).unwrap();
     transport.remove_peer(removed);
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let ours = listener.local_addr().unwrap();
-    transport.serve(listener).unwrap();
+    let ours = address_of(&url);
 
     // etcd needs seconds to close a connection, so all requests are sent at the same time.
     let requests = requests(version, &members);

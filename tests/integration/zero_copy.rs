@@ -1,5 +1,6 @@
 //! Tests that payloads are not copied, by comparing their addresses.
 
+use crate::support::connection::Connection;
 use bytes::{Buf, BufMut, Bytes};
 use raft_proto::eraftpb;
 use raftwire::MemberId;
@@ -7,6 +8,7 @@ use raftwire::buf::{
     COPY_OUT_FRACTION, Need, Pool, PoolConfig, ReceiveBuffer, SHARE_BYTES_MIN, WriteQueue,
 };
 use raftwire::codec::{CodecConfig, FrameKind, message, msgappv2};
+use raftwire::fuzzing::Stream;
 use raftwire::raftpb::{Entry, Message, MessageType, RaftMessage, Snapshot, SnapshotMetadata};
 use std::io::IoSlice;
 use std::time::Instant;
@@ -39,22 +41,24 @@ fn received() -> ReceiveBuffer {
     ReceiveBuffer::new(Pool::new(PoolConfig::default()))
 }
 
-/// Copies all of `queue` into `received`, which has enough room.
+/// The address and the length of some bytes.
+type Place = (*const u8, usize);
+
+/// Copies all of `queue` into one block of a new buffer. Returns the place of the bytes too.
 #[allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
-fn transfer(queue: &mut WriteQueue, received: &mut ReceiveBuffer, needed: Need) {
+fn transfer(queue: &mut WriteQueue, needed: Need) -> (ReceiveBuffer, Place) {
+    let mut received = received();
     let mut room = received.space(needed, Instant::now()).unwrap().room().unwrap();
     assert!(room.remaining_mut() >= queue.remaining());
     room.put(queue);
+    let block = (received.unparsed().as_ptr(), received.unparsed().len());
+    (received, block)
 }
 
 /// Returns the offset of `part` in `whole`, if it lies there.
-fn offset_in(whole: (*const u8, usize), part: &[u8]) -> Option<usize> {
+fn offset_in(whole: Place, part: &[u8]) -> Option<usize> {
     let offset = (part.as_ptr() as usize).checked_sub(whole.0 as usize)?;
     (offset + part.len() <= whole.1).then_some(offset)
-}
-
-fn block(received: &ReceiveBuffer) -> (*const u8, usize) {
-    (received.unparsed().as_ptr(), received.unparsed().len())
 }
 
 #[test]
@@ -67,10 +71,8 @@ fn decoded_entries_are_slices_of_the_block() {
     let next = app(10 + sizes.len() as u64, &payloads);
     assert_eq!(encoder.encode(&next, &mut queue).unwrap(), FrameKind::AppEntries);
 
-    let mut received = received();
     let mut decoder = msgappv2::Decoder::<Message>::new(CodecConfig::default());
-    transfer(&mut queue, &mut received, decoder.needed());
-    let block = block(&received);
+    let (mut received, block) = transfer(&mut queue, decoder.needed());
     let mut last = 0;
     for _ in 0..2 {
         let frame = decoder.decode(&mut received).unwrap().unwrap();
@@ -100,10 +102,8 @@ fn decoded_contexts_and_snapshots_are_slices_of_the_block() {
     let (mut encoder, mut queue) =
         (message::Encoder::new(CodecConfig::default()), WriteQueue::new());
     encoder.encode(&message, &mut queue).unwrap();
-    let mut received = received();
     let mut decoder = message::Decoder::<Message>::new(CodecConfig::default());
-    transfer(&mut queue, &mut received, decoder.needed());
-    let block = block(&received);
+    let (mut received, block) = transfer(&mut queue, decoder.needed());
     let decoded = decoder.decode(&mut received).unwrap().unwrap().message;
     assert_eq!(decoded, message);
     assert!(offset_in(block, decoded.context.as_ref().unwrap()).is_some());
@@ -117,21 +117,13 @@ fn moves_a_payload_longer_than_a_block_less_than_twice() {
     let mut queue = WriteQueue::new();
     encoder.encode(&app(10, &[]), &mut queue).unwrap();
     encoder.encode(&app(10, std::slice::from_ref(&data)), &mut queue).unwrap();
-    let mut received = received();
-    let mut decoder = msgappv2::Decoder::<Message>::new(CodecConfig::default());
-    let mut frames = Vec::new();
-    #[allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
-    let now = Instant::now();
+    let mut connection = Connection::new(Stream::MsgAppV2, &CodecConfig::default());
     while queue.has_remaining() {
-        let mut room = received.space(decoder.needed(), now).unwrap().room().unwrap();
-        let count = room.remaining_mut().min(queue.chunk().len());
-        room.put_slice(&queue.chunk()[..count]);
-        queue.advance(count);
-        while let Some(frame) = decoder.decode(&mut received).unwrap() {
-            frames.push(frame.message);
-        }
+        connection.receive(queue.chunk()).unwrap();
+        queue.advance(queue.chunk().len());
     }
-    assert_eq!(frames[1].entries[0].data.as_ref().unwrap(), &data);
+    let Connection { frames, received, .. } = connection;
+    assert_eq!(frames[1].message.entries[0].data.as_ref().unwrap(), &data);
     assert!(received.stats().moved_bytes < 2 * data.len() as u64, "{:?}", received.stats());
 }
 
@@ -179,10 +171,8 @@ fn copies_small_payloads_out_of_a_nearly_unused_block() {
     }
     let stream_bytes = queue.len();
     assert!(8 * MESSAGES * COPY_OUT_FRACTION < stream_bytes);
-    let mut received = received();
     let mut decoder = message::Decoder::<Message>::new(CodecConfig::default());
-    transfer(&mut queue, &mut received, decoder.needed());
-    let block = block(&received);
+    let (mut received, block) = transfer(&mut queue, decoder.needed());
     let mut kept = Vec::new();
     while let Some(frame) = decoder.decode(&mut received).unwrap() {
         kept.push(frame.message.context.unwrap());
@@ -216,7 +206,7 @@ fn writes_large_payloads_without_a_copy() {
 }
 
 /// Returns the address and length of each slice of a queue.
-fn slices_of(queue: &WriteQueue) -> Vec<(*const u8, usize)> {
+fn slices_of(queue: &WriteQueue) -> Vec<Place> {
     let mut slices = [IoSlice::new(&[]); 64];
     let count = queue.chunks_vectored(&mut slices);
     slices[..count].iter().map(|slice| (slice.as_ptr(), slice.len())).collect()
@@ -243,10 +233,8 @@ fn raft_rs_messages_share_their_payloads_both_ways() {
     let slices = slices_of(&queue);
     assert_eq!(slices.iter().filter(|(start, _)| *start == data.as_ptr()).count(), 2);
 
-    let mut received = received();
     let mut decoder = msgappv2::Decoder::<eraftpb::Message>::new(CodecConfig::default());
-    transfer(&mut queue, &mut received, decoder.needed());
-    let block = block(&received);
+    let (mut received, block) = transfer(&mut queue, decoder.needed());
     assert_eq!(decoder.decode(&mut received).unwrap().unwrap().message, message(10, 0));
     let decoded = decoder.decode(&mut received).unwrap().unwrap().message;
     assert_eq!(decoded, message(10, 2));

@@ -19,17 +19,17 @@ fn a_failed_decoder_keeps_returning_its_error() {
         for _ in 0..3 {
             assert_eq!(connection.receive(&good), Err(first));
             assert_eq!(connection.decode(), Err(first));
-            assert_eq!(connection.decoder.finish(&connection.received), Err(first));
+            assert_eq!(connection.finish(), Err(first));
         }
-        assert_eq!(connection.frames.len(), frames);
+        assert_eq!((connection.frames.len(), connection.offset()), (frames, good.len() as u64));
     }
 }
 
 /// Even after an error, `space` returns room for a byte, and counts the memory.
 #[test]
 fn a_reader_that_ignores_an_error_gets_room() {
-    let mut connection = Connection::new(MsgAppV2, &CodecConfig::default());
-    connection.received = ReceiveBuffer::new(small_pool(1 << 20));
+    let mut connection =
+        Connection::with_pool(MsgAppV2, &CodecConfig::default(), small_pool(1 << 20));
     connection.receive(&[9]).unwrap_err();
     for _ in 0..16 << 10 {
         let needed = connection.decoder.needed();
@@ -92,8 +92,8 @@ fn large_message() -> Vec<u8> {
 
 /// Returns a connection whose payloads pin all blocks of the budget.
 fn connection_at_the_budget() -> Connection {
-    let mut connection = Connection::new(MessageStream, &CodecConfig::default());
-    connection.received = ReceiveBuffer::new(small_pool(8 << 10));
+    let mut connection =
+        Connection::with_pool(MessageStream, &CodecConfig::default(), small_pool(8 << 10));
     connection.receive(&large_message()).unwrap();
     connection.receive(&large_message()).unwrap();
     connection
@@ -149,8 +149,8 @@ fn each_wait_has_its_own_deadline() {
 #[test]
 fn readers_share_the_budget_of_their_pool() {
     let mut one = connection_at_the_budget();
-    let mut other = Connection::new(MessageStream, &CodecConfig::default());
-    other.received = ReceiveBuffer::new(one.received.pool().clone());
+    let mut other =
+        Connection::with_pool(MessageStream, &CodecConfig::default(), one.received.pool().clone());
     let now = other.now;
     assert_eq!(space(&mut other, Need::Bytes(1), now).unwrap(), "wait 5s");
     one.frames.clear();
@@ -165,35 +165,17 @@ fn many_entries(stream: Stream) -> Vec<u8> {
     }
 }
 
-/// Receives as many of `bytes` as there is room for, and returns the rest.
-fn receive_what_fits<'a>(connection: &mut Connection, mut bytes: &'a [u8]) -> &'a [u8] {
-    while !bytes.is_empty() {
-        let needed = connection.decoder.needed();
-        let space = connection.received.space(needed, connection.now).unwrap();
-        let Space::Room(mut room) = space else { break };
-        let count = room.remaining_mut().min(bytes.len());
-        room.put_slice(&bytes[..count]);
-        bytes.advance(count);
-        connection.decode().unwrap();
-    }
-    bytes
-}
-
 #[test]
 fn rejects_a_list_larger_than_the_budget() {
     for stream in [MsgAppV2, MessageStream] {
-        let mut connection = Connection::new(stream, &as_etcd());
-        connection.received = ReceiveBuffer::new(small_pool(100 << 10));
-        receive_what_fits(&mut connection, &many_entries(stream));
+        let mut connection = Connection::with_pool(stream, &as_etcd(), small_pool(100 << 10));
+        connection.receive_what_fits(&many_entries(stream)).unwrap();
         assert!(connection.frames.is_empty(), "{stream:?}");
         let (needed, now) = (connection.decoder.needed(), connection.now);
         let error = space(&mut connection, needed, now).unwrap_err();
         let limit = 100 << 10;
-        assert!(
-            matches!(error.kind, Limit { announced, limit: found }
-                if announced > limit && found == limit),
-            "{stream:?}: {error}"
-        );
+        let Limit { announced, limit: found } = error.kind else { panic!("{stream:?}: {error}") };
+        assert!(announced > limit && found == limit, "{stream:?}: {error}");
         assert_eq!((error.field, error.fault()), ("lists of a frame", Fault::Peer));
     }
 }
@@ -203,23 +185,29 @@ fn decodes_a_list_once_there_is_memory() {
     for stream in [MsgAppV2, MessageStream] {
         let pool = small_pool(512 << 10);
         // Another connection holds nearly all memory.
-        let mut holder = Connection::new(MessageStream, &CodecConfig::default());
-        holder.received = ReceiveBuffer::new(pool.clone());
+        let mut holder =
+            Connection::with_pool(MessageStream, &CodecConfig::default(), pool.clone());
         for _ in 0..120 {
             holder.receive(&large_message()).unwrap();
         }
-        let mut connection = Connection::new(stream, &as_etcd());
-        connection.received = ReceiveBuffer::new(pool);
+        let mut connection = Connection::with_pool(stream, &as_etcd(), pool);
         let bytes = many_entries(stream);
-        let rest = receive_what_fits(&mut connection, &bytes);
+        let rest = connection.receive_what_fits(&bytes).unwrap();
         assert!(connection.frames.is_empty());
         let (needed, now) = (connection.decoder.needed(), connection.now);
         assert_eq!(space(&mut connection, needed, now).unwrap(), "wait 5s");
+        assert_eq!(connection.offset(), 0, "{stream:?}: the frame that waits has begun");
+        if stream == MessageStream {
+            // All 4008 bytes have arrived, but an end would lose the message.
+            let error = connection.finish().unwrap_err();
+            assert_eq!((error.kind, error.offset), (Truncated, 4008));
+        }
         holder.frames.clear();
         assert_eq!(space(&mut connection, needed, now).unwrap(), "decode", "{stream:?}");
         connection.decode().unwrap();
         connection.receive(rest).unwrap();
         assert_eq!(connection.frames.len(), 1, "{stream:?}");
         assert_eq!(connection.frames[0].message.entries.len(), 2000);
+        assert_eq!(connection.offset(), bytes.len() as u64, "{stream:?}");
     }
 }

@@ -54,38 +54,26 @@ fn assert_rejected_by_encoder(
 }
 
 #[test]
-fn rejects_another_message_where_it_would_be_app_entries() {
-    let message = Message { message_type: MessageType::APP_RESP, ..app(1, 5, vec![]) };
-    let kind = EncodeErrorKind::NotMsgApp(MessageType::APP_RESP);
-    assert_rejected_by_encoder(CodecConfig::default(), &message, kind, None);
+fn rejects_other_types_than_msg_app() {
+    // The first message would be an AppEntries frame, and the second one a MsgApp frame.
+    for (message_type, term, index) in [(MessageType::APP_RESP, 1, 5), (MessageType::SNAP, 2, 9)] {
+        let message = Message { message_type, ..app(term, index, vec![]) };
+        let kind = EncodeErrorKind::NotMsgApp(message_type);
+        assert_rejected_by_encoder(CodecConfig::default(), &message, kind, None);
+    }
 }
 
 #[test]
-fn rejects_another_message_where_it_would_be_msg_app() {
-    let message = Message { message_type: MessageType::SNAP, ..app(2, 9, vec![]) };
-    let kind = EncodeErrorKind::NotMsgApp(MessageType::SNAP);
-    assert_rejected_by_encoder(CodecConfig::default(), &message, kind, None);
-}
-
-#[test]
-fn rejects_entries_that_leave_a_gap() {
-    let kind = EncodeErrorKind::EntryIndex { expected: 7, found: 8 };
-    let entries = vec![entry_of(1, 6, 10_000), entry(1, 8)];
-    assert_rejected_by_encoder(CodecConfig::default(), &app(1, 5, entries), kind, Some(1));
-    let kind = EncodeErrorKind::EntryIndex { expected: 10, found: 0 };
-    assert_rejected_by_encoder(
-        CodecConfig::default(),
-        &app(1, 9, vec![entry(1, 0)]),
-        kind,
-        Some(0),
-    );
-}
-
-#[test]
-fn rejects_entries_of_another_term_in_app_entries() {
-    let kind = EncodeErrorKind::EntryTerm { expected: 1, found: 2 };
-    let entries = vec![entry_of(1, 6, 10_000), entry(2, 7)];
-    assert_rejected_by_encoder(CodecConfig::default(), &app(1, 5, entries), kind, Some(1));
+fn rejects_entries_that_leave_a_gap_or_have_another_term() {
+    use EncodeErrorKind::{EntryIndex, EntryTerm};
+    let large = || entry_of(1, 6, 10_000);
+    for (index, entries, kind, at) in [
+        (5, vec![large(), entry(1, 8)], EntryIndex { expected: 7, found: 8 }, 1),
+        (9, vec![entry(1, 0)], EntryIndex { expected: 10, found: 0 }, 0),
+        (5, vec![large(), entry(2, 7)], EntryTerm { expected: 1, found: 2 }, 1),
+    ] {
+        assert_rejected_by_encoder(CodecConfig::default(), &app(1, index, entries), kind, Some(at));
+    }
 }
 
 #[test]
@@ -122,14 +110,10 @@ fn small_limits() -> CodecConfig {
 }
 
 #[test]
-fn rejects_an_entry_above_its_limit() {
+fn rejects_an_entry_or_a_frame_above_its_limit() {
     let kind = EncodeErrorKind::Limit { bytes: 108, limit: 100 };
     let entries = vec![entry(1, 6), entry_of(1, 7, 100)];
     assert_rejected_by_encoder(small_limits(), &app(1, 5, entries), kind, Some(1));
-}
-
-#[test]
-fn rejects_a_frame_above_its_limit() {
     // 9 + 2 x (8 + 8 + 60) + 8
     let kind = EncodeErrorKind::Limit { bytes: 169, limit: 150 };
     let entries = vec![entry_of(1, 6, 60), entry_of(1, 7, 60)];
@@ -170,20 +154,10 @@ fn rejects_responses_nested_too_deep() {
     };
     let mut config = CodecConfig::default();
     config.dialect = Dialect::V3_6;
-    assert_rejected_by_encoder(
-        config.clone(),
-        &deep(NESTING_MAX + 1),
-        EncodeErrorKind::Nesting,
-        None,
-    );
-    assert_rejected_by_message_encoder(
-        config.clone(),
-        &deep(NESTING_MAX + 1),
-        EncodeErrorKind::Nesting,
-    );
-    let mut queue = WriteQueue::new();
-    message::Encoder::new(config).encode(&deep(NESTING_MAX), &mut queue).unwrap();
-    let bytes = queue.copy_to_bytes(queue.len());
+    let (too_deep, kind) = (deep(NESTING_MAX + 1), EncodeErrorKind::Nesting);
+    assert_rejected_by_encoder(config.clone(), &too_deep, kind, None);
+    assert_rejected_by_message_encoder(config.clone(), &too_deep, kind);
+    let bytes = encoded(&deep(NESTING_MAX), config);
     assert!(decode(MessageStream, &CodecConfig::default(), &bytes).1.is_ok());
 }
 
@@ -196,5 +170,5 @@ fn agrees_with_the_decoder_on_the_smallest_limits() {
     let kind = EncodeErrorKind::Limit { bytes: 17, limit: 16 };
     assert_eq!(rejected.unwrap_err().kind, kind);
     let (_, end) = decode(MsgAppV2, &config, &app_entries(&[], 0));
-    assert_eq!(parts(end), error(limit(17, 16), "AppEntries.length", 1));
+    assert_eq!(parts(end), (limit(17, 16), "AppEntries.length", 1));
 }

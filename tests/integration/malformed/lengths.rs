@@ -3,13 +3,9 @@
 use super::*;
 
 #[test]
-fn rejects_the_first_unknown_kind() {
+fn rejects_unknown_kinds() {
     assert_rejected(MsgAppV2, &[3], UnknownKind(3), "frame.kind", 0);
-}
-
-/// etcd logs this as "failed to parse type 97 in msgappv2 stream".
-#[test]
-fn rejects_kind_97() {
+    // etcd logs this as "failed to parse type 97 in msgappv2 stream".
     assert_rejected(MsgAppV2, b"a message", UnknownKind(97), "frame.kind", 0);
 }
 
@@ -30,33 +26,26 @@ fn rejects_a_count_of_u64_max() {
 }
 
 #[test]
-fn rejects_a_count_above_gos_largest_int() {
-    let bytes = [vec![1], be(1 << 63)].concat();
-    let kind = limit(1 << 63, COUNT_MAX);
-    assert_rejected(MsgAppV2, &bytes, kind, "AppEntries.count", 1);
+fn rejects_counts_and_lengths_above_their_limits() {
+    for (stream, before, max, field) in [
+        (MsgAppV2, vec![1], COUNT_MAX, "AppEntries.count"),
+        (MsgAppV2, [vec![1], be(1)].concat(), 512 * MIB, "Entry.length"),
+        (MsgAppV2, vec![2], 512 * MIB, "MsgApp.length"),
+        (MessageStream, vec![], 512 * MIB, "message.length"),
+    ] {
+        // 2^63 is above Go's largest int.
+        for announced in [max + 1, 1 << 63, u64::MAX] {
+            let bytes = [before.clone(), be(announced)].concat();
+            assert_rejected(stream, &bytes, limit(announced, max), field, before.len() as u64);
+        }
+    }
 }
 
 #[test]
-fn rejects_a_count_above_the_limit() {
-    let bytes = [vec![1], be(COUNT_MAX + 1)].concat();
-    let kind = limit(COUNT_MAX + 1, COUNT_MAX);
-    assert_rejected(MsgAppV2, &bytes, kind, "AppEntries.count", 1);
-    let bytes = [vec![1], be(COUNT_MAX)].concat();
-    assert_ends_between_fields(MsgAppV2, &bytes, "AppEntries.entries");
-}
-
-#[test]
-fn rejects_an_entry_length_of_u64_max() {
-    let bytes = [vec![1], be(1), be(u64::MAX)].concat();
-    let kind = limit(u64::MAX, 512 * MIB);
-    assert_rejected(MsgAppV2, &bytes, kind, "Entry.length", 9);
-}
-
-#[test]
-fn rejects_an_entry_length_above_the_limit() {
-    let bytes = [vec![1], be(1), be(512 * MIB + 1)].concat();
-    let kind = limit(512 * MIB + 1, 512 * MIB);
-    assert_rejected(MsgAppV2, &bytes, kind, "Entry.length", 9);
+fn accepts_counts_and_lengths_at_their_limits() {
+    assert_ends_between_fields(MsgAppV2, &[vec![1], be(COUNT_MAX)].concat(), "AppEntries.entries");
+    assert_ends_between_fields(MsgAppV2, &[vec![2], be(512 * MIB)].concat(), "frame");
+    assert_ends_between_fields(MessageStream, &be(512 * MIB), "message");
 }
 
 #[test]
@@ -83,33 +72,10 @@ fn rejects_entries_that_are_together_too_long_for_their_frame() {
 }
 
 #[test]
-fn rejects_a_msg_app_length_of_u64_max() {
-    let bytes = [vec![2], be(u64::MAX)].concat();
-    let kind = limit(u64::MAX, 512 * MIB);
-    assert_rejected(MsgAppV2, &bytes, kind, "MsgApp.length", 1);
-}
-
-#[test]
-fn rejects_a_msg_app_length_above_the_limit() {
-    let bytes = [vec![2], be(512 * MIB + 1)].concat();
-    let kind = limit(512 * MIB + 1, 512 * MIB);
-    assert_rejected(MsgAppV2, &bytes, kind, "MsgApp.length", 1);
-    let bytes = [vec![2], be(512 * MIB)].concat();
-    assert_ends_between_fields(MsgAppV2, &bytes, "frame");
-}
-
-#[test]
-fn rejects_a_message_length_of_u64_max() {
-    let kind = limit(u64::MAX, 512 * MIB);
-    assert_rejected(MessageStream, &be(u64::MAX), kind, "message.length", 0);
-}
-
-#[test]
-fn rejects_a_message_length_above_etcds_limit() {
+fn counts_the_offset_of_a_length_from_the_start_of_the_stream() {
     let kind = limit(512 * MIB + 1, 512 * MIB);
     let bytes = [framed(&[]), be(512 * MIB + 1)].concat();
     assert_rejected(MessageStream, &bytes, kind, "message.length", 8);
-    assert_ends_between_fields(MessageStream, &be(512 * MIB), "message");
 }
 
 #[test]

@@ -10,13 +10,14 @@ mod protobuf;
 mod stream_end;
 mod strict;
 
+use crate::support::connection::{Connection, encoded, framed};
 use DecodeErrorKind::{
     EntryIndex, EntryTerm, FrameKind as UnknownKind, Group, IndexWrap, Key, Limit, Nesting,
     NotMsgApp, Overrun, Truncated, Varint, WireType,
 };
 use Stream::{Message as MessageStream, MsgAppV2};
 use bytes::{Buf, BufMut, Bytes};
-use raftwire::buf::{Need, Pool, PoolConfig, ReceiveBuffer, Space, WriteQueue};
+use raftwire::buf::{Need, Pool, PoolConfig, Space, WriteQueue};
 use raftwire::codec::{CodecConfig, Deviations, Frame, FrameKind, Mode, message, msgappv2};
 use raftwire::error::{DecodeError, DecodeErrorKind, EncodeError, EncodeErrorKind, Fault};
 use raftwire::fuzzing::{Decoder, Stream};
@@ -28,56 +29,6 @@ use std::time::{Duration, Instant};
 const MIB: u64 = 1 << 20;
 const MODES: [Mode; 2] = [Mode::Strict, Mode::AsEtcd];
 
-/// Returns the start of the test. Tests add to it instead of reading the clock.
-#[allow(clippy::disallowed_methods, reason = "the only use of the clock")]
-fn origin() -> Instant {
-    Instant::now()
-}
-
-/// A connection that decodes all received bytes at once.
-struct Connection {
-    decoder: Decoder<Message>,
-    received: ReceiveBuffer,
-    frames: Vec<Frame<Message>>,
-    now: Instant,
-}
-
-impl Connection {
-    fn new(stream: Stream, config: &CodecConfig) -> Self {
-        Self {
-            decoder: Decoder::new(stream, config.clone()),
-            received: ReceiveBuffer::new(Pool::new(PoolConfig::default())),
-            frames: Vec::new(),
-            now: origin(),
-        }
-    }
-
-    /// Receives `piece`, and decodes all complete frames.
-    fn receive(&mut self, mut piece: &[u8]) -> Result<(), DecodeError> {
-        while !piece.is_empty() {
-            let space = self.received.space(self.decoder.needed(), self.now)?;
-            let mut room = space.room().expect("within the budget");
-            let count = room.remaining_mut().min(piece.len());
-            room.put_slice(&piece[..count]);
-            piece.advance(count);
-            self.decode()?;
-        }
-        Ok(())
-    }
-
-    fn decode(&mut self) -> Result<(), DecodeError> {
-        while let Some(frame) = self.decoder.decode(&mut self.received)? {
-            self.frames.push(frame);
-            assert!(self.frames.len() < 1 << 20, "the decoder does not run out of frames");
-        }
-        Ok(())
-    }
-
-    fn allocated_bytes(&self) -> usize {
-        self.received.pool().stats().allocated_bytes
-    }
-}
-
 type End = Result<Deviations, DecodeError>;
 
 fn decode_in_pieces(
@@ -87,14 +38,10 @@ fn decode_in_pieces(
     piece: usize,
 ) -> (Vec<Frame<Message>>, End) {
     let mut connection = Connection::new(stream, config);
-    let mut end = Ok(());
-    for piece in bytes.chunks(piece) {
-        end = connection.receive(piece);
-        if end.is_err() {
-            break;
-        }
-    }
-    let finish = connection.decoder.finish(&connection.received);
+    let end = bytes.chunks(piece).try_for_each(|piece| connection.receive(piece));
+    // The frame that has begun, was rejected or comes next follows the last complete one.
+    assert_eq!(connection.offset(), connection.frames.iter().map(|frame| frame.len).sum::<u64>());
+    let finish = connection.finish();
     if let Err(error) = end {
         assert_eq!(finish, Err(error), "`finish` returns the same error");
     }
@@ -107,14 +54,6 @@ fn decode(stream: Stream, config: &CodecConfig, bytes: &[u8]) -> (Vec<Frame<Mess
     let bytewise = decode_in_pieces(stream, config, bytes, 1);
     assert_eq!(whole, bytewise, "the result depends on how the stream is split");
     whole
-}
-
-fn error(
-    kind: DecodeErrorKind,
-    field: &'static str,
-    offset: u64,
-) -> (DecodeErrorKind, &'static str, u64) {
-    (kind, field, offset)
 }
 
 fn parts(end: End) -> (DecodeErrorKind, &'static str, u64) {
@@ -136,7 +75,7 @@ fn assert_rejected_with(
         let mut config = config.clone();
         config.mode = mode;
         let (_, end) = decode(stream, &config, bytes);
-        assert_eq!(parts(end), error(kind, field, offset), "{mode:?}");
+        assert_eq!(parts(end), (kind, field, offset), "{mode:?}");
     }
 }
 
@@ -160,7 +99,7 @@ fn assert_deviates(
     deviations: &[Deviations],
 ) -> Frame<Message> {
     let (_, end) = decode(MsgAppV2, &CodecConfig::default(), bytes);
-    assert_eq!(parts(end), error(kind, field, offset));
+    assert_eq!(parts(end), (kind, field, offset));
     let (mut frames, end) = decode(MsgAppV2, &as_etcd(), bytes);
     assert_eq!(end, Ok(Deviations::default()), "a clean end");
     let last = frames.pop().expect("a frame");
@@ -174,7 +113,7 @@ fn assert_deviates(
 /// Asserts that strict mode reports a truncated stream, and `AsEtcd` mode a closed one.
 fn assert_ends_between_fields(stream: Stream, bytes: &[u8], field: &'static str) {
     let (_, end) = decode(stream, &CodecConfig::default(), bytes);
-    assert_eq!(parts(end), error(Truncated, field, bytes.len() as u64));
+    assert_eq!(parts(end), (Truncated, field, bytes.len() as u64));
     let (_, end) = decode(stream, &as_etcd(), bytes);
     assert_eq!(end, Ok(Deviations::END_INSIDE_FRAME));
 }
@@ -220,11 +159,6 @@ fn be(number: u64) -> Vec<u8> {
     number.to_be_bytes().to_vec()
 }
 
-/// Returns `body` behind its length.
-fn framed(body: &[u8]) -> Vec<u8> {
-    [be(body.len() as u64), body.to_vec()].concat()
-}
-
 fn app_entries(entries: &[&[u8]], commit: u64) -> Vec<u8> {
     let body: Vec<u8> = entries.iter().flat_map(|entry| framed(entry)).collect();
     [vec![1], be(entries.len() as u64), body, be(commit)].concat()
@@ -234,19 +168,11 @@ fn msg_app(body: &[u8]) -> Vec<u8> {
     [vec![2], framed(body)].concat()
 }
 
-fn varint(mut value: u64) -> Vec<u8> {
-    let mut out = Vec::new();
-    while value >= 0x80 {
-        out.push(value.to_be_bytes()[7] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_be_bytes()[7]);
-    out
-}
-
 /// Encodes a length-delimited field with a number up to 15.
 fn field(number: u8, body: &[u8]) -> Vec<u8> {
-    [vec![number << 3 | 2], varint(body.len() as u64), body.to_vec()].concat()
+    let mut key_and_length = vec![number << 3 | 2];
+    prost::encoding::encode_varint(body.len() as u64, &mut key_and_length);
+    [&key_and_length, body].concat()
 }
 
 /// An entry of term 0 and index 1, which follows the state of a new stream.

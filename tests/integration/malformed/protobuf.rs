@@ -96,7 +96,7 @@ fn reports_a_wrong_index_before_a_length_above_the_limit() {
     let bytes = [vec![1], be(2), framed(&[0x18, 9]), be(u64::MAX)].concat();
     let kind = EntryIndex { expected: 1, found: 9 };
     let (_, end) = decode(MsgAppV2, &CodecConfig::default(), &bytes);
-    assert_eq!(parts(end), error(kind, "Entry.Index", ENTRY_AT));
+    assert_eq!(parts(end), (kind, "Entry.Index", ENTRY_AT));
 }
 
 fn assert_message_rejected(body: &[u8], kind: DecodeErrorKind, field: &'static str, at: u64) {
@@ -205,7 +205,7 @@ fn rejects_too_many_conf_state_ids() {
         for bad in [packed(max + 1), unpacked(max + 1)] {
             let (_, end) = decode_in_pieces(MessageStream, &config, &framed(&bad), 1 << 20);
             let at = MESSAGE_AT + bad.len() as u64 - 1;
-            assert_eq!(parts(end), error(limit(max as u64 + 1, max as u64), name, at));
+            assert_eq!(parts(end), (limit(max as u64 + 1, max as u64), name, at));
         }
     }
 }

@@ -22,50 +22,43 @@ fn accepts_an_end_between_frames() {
 }
 
 #[test]
-fn end_behind_the_kind_of_app_entries() {
-    assert_ends_between_fields(MsgAppV2, &[1], "frame");
-}
-
-#[test]
-fn end_inside_the_count() {
-    for len in 2..9 {
-        assert_ends_inside_field(MsgAppV2, &app_entries(&[FIRST_ENTRY], 0)[..len], "frame");
+fn end_between_two_fields() {
+    let (one, two) = (app_entries(&[FIRST_ENTRY], 0), app_entries(&[FIRST_ENTRY, &[0x18, 2]], 0));
+    let (msg_app, message) = (state_1_5(), framed(&[8, 3]));
+    for (behind, stream, bytes, field) in [
+        ("the kind of AppEntries", MsgAppV2, &one[..1], "frame"),
+        ("the count", MsgAppV2, &one[..9], "AppEntries.entries"),
+        ("the length of an entry", MsgAppV2, &one[..17], "AppEntries.entries"),
+        ("the first of two entries", MsgAppV2, &two[..19], "AppEntries.entries"),
+        ("the length of the second entry", MsgAppV2, &two[..27], "AppEntries.entries"),
+        ("the kind of MsgApp", MsgAppV2, &msg_app[..1], "frame"),
+        ("the length of MsgApp", MsgAppV2, &msg_app[..9], "frame"),
+        ("the length of a message", MessageStream, &message[..8], "message"),
+    ] {
+        println!("behind {behind}");
+        assert_ends_between_fields(stream, bytes, field);
     }
 }
 
 #[test]
-fn end_behind_the_count() {
-    let bytes = app_entries(&[FIRST_ENTRY], 0);
-    assert_ends_between_fields(MsgAppV2, &bytes[..9], "AppEntries.entries");
-}
-
-#[test]
-fn end_inside_an_entry_length() {
-    for len in 10..17 {
-        let bytes = &app_entries(&[FIRST_ENTRY], 0)[..len];
-        assert_ends_inside_field(MsgAppV2, bytes, "AppEntries.entries");
+fn end_inside_a_field() {
+    let (one, two) = (app_entries(&[FIRST_ENTRY], 0), app_entries(&[FIRST_ENTRY, &[0x18, 2]], 0));
+    let (msg_app, message) = (state_1_5(), framed(&[8, 3]));
+    for (inside, stream, bytes, lens, field) in [
+        ("the count", MsgAppV2, &one, 2..9, "frame"),
+        ("the length of an entry", MsgAppV2, &one, 10..17, "AppEntries.entries"),
+        ("an entry", MsgAppV2, &one, 18..19, "AppEntries.entries"),
+        ("the length of the second entry", MsgAppV2, &two, 20..21, "AppEntries.entries"),
+        ("the second entry", MsgAppV2, &two, 28..29, "AppEntries.entries"),
+        ("the commit index", MsgAppV2, &one, 20..27, "AppEntries.commit"),
+        ("the length of MsgApp", MsgAppV2, &msg_app, 2..9, "frame"),
+        ("MsgApp", MsgAppV2, &msg_app, 10..msg_app.len(), "frame"),
+        ("the length of a message", MessageStream, &message, 1..8, "message.length"),
+        ("a message", MessageStream, &message, 9..10, "message"),
+    ] {
+        println!("inside {inside}");
+        lens.for_each(|len| assert_ends_inside_field(stream, &bytes[..len], field));
     }
-}
-
-#[test]
-fn end_behind_an_entry_length() {
-    let bytes = app_entries(&[FIRST_ENTRY], 0);
-    assert_ends_between_fields(MsgAppV2, &bytes[..17], "AppEntries.entries");
-}
-
-#[test]
-fn end_inside_an_entry() {
-    let bytes = app_entries(&[FIRST_ENTRY], 0);
-    assert_ends_inside_field(MsgAppV2, &bytes[..18], "AppEntries.entries");
-}
-
-#[test]
-fn end_between_entries() {
-    let bytes = app_entries(&[FIRST_ENTRY, &[0x18, 2]], 0);
-    assert_ends_between_fields(MsgAppV2, &bytes[..19], "AppEntries.entries");
-    assert_ends_inside_field(MsgAppV2, &bytes[..20], "AppEntries.entries");
-    assert_ends_between_fields(MsgAppV2, &bytes[..27], "AppEntries.entries");
-    assert_ends_inside_field(MsgAppV2, &bytes[..28], "AppEntries.entries");
 }
 
 #[test]
@@ -73,57 +66,6 @@ fn end_before_the_commit_index() {
     let bytes = app_entries(&[FIRST_ENTRY], 0);
     assert_ends_between_fields(MsgAppV2, &bytes[..19], "AppEntries.commit");
     assert_ends_between_fields(MsgAppV2, &app_entries(&[], 0)[..9], "AppEntries.commit");
-}
-
-#[test]
-fn end_inside_the_commit_index() {
-    for len in 20..27 {
-        let bytes = &app_entries(&[FIRST_ENTRY], 0)[..len];
-        assert_ends_inside_field(MsgAppV2, bytes, "AppEntries.commit");
-    }
-}
-
-#[test]
-fn end_behind_the_kind_of_msg_app() {
-    assert_ends_between_fields(MsgAppV2, &[2], "frame");
-}
-
-#[test]
-fn end_inside_the_length_of_msg_app() {
-    for len in 2..9 {
-        assert_ends_inside_field(MsgAppV2, &state_1_5()[..len], "frame");
-    }
-}
-
-#[test]
-fn end_behind_the_length_of_msg_app() {
-    assert_ends_between_fields(MsgAppV2, &state_1_5()[..9], "frame");
-}
-
-#[test]
-fn end_inside_msg_app() {
-    let bytes = state_1_5();
-    for len in 10..bytes.len() {
-        assert_ends_inside_field(MsgAppV2, &bytes[..len], "frame");
-    }
-}
-
-#[test]
-fn end_inside_the_length_of_a_message() {
-    for len in 1..8 {
-        let bytes = &framed(&[8, 3])[..len];
-        assert_ends_inside_field(MessageStream, bytes, "message.length");
-    }
-}
-
-#[test]
-fn end_behind_the_length_of_a_message() {
-    assert_ends_between_fields(MessageStream, &framed(&[8, 3])[..8], "message");
-}
-
-#[test]
-fn end_inside_a_message() {
-    assert_ends_inside_field(MessageStream, &framed(&[8, 3])[..9], "message");
 }
 
 #[test]

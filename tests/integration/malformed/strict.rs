@@ -12,10 +12,17 @@ fn entries_that_leave_a_gap() {
 }
 
 #[test]
-fn entries_that_repeat_an_index() {
-    let bytes = app_entries(&[FIRST_ENTRY, FIRST_ENTRY], 0);
-    let kind = EntryIndex { expected: 2, found: 1 };
-    assert_deviates(&bytes, (kind, "Entry.Index", 27), &[Deviations::ENTRY_INDEX]);
+fn entries_with_a_wrong_index_or_term() {
+    let (index, term) = (Deviations::ENTRY_INDEX, Deviations::ENTRY_TERM);
+    let of = |entry| app_entries(&[&wire(entry)], 0);
+    let repeated = app_entries(&[FIRST_ENTRY, FIRST_ENTRY], 0);
+    for (bytes, kind, field, at, deviations) in [
+        (repeated, EntryIndex { expected: 2, found: 1 }, "Entry.Index", 27, &[index][..]),
+        (of("1004 1801"), EntryTerm { expected: 0, found: 4 }, "Entry.Term", ENTRY_AT, &[term]),
+        (of("1004 1802"), EntryIndex { expected: 1, found: 2 }, "Entry.Index", 17, &[index, term]),
+    ] {
+        assert_deviates(&bytes, (kind, field, at), deviations);
+    }
 }
 
 /// etcd counts the entries, and ignores their indexes.
@@ -38,14 +45,6 @@ fn an_entry_of_length_0() {
 }
 
 #[test]
-fn entries_of_another_term() {
-    let bytes = app_entries(&[&wire("1004 1801")], 0);
-    let kind = EntryTerm { expected: 0, found: 4 };
-    let deviations = [Deviations::ENTRY_TERM];
-    assert_deviates(&bytes, (kind, "Entry.Term", ENTRY_AT), &deviations);
-}
-
-#[test]
 fn does_not_check_terms_if_configured() {
     let bytes = app_entries(&[&wire("1004 1801")], 0);
     let mut config = CodecConfig::default();
@@ -58,15 +57,7 @@ fn does_not_check_terms_if_configured() {
     let bytes = app_entries(&[&wire("1004 1802")], 0);
     let kind = EntryIndex { expected: 1, found: 2 };
     let (_, end) = decode(MsgAppV2, &config, &bytes);
-    assert_eq!(parts(end), error(kind, "Entry.Index", ENTRY_AT));
-}
-
-#[test]
-fn an_entry_with_wrong_index_and_term() {
-    let bytes = app_entries(&[&wire("1004 1802")], 0);
-    let kind = EntryIndex { expected: 1, found: 2 };
-    let deviations = [Deviations::ENTRY_INDEX, Deviations::ENTRY_TERM];
-    assert_deviates(&bytes, (kind, "Entry.Index", ENTRY_AT), &deviations);
+    assert_eq!(parts(end), (kind, "Entry.Index", ENTRY_AT));
 }
 
 /// Returns a MsgApp at the last possible index.
@@ -118,26 +109,16 @@ fn accepts_a_msg_app_at_any_index() {
 
 #[test]
 fn another_message_in_a_msg_app_frame() {
-    let found = (NotMsgApp(MessageType::APP_RESP), "Message.type", MSG_APP_AT);
-    let bytes = msg_app(&wire("0804 2003 3007"));
-    let frame = assert_deviates(&bytes, found, &[Deviations::NOT_MSG_APP]);
-    assert_eq!(frame.kind, FrameKind::MsgApp);
-    assert_eq!(frame.message.message_type, MessageType::APP_RESP);
-}
-
-#[test]
-fn a_link_heartbeat_in_a_msg_app_frame() {
-    let found = (NotMsgApp(MessageType::HEARTBEAT), "Message.type", MSG_APP_AT);
-    let frame = assert_deviates(&msg_app(&[8, 8]), found, &[Deviations::NOT_MSG_APP]);
-    assert_eq!(frame.kind, FrameKind::MsgApp);
-}
-
-#[test]
-fn an_unknown_type_in_a_msg_app_frame() {
-    for (body, number) in [("08 63", 99), ("08 ffffffffffffffffff01", -1)] {
-        let found = (NotMsgApp(MessageType(number)), "Message.type", MSG_APP_AT);
+    for (body, message_type) in [
+        ("0804 2003 3007", MessageType::APP_RESP),
+        // This is a link heartbeat on the message stream.
+        ("0808", MessageType::HEARTBEAT),
+        ("08 63", MessageType(99)),
+        ("08 ffffffffffffffffff01", MessageType(-1)),
+    ] {
+        let found = (NotMsgApp(message_type), "Message.type", MSG_APP_AT);
         let frame = assert_deviates(&msg_app(&wire(body)), found, &[Deviations::NOT_MSG_APP]);
-        assert_eq!(frame.message.message_type, MessageType(number));
+        assert_eq!((frame.kind, frame.message.message_type), (FrameKind::MsgApp, message_type));
     }
 }
 

@@ -144,37 +144,32 @@ fn any_step() -> impl Strategy<Value = Step> {
 fn messages(steps: Vec<Step>) -> Vec<Message> {
     let mut state = (0, 0);
     let as_etcd = config(Mode::AsEtcd, Dialect::V3_4);
-    let step =
-        |step| {
-            let (term, index) = state;
-            let app = Message {
-                message_type: MessageType::APP,
-                to: MemberId(LOCAL),
-                from: MemberId(REMOTE),
-                term,
-                log_term: term,
-                index,
-                ..Message::default()
-            };
-            let message =
-                match step {
-                    Step::LinkHeartbeat => {
-                        Message { message_type: MessageType::HEARTBEAT, ..Message::default() }
-                    }
-                    Step::Append(entries, commit) => {
-                        let index = |position: u64| index.wrapping_add(position);
-                        let entries = (1..).zip(entries).map(|(position, (entry_type, data))| {
-                            Entry { entry_type, term, index: index(position), data }
-                        });
-                        Message { entries: entries.collect(), commit, ..app }
-                    }
-                    Step::Jump(term, index) => Message { term, log_term: term, index, ..app },
-                    Step::Any(message) => *message,
+    let mut messages = Vec::new();
+    for step in steps {
+        let (term, index) = state;
+        let (message_type, to, from) = (MessageType::APP, MemberId(LOCAL), MemberId(REMOTE));
+        let app =
+            Message { message_type, to, from, term, log_term: term, index, ..Message::default() };
+        let message = match step {
+            Step::LinkHeartbeat => {
+                Message { message_type: MessageType::HEARTBEAT, ..Message::default() }
+            }
+            Step::Append(entries, commit) => {
+                let entry = |(position, (entry_type, data))| Entry {
+                    entry_type,
+                    term,
+                    index: index.wrapping_add(position),
+                    data,
                 };
-            let _ = naive::encode(Stream::MsgAppV2, &mut state, &message, &as_etcd);
-            message
+                Message { entries: (1..).zip(entries).map(entry).collect(), commit, ..app }
+            }
+            Step::Jump(term, index) => Message { term, log_term: term, index, ..app },
+            Step::Any(message) => *message,
         };
-    steps.into_iter().map(step).collect()
+        let _ = naive::encode(Stream::MsgAppV2, &mut state, &message, &as_etcd);
+        messages.push(message);
+    }
+    messages
 }
 
 fn leader_stream() -> impl Strategy<Value = Vec<Message>> {
@@ -213,20 +208,6 @@ fn decode<M: RaftMessage + Debug + PartialEq>(
     let now = Instant::now();
     let outcome = decode_pieces(stream, &config, bytes, cuts.iter().copied().cycle(), now);
     (outcome.frames, outcome.end)
-}
-
-/// Splits `bytes` into pieces of these sizes, repeatedly.
-fn pieces<'a>(mut bytes: &'a [u8], cuts: &[usize]) -> Vec<&'a [u8]> {
-    let mut pieces = Vec::new();
-    for size in cuts.iter().cycle() {
-        if bytes.is_empty() {
-            break;
-        }
-        let (piece, rest) = bytes.split_at((*size).min(bytes.len()));
-        pieces.push(piece);
-        bytes = rest;
-    }
-    pieces
 }
 
 fn cuts() -> impl Strategy<Value = Vec<usize>> {
@@ -445,27 +426,28 @@ proptest! {
 /// Acts as `Framed`.
 fn decode_framed<C>(
     codec: &mut C,
-    bytes: &[u8],
+    mut bytes: &[u8],
     cuts: &[usize],
 ) -> (Vec<Frame<Message>>, Option<DecodeError>)
 where
     C: tokio_util::codec::Decoder<Item = Frame<Message>, Error = FramedError>,
 {
     let (mut buffer, mut frames) = (BytesMut::new(), Vec::new());
-    let pieces = pieces(bytes, cuts).into_iter().map(Some).chain([None]);
-    for piece in pieces {
-        buffer.extend_from_slice(piece.unwrap_or_default());
+    for size in cuts.iter().cycle() {
+        let (piece, rest) = bytes.split_at(bytes.len().min(*size));
+        buffer.extend_from_slice(piece);
+        bytes = rest;
+        let decode = if piece.is_empty() { C::decode_eof } else { C::decode };
         loop {
-            let decoded = match piece {
-                Some(_) => codec.decode(&mut buffer),
-                None => codec.decode_eof(&mut buffer),
-            };
-            match decoded {
+            match decode(codec, &mut buffer) {
                 Ok(Some(frame)) => frames.push(frame),
                 Ok(None) => break,
                 Err(FramedError::Decode(error)) => return (frames, Some(error)),
                 Err(error) => panic!("{error}"),
             }
+        }
+        if piece.is_empty() {
+            break;
         }
     }
     (frames, None)

@@ -1,6 +1,7 @@
 //! Properties of the codecs with raft-rs's messages, compared with rust-protobuf.
 
 use super::*;
+use crate::support::connection::framed;
 use protobuf::{Message as _, ProtobufEnum, SingularPtrField};
 use raft_proto::eraftpb;
 use raftwire::error::EncodeErrorKind;
@@ -44,10 +45,7 @@ fn message(message: &Message, (numbers, of_entries): &Extras) -> eraftpb::Messag
         index: message.index,
         entries: message.entries.iter().map(entry).collect::<Vec<_>>().into(),
         commit: message.commit,
-        snapshot: match message.snapshot.clone() {
-            Some(snapshot) => SingularPtrField::some((*snapshot).into()),
-            None => SingularPtrField::none(),
-        },
+        snapshot: SingularPtrField::from_option(message.snapshot.clone().map(|it| (*it).into())),
         reject: message.reject,
         reject_hint: message.reject_hint,
         context: message.context.clone().unwrap_or_default(),
@@ -91,15 +89,11 @@ fn missing_in_etcd(message: &eraftpb::Message) -> Option<&'static str> {
     }
 }
 
-fn with_length(bytes: &[u8]) -> Vec<u8> {
-    [&(bytes.len() as u64).to_be_bytes(), bytes].concat()
-}
-
 /// Returns the AppEntries frame of a message.
 fn app_entries(message: &eraftpb::Message) -> Vec<u8> {
     let mut frame = [&[1][..], &(message.entries.len() as u64).to_be_bytes()].concat();
     for entry in &message.entries {
-        frame.extend(with_length(&entry.write_to_bytes().expect("it is complete")));
+        frame.extend(framed(&entry.write_to_bytes().expect("it is complete")));
     }
     frame.extend(message.commit.to_be_bytes());
     frame
@@ -117,7 +111,7 @@ proptest! {
         for message in &sent {
             encoder.encode(message, &mut queue).unwrap();
             let frame = drain(&mut queue);
-            prop_assert_eq!(&frame, &with_length(&message.write_to_bytes().unwrap()));
+            prop_assert_eq!(&frame, &framed(&message.write_to_bytes().unwrap()));
             bytes.extend(frame);
         }
         let (frames, end) = decode::<eraftpb::Message>(Stream::Message, config, &bytes, &cuts);
@@ -133,7 +127,7 @@ proptest! {
         let bytes = damaged(message(&ours, &extras).write_to_bytes().unwrap(), &damage);
         let theirs = eraftpb::Message::parse_from_bytes(&bytes).map(known_fields);
         let config = config(Mode::Strict, Dialect::RaftRs);
-        let stream = with_length(&bytes);
+        let stream = framed(&bytes);
         let (frames, end) =
             decode::<eraftpb::Message>(Stream::Message, config, &stream, &[10_000]);
         // rust-protobuf accepts a field that is longer than its message. It rejects an unknown type
@@ -162,7 +156,7 @@ proptest! {
                     message.msg_type = eraftpb::MessageType::MsgHeartbeat;
                     vec![0]
                 }
-                _ => [&[2][..], &with_length(&message.write_to_bytes().unwrap())].concat(),
+                _ => [&[2][..], &framed(&message.write_to_bytes().unwrap())].concat(),
             };
             prop_assert_eq!(&frame, &expected);
             bytes.extend(frame);
@@ -218,9 +212,8 @@ proptest! {
         let mut ours = msgappv2::Encoder::new(config.clone());
         let mut theirs = msgappv2::Encoder::new(config);
         let (mut queue, mut expected) = (WriteQueue::new(), WriteQueue::new());
-        for sent in messages {
+        for mut sent in messages {
             // raft-rs has three entry types, and no empty payloads.
-            let mut sent = sent;
             for entry in sent.entries.iter_mut() {
                 entry.entry_type = EntryType(entry.entry_type.0.rem_euclid(3));
                 entry.data = entry.data.take().filter(|data| !data.is_empty());
@@ -249,7 +242,7 @@ fn rejects_types_that_raft_rs_does_not_know() {
             18,
         ),
     ] {
-        let bytes = with_length(&message.encode(Dialect::V3_7));
+        let bytes = framed(&message.encode(Dialect::V3_7));
         let config = config(Mode::Strict, Dialect::V3_7);
         let end = decode::<eraftpb::Message>(Stream::Message, config, &bytes, &[100]).1;
         let error = end.unwrap_err();

@@ -1,7 +1,13 @@
 //! Loads the golden vectors: messages, and the bytes that etcd's encoders wrote for them.
+//!
+//! The submodules have what several tests need to decode a stream, or to start a transport.
+
+pub(crate) mod connection;
+pub(crate) mod tcp;
 
 use bytes::Bytes;
 use raftwire::MemberId;
+use raftwire::fuzzing::Stream;
 use raftwire::raftpb::{
     ConfState, Dialect, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
 };
@@ -11,8 +17,7 @@ use serde_json::Value;
 pub(crate) struct Session {
     pub(crate) name: String,
     pub(crate) dialect: Dialect,
-    /// Whether the stream is `msgappv2`, and not `message`.
-    pub msgappv2: bool,
+    pub(crate) stream: Stream,
     pub(crate) local: u64,
     pub(crate) remote: u64,
     pub(crate) frames: Vec<GoldenFrame>,
@@ -64,7 +69,7 @@ fn session(value: &Value, dialect: Dialect) -> Session {
     Session {
         name: value["name"].as_str().unwrap().to_owned(),
         dialect,
-        msgappv2: value["stream"] == "msgappv2",
+        stream: if value["stream"] == "msgappv2" { Stream::MsgAppV2 } else { Stream::Message },
         local: value["local"].as_u64().unwrap(),
         remote: value["remote"].as_u64().unwrap(),
         frames: value["frames"].as_array().unwrap().iter().map(frame).collect(),

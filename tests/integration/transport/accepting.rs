@@ -5,17 +5,13 @@ use std::collections::VecDeque;
 
 #[tokio::test(start_paused = true)]
 async fn a_newer_connection_replaces_the_stream() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     for kind in ["msgapp", "message"] {
         let mut first = member.open(kind).await;
         let mut second = member.open(kind).await;
         let (bytes, is_closed) = first.read_for(ms(5)).await;
         assert_eq!((&bytes[..], is_closed), (LAST_CHUNK, true), "{kind}");
-        let append = append(5, &[100]);
-        let heartbeat = control(MessageType::HEARTBEAT, 1, 2, 1);
-        let sent = if kind == "msgapp" { append } else { heartbeat };
+        let sent = if kind == "msgapp" { append(5, &[100]) } else { heartbeat(1) };
         member.transport.send(&sent).unwrap();
         let (bytes, is_closed) = second.read_for(ms(5)).await;
         assert!(bytes.len() > 20 && !is_closed, "{kind}: {bytes:?}");
@@ -31,18 +27,12 @@ async fn a_newer_connection_replaces_the_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn replacing_a_connection_drops_its_queued_messages() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     let _first = member.open("msgapp").await;
     // More than the socket's buffer holds.
-    for index in 0..40 {
-        member.transport.send(&append(index, &[4000])).unwrap();
-    }
+    member.send_appends(0..40);
     settle().await;
-    for index in 40..50 {
-        member.transport.send(&append(index, &[4000])).unwrap();
-    }
+    member.send_appends(40..50);
     let mut second = member.open("msgapp").await;
     let drops = member.recorder.losses();
     assert_eq!(drops, [(MessageClass::Append, 50)]);
@@ -75,7 +65,7 @@ async fn a_removed_peer_is_disconnected_and_refused() {
     assert_eq!(two.recorder.events("failed").len(), 2);
     assert_eq!(two.recorder.events("failed: Removed").len(), 2);
     one.transport.remove_peer(MemberId(2));
-    let sent = one.transport.send(&control(MessageType::HEARTBEAT, 1, 2, 1));
+    let sent = one.transport.send(&heartbeat(1));
     assert_eq!(sent, Err(SendError::UnknownPeer));
     // A removed peer can be added again.
     one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
@@ -85,13 +75,9 @@ async fn a_removed_peer_is_disconnected_and_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_messages_queued_for_a_removed_peer_as_lost() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     let _client = member.open("msgapp").await;
-    for index in 0..40 {
-        member.transport.send(&append(index, &[4000])).unwrap();
-    }
+    member.send_appends(0..40);
     settle().await;
     member.transport.send(&append(40, &[4000])).unwrap();
     member.transport.remove_peer(MemberId(2));
@@ -108,9 +94,7 @@ async fn reports_messages_queued_for_a_removed_peer_as_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn closes_the_oldest_idle_connection_at_the_limit() {
-    let network = Network::default();
-    let member = Member::with(1, &network, |config| config.connections_max = 3);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer_and(|config| config.connections_max = 3);
     let mut stream = member.open("message").await;
     let mut held: Vec<_> = (0..4).map(|_| member.connect()).collect();
     let start = Instant::now();
@@ -133,9 +117,8 @@ async fn closes_the_oldest_idle_connection_at_the_limit() {
 /// Unknown clients from three addresses hold all connections, and reconnect at once.
 #[tokio::test(start_paused = true)]
 async fn unknown_clients_cannot_lock_out_a_peer() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &["http://10.0.0.2:2380".parse().unwrap()]).unwrap();
+    let member = Member::start(1, &Network::default());
+    member.transport.add_peer(MemberId(2), &[url("10.0.0.2")]).unwrap();
     let mut clients = VecDeque::new();
     let connect_clients = |clients: &mut VecDeque<Client>, count| {
         for number in 0..count {
@@ -170,7 +153,7 @@ async fn unknown_clients_cannot_lock_out_a_peer() {
 async fn a_member_that_has_moved_waits_until_its_old_connection_times_out() {
     let (network, old) = (Network::default(), "http://10.0.0.2:2380".parse().unwrap());
     // The old address accepts bytes, and sends nothing.
-    network.set(&old, Endpoint::Responds(STREAM_HEAD.as_bytes().to_vec(), None));
+    network.set(&old, responds(STREAM_HEAD));
     let member = Member::start(1, &network);
     member.transport.add_peer(MemberId(2), &[old]).unwrap();
     let ask = async |from| {
@@ -193,8 +176,7 @@ async fn a_member_that_has_moved_waits_until_its_old_connection_times_out() {
 
 #[tokio::test(start_paused = true)]
 async fn limits_the_connections_from_one_address() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
+    let member = Member::start(1, &Network::default());
     let mut other = member.connect_from(Some("10.0.0.3"));
     let mut clients: Vec<_> = (0..300).map(|_| member.connect_from(Some("10.0.0.4"))).collect();
     settle().await;
@@ -207,8 +189,7 @@ async fn limits_the_connections_from_one_address() {
 
 #[tokio::test(start_paused = true)]
 async fn closes_a_connection_without_a_request_after_5_seconds() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
+    let member = Member::start(1, &Network::default());
     let start = Instant::now();
     let mut client = member.connect();
     let after = (client.closed().await - start).as_millis();
@@ -217,9 +198,7 @@ async fn closes_a_connection_without_a_request_after_5_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_request_has_5_seconds() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     let request = stream_request("message", 2, 1, "HTTP/1.1");
     for (every, is_answered) in [(10, true), (100, false)] {
         let start = Instant::now();
@@ -244,9 +223,8 @@ async fn a_slow_request_has_5_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn keeps_connections_alive_for_peers_only() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &["http://10.0.0.2:2380".parse().unwrap()]).unwrap();
+    let member = Member::start(1, &Network::default());
+    member.transport.add_peer(MemberId(2), &[url("10.0.0.2")]).unwrap();
     for (from, wait, requests) in
         [(None, 1000, 5), (Some("10.0.0.3"), 1000, 5), (Some("10.0.0.2"), 14_900, 9)]
     {
@@ -266,10 +244,8 @@ async fn keeps_connections_alive_for_peers_only() {
 /// Streams share the thread with connections that send many requests at once.
 #[tokio::test(start_paused = true)]
 async fn yields_to_other_tasks_between_pipelined_requests() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    let mut client = member.connect();
-    client.send(&UNKNOWN_REQUEST.repeat(100)).await;
+    let member = Member::start(1, &Network::default());
+    let _client = member.ask(UNKNOWN_REQUEST.repeat(100)).await;
     let mut answered = 0;
     while answered < 100 {
         tokio::task::yield_now().await;
@@ -281,26 +257,17 @@ async fn yields_to_other_tasks_between_pipelined_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn opens_a_stream_after_refused_requests() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     let mut client = member.connect();
     let asks = |kind, from, to| stream_request(kind, from, to, "HTTP/1.1");
+    let (good, mismatch) = (asks("msgapp", 2, 1), "412 Precondition Failed");
     for (request, status, body) in [
         (asks("msgapp", 3, 1), "404 Not Found", "error sender not found\n"),
         (asks("snapshot", 2, 1), "404 Not Found", "invalid path\n"),
-        (asks("msgapp", 2, 5), "412 Precondition Failed", "to field mismatch\n"),
-        (
-            asks("msgapp", 2, 1).replace("Id: 7", "Id: 8"),
-            "412 Precondition Failed",
-            "cluster ID mismatch\n",
-        ),
-        (
-            asks("msgapp", 2, 1).replace("3.6.0", "2.3.0"),
-            "412 Precondition Failed",
-            "incompatible version\n",
-        ),
-        (asks("msgapp", 2, 1).replace("3.6.0", "x"), "400 Bad Request", "invalid version\n"),
+        (asks("msgapp", 2, 5), mismatch, "to field mismatch\n"),
+        (good.replace("Id: 7", "Id: 8"), mismatch, "cluster ID mismatch\n"),
+        (good.replace("3.6.0", "2.3.0"), mismatch, "incompatible version\n"),
+        (good.replace("3.6.0", "x"), "400 Bad Request", "invalid version\n"),
     ] {
         client.send(&request).await;
         let expected = (format!("HTTP/1.1 {status}"), body.to_owned());
@@ -321,9 +288,7 @@ async fn opens_a_stream_after_refused_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn answers_an_invalid_request_and_closes_the_connection() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     let stream = stream_request("msgapp", 2, 1, "HTTP/1.1");
     for request in [
         "\x16\x03\x01\x02\0\x01\0\x01\r\n\r\n".to_owned(),
@@ -331,8 +296,7 @@ async fn answers_an_invalid_request_and_closes_the_connection() {
         format!("{stream}x"),
         format!("GET / HTTP/1.1\r\nA: {}\r\n\r\n", "b".repeat(20_000)),
     ] {
-        let mut client = member.connect();
-        client.send(&request).await;
+        let mut client = member.ask(&request).await;
         assert_eq!(client.response().await.0, "HTTP/1.1 400 Bad Request");
         let start = Instant::now();
         assert!(client.closed().await - start <= ms(502));
@@ -346,7 +310,7 @@ async fn a_peer_may_connect_before_it_is_added() {
     let member = Member::start(1, &Network::default());
     let clients = [MESSAGE, MSGAPP].map(|kind| (kind, member.connect_from(Some("10.0.0.2"))));
     sleep(ms(100)).await;
-    member.transport.add_peer(MemberId(2), &["http://10.0.0.2:2380".parse().unwrap()]).unwrap();
+    member.transport.add_peer(MemberId(2), &[url("10.0.0.2")]).unwrap();
     let mut open = Vec::new();
     for (kind, mut client) in clients {
         client.send(&stream_request(kind, 2, 1, "HTTP/1.1")).await;

@@ -175,7 +175,7 @@ async fn a_large_call_on_a_slow_link_delays_no_message_and_no_smaller_call() {
     two.recorder.on_message(move |_| shared.add_permits(1));
     let mut rounds = 0;
     while !large.is_finished() {
-        one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, rounds), append(rounds, &[100])]);
+        one.send_all(&[heartbeat(rounds), append(rounds, &[100])]);
         timeout(ms(30), arrived.acquire_many(2)).await.unwrap().unwrap().forget();
         // The socket holds 128 KiB, which take 66 ms.
         one.transport.call(MemberId(2), "echo", body(100), ms(150)).await.unwrap();
@@ -328,7 +328,6 @@ async fn a_call_that_has_not_left_follows_the_peer_to_its_new_address() {
 #[tokio::test(start_paused = true)]
 async fn explains_why_a_peer_takes_no_calls() {
     let network = Network::default();
-    let responds = |response: &str| Endpoint::Responds(response.into(), None);
     let other = |id, set: fn(&mut TransportConfig)| {
         Endpoint::Member(Member::with(id, &network, set).transport)
     };
@@ -337,10 +336,7 @@ async fn explains_why_a_peer_takes_no_calls() {
             responds("HTTP/1.1 404 Not Found\r\nContent-Length: 19\r\n\r\n404 page not found\n"),
             "the peer knows no calls: it is etcd or an older raftwire",
         ),
-        (
-            responds("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n"),
-            "the peer answered with status 502",
-        ),
+        (responds(response("502 Bad Gateway", "", "")), "the peer answered with status 502"),
         (Endpoint::NeverConnects, "no response within 2s"),
         (other(3, |_| {}), "another member listens at this address"),
         (other(2, |it| it.cluster = ClusterId(8)), "the peer belongs to another cluster"),

@@ -26,8 +26,7 @@ async fn exchange(client: &mut Client, sent: &[u8]) -> Vec<u8> {
 }
 
 async fn caller_of(member: &Member) -> Client {
-    let mut client = member.connect();
-    client.send(REQUEST).await;
+    let mut client = member.ask(REQUEST).await;
     assert_eq!(client.head().await, RESPONSE);
     client
 }
@@ -35,9 +34,7 @@ async fn caller_of(member: &Member) -> Client {
 /// Returns member 1, and the other end of the connection that it will dial.
 fn member_and_callee() -> (Member, Client) {
     let (near, far) = tokio::io::duplex(1 << 20);
-    let mut config = default_config(1);
-    config.dial = Some(Sockets::new(vec![Box::new(near)]));
-    let member = Member::of(config);
+    let member = Member::on_sockets(default_config(1), vec![Box::new(near)]);
     member.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
     (member, Client(far))
 }
@@ -110,8 +107,7 @@ async fn the_callee_refuses_an_invalid_head() {
         ("16777216", "-1", "400"),
         ("To: 1", "To: 3", "412"),
     ] {
-        let mut client = member.connect();
-        client.send(&REQUEST.replace(valid, invalid)).await;
+        let mut client = member.ask(REQUEST.replace(valid, invalid)).await;
         assert!(client.response().await.0.contains(status), "{invalid}");
     }
 }
@@ -119,8 +115,7 @@ async fn the_callee_refuses_an_invalid_head() {
 #[tokio::test(start_paused = true)]
 async fn a_member_without_handlers_opens_no_connection_for_calls() {
     let [one, two] = pair(&Network::default()).await;
-    let mut client = one.connect();
-    client.send(REQUEST).await;
+    let mut client = one.ask(REQUEST).await;
     let head = client.head().await;
     assert!(head.starts_with("HTTP/1.1 404"), "{head}");
     let refused = failure(call(&one, "echo", body(1))).await;

@@ -12,15 +12,11 @@ fn https(host: &str) -> PeerUrl {
 }
 
 fn with_tls(authority: &Authority, cleartext: Cleartext) -> TransportConfig {
-    let mut config = default_config(1);
-    (config.tls, config.cleartext) = (Some(authority.member()), cleartext);
-    config
+    config_with(1, |it| (it.tls, it.cleartext) = (Some(authority.member()), cleartext))
 }
 
 fn without_tls(cleartext: Cleartext) -> TransportConfig {
-    let mut config = default_config(1);
-    config.cleartext = cleartext;
-    config
+    config_with(1, |config| config.cleartext = cleartext)
 }
 
 #[track_caller]
@@ -37,8 +33,7 @@ async fn listener() -> TcpListener {
 async fn refuses_each_url_without_tls() {
     let (authority, network) = (Authority::new(), Network::default());
     let mut config = with_tls(&authority, Cleartext::Refuse);
-    config.dial = Some(Arc::new(network.clone()));
-    let member = Member::of(config.clone());
+    let member = Member::dialing(config.clone(), Arc::new(network.clone()));
     member.add_undialed_peer(2);
     let urls = [https("two"), url("two")];
     for set in
@@ -57,9 +52,8 @@ async fn refuses_each_url_without_tls() {
 #[tokio::test(start_paused = true)]
 async fn does_not_dial_an_announced_url_without_tls() {
     let (authority, network) = (Authority::new(), Network::default());
-    let mut config = with_tls(&authority, Cleartext::Refuse);
-    config.dial = Some(Arc::new(network.clone()));
-    let (member, tls) = (Member::of(config), authority.member());
+    let config = with_tls(&authority, Cleartext::Refuse);
+    let (member, tls) = (Member::dialing(config, Arc::new(network.clone())), authority.member());
     let (near, far) = tokio::io::duplex(64 << 10);
     let (accepted, client) =
         tokio::join!(tls.accept(Box::new(far) as BoxSocket, None), tls.connect(near, "127.0.0.1"));
@@ -69,8 +63,7 @@ async fn does_not_dial_an_announced_url_without_tls() {
     let mut client = client.unwrap();
     client.write_all(request.as_bytes()).await.unwrap();
     read_head(&mut client).await;
-    member.send_all(&[control(MessageType::HEARTBEAT_RESP, 1, 9, 0)]);
-    settle().await;
+    member.send_and_settle(&[control(MessageType::HEARTBEAT_RESP, 1, 9, 0)]).await;
     assert_eq!(member.recorder.events("http://nine:2380 without TLS").len(), 1);
     assert_eq!(network.dials(), []);
     assert_refused(member.transport.adopt_remote(MemberId(9)), "http://nine:2380");
@@ -94,18 +87,13 @@ async fn writes_to_a_dialed_socket_without_tls_only_if_the_setting_allows_it() {
         (Cleartext::Allow, url("two"), WARNING),
     ] {
         let (near, far) = tokio::io::duplex(64 << 10);
-        let mut config = with_tls(&authority, cleartext);
-        config.dial = Some(Sockets::new(vec![Box::new(near)]));
-        let member = Member::of(config);
+        let member = Member::on_sockets(with_tls(&authority, cleartext), vec![Box::new(near)]);
         member.transport.add_remote(MemberId(2), &[url]).unwrap();
-        member.send_all(&[control(MessageType::HEARTBEAT, 1, 2, 0)]);
+        member.send_all(&[heartbeat(0)]);
         let (written, _) = Client(far).read_for(ms(10)).await;
         assert_eq!(written.is_empty(), cleartext == Cleartext::Refuse, "{expected}");
-        assert_eq!(
-            member.recorder.events(expected).len(),
-            usize::from(cleartext != Cleartext::Allow),
-            "{expected}"
-        );
+        let events = member.recorder.events(expected).len();
+        assert_eq!(events, usize::from(cleartext != Cleartext::Allow), "{expected}");
     }
 }
 
@@ -128,10 +116,8 @@ async fn accepts_without_tls_only_if_the_setting_allows_it() {
                 accepted.and(listened).unwrap();
             }
             settle().await;
-            assert_eq!(
-                member.recorder.events(WARNING).len(),
-                if cleartext == Cleartext::Warn { 2 } else { 0 }
-            );
+            let warnings = member.recorder.events(WARNING).len();
+            assert_eq!(warnings, if cleartext == Cleartext::Warn { 2 } else { 0 });
         }
     }
 }

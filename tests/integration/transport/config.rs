@@ -2,15 +2,10 @@
 
 use super::support::*;
 
-fn new_with(set: impl FnOnce(&mut TransportConfig)) -> Result<Transport<Message>, TransportError> {
-    let mut config = default_config(1);
-    set(&mut config);
-    Transport::new(config)
-}
+type Set = fn(&mut TransportConfig);
 
 #[tokio::test(start_paused = true)]
 async fn refuses_invalid_settings() {
-    type Set = fn(&mut TransportConfig);
     let cases: &[(Set, &str)] = &[
         (|config| config.id = MemberId(0), "id is 0"),
         (|config| config.timeouts.connect = Duration::ZERO, "connect timeout is 0"),
@@ -33,7 +28,7 @@ async fn refuses_invalid_settings() {
         (|config| config.version_min = Version::new(3, 7, 0), "below version_min"),
     ];
     for (set, what) in cases {
-        match new_with(set) {
+        match Transport::<Message>::new(config_with(1, set)) {
             Err(TransportError::Config(why)) => assert!(why.contains(what), "{why}: {what}"),
             other => panic!("{what}: {other:?}"),
         }
@@ -43,7 +38,7 @@ async fn refuses_invalid_settings() {
         config.codec.limits.message_bytes_max = 2 << 30;
         config.redial.wait_min = config.redial.wait_max;
     };
-    let transport = new_with(edge).unwrap();
+    let transport = Transport::<Message>::new(config_with(1, edge)).unwrap();
     for id in [0, 1] {
         let added = transport.add_peer(MemberId(id), &[]);
         assert!(matches!(added, Err(TransportError::InvalidPeer)), "{id}: {added:?}");
@@ -56,57 +51,37 @@ async fn refuses_invalid_settings() {
 }
 
 /// Embedders use `Duration::MAX` to disable a timeout. The transport must refuse the setting or work.
-async fn check_refused_or_working(set: impl FnOnce(&mut TransportConfig)) {
-    let network = Network::default();
-    let mut config = default_config(1);
-    set(&mut config);
-    config.dial = Some(Arc::new(network.clone()));
-    if Transport::<Message>::new(config.clone()).is_err() {
+async fn check_refused_or_working(what: &str, set: Set) {
+    if Transport::<Message>::new(config_with(1, set)).is_err() {
         return;
     }
-    let member = Member::of(config);
-    network.set(&url("two"), Endpoint::Responds(STREAM_HEAD.as_bytes().to_vec(), Some(ms(50))));
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, member) = dialing_with(Endpoint::Responds(STREAM_HEAD.into(), Some(ms(50))), set);
     let mut client = member.open("message").await;
-    member.transport.send(&control(MessageType::HEARTBEAT, 1, 2, 1)).unwrap();
+    member.transport.send(&heartbeat(1)).unwrap();
     let (bytes, is_closed) = client.read_for(ms(5)).await;
-    assert!(!bytes.is_empty() && !is_closed, "the writer has ended");
+    assert!(!bytes.is_empty() && !is_closed, "{what}: the writer has ended");
     sleep(ms(1000)).await;
-    assert!(network.requests().len() >= 6, "a reader has ended");
+    assert!(network.requests().len() >= 6, "{what}: a reader has ended");
     let stopping = member.transport.stop();
-    assert!(timeout(Duration::from_secs(5), stopping).await.is_ok(), "stop does not return");
+    assert!(timeout(Duration::from_secs(5), stopping).await.is_ok(), "{what}: stop hangs");
 }
 
 #[tokio::test(start_paused = true)]
-async fn accepts_or_refuses_unlimited_timeouts() {
-    check_refused_or_working(|config| config.timeouts.connect = Duration::MAX).await;
-    check_refused_or_working(|config| config.timeouts.head = Duration::MAX).await;
-    check_refused_or_working(|config| config.timeouts.idle = Duration::MAX).await;
-    check_refused_or_working(|config| config.timeouts.read = Duration::MAX).await;
-    check_refused_or_working(|config| config.timeouts.write = Duration::MAX).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn accepts_or_refuses_an_unlimited_heartbeat_period() {
-    check_refused_or_working(|config| {
-        config.timeouts.read = Duration::MAX;
-        config.timeouts.heartbeat = Duration::MAX - ms(1);
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn accepts_or_refuses_an_unlimited_stop_timeout() {
-    check_refused_or_working(|config| config.timeouts.stop = Duration::MAX).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn accepts_or_refuses_unlimited_redial_waits() {
-    check_refused_or_working(|config| config.redial.wait_max = Duration::MAX).await;
-    // The second wait is computed as twice the first.
-    check_refused_or_working(|config| {
-        config.redial.wait_min = ms(1);
-        config.redial.wait_max = Duration::MAX;
-    })
-    .await;
+async fn accepts_or_refuses_unlimited_times() {
+    const MAX: Duration = Duration::MAX;
+    let cases: &[(&str, Set)] = &[
+        ("connect", |it| it.timeouts.connect = MAX),
+        ("head", |it| it.timeouts.head = MAX),
+        ("idle", |it| it.timeouts.idle = MAX),
+        ("read", |it| it.timeouts.read = MAX),
+        ("write", |it| it.timeouts.write = MAX),
+        ("heartbeat", |it| (it.timeouts.read, it.timeouts.heartbeat) = (MAX, MAX - ms(1))),
+        ("stop", |it| it.timeouts.stop = MAX),
+        ("redial", |it| it.redial.wait_max = MAX),
+        // The second wait is computed as twice the first.
+        ("doubled redial", |it| (it.redial.wait_min, it.redial.wait_max) = (ms(1), MAX)),
+    ];
+    for (what, set) in cases {
+        check_refused_or_working(what, *set).await;
+    }
 }

@@ -4,10 +4,24 @@ use super::support::*;
 use raftwire::buf::{Pool, PoolConfig};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// An AppEntries frame without entries.
+fn empty_append(commit: u64) -> Vec<u8> {
+    [&[1][..], &[0; 8], &commit.to_be_bytes()].concat()
+}
+
+/// Starts member 2, and lets each of its streams receive `answer` in two parts.
+async fn receiving_in_two(answer: &[u8], cut: usize) -> Member {
+    let network = Network::default();
+    let member = Member::start(2, &network);
+    network.set(&url("one"), Endpoint::RespondsInTwo(answer.to_vec(), cut));
+    member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+    sleep(ms(3)).await;
+    member
+}
+
 #[tokio::test(start_paused = true)]
 async fn delivers_messages_in_order_on_both_streams() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     let types = [
         MessageType::HEARTBEAT,
         MessageType::VOTE,
@@ -23,30 +37,19 @@ async fn delivers_messages_in_order_on_both_streams() {
                 sent.push(control(message_type, ids.0, ids.1, 10 * round + index));
             }
             for entry in 0..3 {
-                let append = append(
-                    100 + 3 * round + entry,
-                    &[0, 3000, 70_000][..round as usize % 4 % 3 + 1],
-                );
+                let lens = &[0, 3000, 70_000][..round as usize % 4 % 3 + 1];
+                let append = append(100 + 3 * round + entry, lens);
                 sent.push(Message { from: MemberId(ids.0), to: MemberId(ids.1), ..append });
             }
-            for message in &sent {
-                from.transport.send(message).unwrap();
-            }
-            settle().await;
+            from.send_and_settle(&sent).await;
             // Order is kept within a stream, and within a lane of the `message` stream.
-            let is_bulk = |message: &&Message| {
-                matches!(message.message_type, MessageType::APP | MessageType::PROP)
-            };
             let received = to.recorder.messages();
-            let of = |messages: &[Message], wanted: &dyn Fn(&&Message) -> bool| {
-                messages.iter().filter(wanted).cloned().collect::<Vec<_>>()
-            };
             for message_type in types.into_iter().chain([MessageType::APP]) {
-                let wanted = |message: &&Message| message.message_type == message_type;
-                assert_eq!(of(&received, &wanted), of(&sent, &wanted));
+                assert_eq!(of_type(&received, message_type), of_type(&sent, message_type));
             }
-            let control = |message: &&Message| !is_bulk(message);
-            assert_eq!(of(&received, &control), of(&sent, &control));
+            let bulk = [MessageType::APP, MessageType::PROP];
+            let is_small = |message: &&Message| !bulk.contains(&message.message_type);
+            assert!(received.iter().filter(is_small).eq(sent.iter().filter(is_small)));
             assert_eq!(received.len(), sent.len());
         }
     }
@@ -56,8 +59,7 @@ async fn delivers_messages_in_order_on_both_streams() {
 
 #[tokio::test(start_paused = true)]
 async fn does_not_deliver_local_or_misaddressed_messages() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     let client = |message_type, to| control(message_type, 1, to, 5);
     // Local messages: a correct member never sends them.
     for local in [MessageType::HUP, MessageType::BEAT, MessageType::UNREACHABLE] {
@@ -82,51 +84,36 @@ async fn does_not_deliver_local_or_misaddressed_messages() {
 #[tokio::test(start_paused = true)]
 async fn delivers_messages_received_together_with_the_response_head() {
     // A link heartbeat, an append without entries, and another link heartbeat.
-    let mut answer = STREAM_HEAD.as_bytes().to_vec();
-    answer.extend_from_slice(b"1\r\n\0\r\n12\r\n\x01");
-    answer.extend_from_slice(&[0; 8]);
-    answer.extend_from_slice(&9u64.to_be_bytes());
-    answer.extend_from_slice(b"\0\r\n");
+    let frames = [empty_append(9), vec![0]].concat();
+    let answer = [STREAM_HEAD.as_bytes(), HEARTBEAT, &chunk(&frames)].concat();
     for cut in 0..=answer.len() {
-        let network = Network::default();
-        let member = Member::start(2, &network);
-        network.set(&url("one"), Endpoint::RespondsInTwo(answer.clone(), cut));
-        member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
-        sleep(ms(3)).await;
+        let member = receiving_in_two(&answer, cut).await;
         // The `message` stream receives the same bytes and fails.
         let expected = Message { term: 0, commit: 9, ..message(MessageType::APP, 1, 2) };
         assert_eq!(member.recorder.messages(), [expected], "cut at {cut}");
-        assert_eq!(
-            member.recorder.events("msgapp from 1"),
-            ["msgapp from 1 opened"],
-            "cut at {cut}"
-        );
+        let events = member.recorder.events("msgapp from 1");
+        assert_eq!(events, ["msgapp from 1 opened"], "cut at {cut}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn reports_a_read_before_its_messages() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     for member in [&one, &two] {
         assert_eq!(member.recorder.traffic(), [""; 0]);
     }
     let sent = [append(10, &[20]), append(11, &[30, 40]), append(13, &[])];
-    for message in &sent {
-        one.transport.send(message).unwrap();
-    }
-    settle().await;
+    one.send_and_settle(&sent).await;
     let expected = [
         "read msgapp from 1",
-        "APP 10 from 1",
-        "APP 11 from 1",
-        "APP 13 from 1",
+        "MsgApp 10 from 1",
+        "MsgApp 11 from 1",
+        "MsgApp 13 from 1",
         "delivered from 1",
     ];
-    assert_eq!(two.recorder.traffic(), expected.map(|event| event.replace("APP", "MsgApp")));
+    assert_eq!(two.recorder.traffic(), expected);
     assert_eq!(one.recorder.traffic(), ["wrote 3 msgapp to 2"]);
-    two.transport.send(&control(MessageType::APP_RESP, 2, 1, 13)).unwrap();
-    settle().await;
+    two.send_and_settle(&[control(MessageType::APP_RESP, 2, 1, 13)]).await;
     let expected = ["read message from 2", "MsgAppResp 13 from 2", "delivered from 2"];
     assert_eq!(one.recorder.traffic(), expected);
     assert_eq!(two.recorder.traffic(), ["wrote 1 message to 1"]);
@@ -137,19 +124,10 @@ async fn reports_a_read_before_its_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn last_read_event_before_a_message_is_the_one_that_completed_it() {
-    let mut answer = STREAM_HEAD.as_bytes().to_vec();
-    let head = answer.len();
-    answer.extend_from_slice(b"11\r\n\x01");
-    answer.extend_from_slice(&[0; 8]);
-    answer.extend_from_slice(&9u64.to_be_bytes());
-    let whole = answer.len();
-    answer.extend_from_slice(b"\r\n");
+    let answer = [STREAM_HEAD.as_bytes(), &chunk(&empty_append(9))].concat();
+    let (head, whole) = (STREAM_HEAD.len(), answer.len() - "\r\n".len());
     for cut in 1..answer.len() {
-        let network = Network::default();
-        let member = Member::start(2, &network);
-        network.set(&url("one"), Endpoint::RespondsInTwo(answer.clone(), cut));
-        member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
-        sleep(ms(3)).await;
+        let member = receiving_in_two(&answer, cut).await;
         let mut traffic = member.recorder.traffic();
         // The `message` stream receives the same bytes and fails.
         traffic.retain(|event| event != "read message from 1");
@@ -167,21 +145,18 @@ async fn last_read_event_before_a_message_is_the_one_that_completed_it() {
 #[tokio::test(start_paused = true)]
 async fn survives_a_panic_in_the_handler() {
     for (panics_at, is_lost) in [("MsgApp", true), ("read", false), ("delivered", false)] {
-        let network = Network::default();
-        let [one, two] = pair(&network).await;
+        let [one, two] = pair(&Network::default()).await;
         let once = AtomicBool::new(true);
         two.recorder.on_traffic(move |event| {
             let panics = event.starts_with(panics_at) && once.swap(false, Ordering::Relaxed);
             assert!(!panics, "intended panic at {event}");
         });
-        one.transport.send(&append(10, &[20])).unwrap();
-        settle().await;
+        one.send_and_settle(&[append(10, &[20])]).await;
         let expected = if is_lost { vec!["msgapp from 1 ended: Panicked"] } else { vec![] };
         assert_eq!(two.recorder.events("ended"), expected);
         assert_eq!(two.recorder.messages().len(), usize::from(!is_lost));
         sleep(ms(2000)).await;
-        one.transport.send(&append(10, &[20])).unwrap();
-        settle().await;
+        one.send_and_settle(&[append(10, &[20])]).await;
         assert_eq!(two.recorder.messages(), [append(10, &[20])]);
     }
 }
@@ -197,14 +172,10 @@ async fn accepts_more_than_one_block_together_with_the_response_head() {
     });
     // The read buffer for the head grows with the head.
     let padding = format!("Padding: {}\r\n\r\n", "x".repeat(9000));
-    let mut answer = STREAM_HEAD.trim_end().as_bytes().to_vec();
-    answer.extend_from_slice(b"\r\n");
-    answer.extend_from_slice(padding.as_bytes());
+    let mut answer = format!("{}\r\n{padding}", STREAM_HEAD.trim_end()).into_bytes();
     let mut expected = Vec::new();
     for commit in 0..1000u64 {
-        answer.extend_from_slice(b"11\r\n\x01\0\0\0\0\0\0\0\0");
-        answer.extend_from_slice(&commit.to_be_bytes());
-        answer.extend_from_slice(b"\r\n");
+        answer.extend(chunk(&empty_append(commit)));
         expected.push(Message { term: 0, commit, ..message(MessageType::APP, 1, 2) });
     }
     network.set(&url("one"), Endpoint::Responds(answer, None));
@@ -215,8 +186,7 @@ async fn accepts_more_than_one_block_together_with_the_response_head() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_keep_idle_streams_open() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     sleep(Duration::from_secs(600)).await;
     for member in [one, two] {
         assert_eq!(member.recorder.events("ended"), [""; 0]);
@@ -227,15 +197,12 @@ async fn heartbeats_keep_idle_streams_open() {
 
 #[tokio::test(start_paused = true)]
 async fn read_timeout_does_not_run_while_the_handler_is_not_ready() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     two.recorder.pause();
     settle().await;
-    let mut sent = Vec::new();
-    for second in 0..60 {
-        let heartbeat = control(MessageType::HEARTBEAT, 1, 2, second);
-        one.transport.send(&heartbeat).unwrap();
-        sent.push(heartbeat);
+    let sent: Vec<_> = (0..60).map(heartbeat).collect();
+    for heartbeat in &sent {
+        one.transport.send(heartbeat).unwrap();
         sleep(Duration::from_secs(1)).await;
         assert_eq!(two.recorder.messages(), []);
     }
@@ -248,13 +215,10 @@ async fn read_timeout_does_not_run_while_the_handler_is_not_ready() {
 
 #[tokio::test(start_paused = true)]
 async fn peer_ends_the_stream_if_the_handler_stays_not_ready() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     two.recorder.pause();
     // More than the socket's buffer holds.
-    for index in 0..100 {
-        one.transport.send(&append(index, &[4000])).unwrap();
-    }
+    one.send_appends(0..100);
     sleep(Duration::from_secs(7)).await;
     assert_eq!(one.recorder.events("ended"), ["msgapp to 2 ended: WriteTimeout(5s)"]);
     two.recorder.resume();

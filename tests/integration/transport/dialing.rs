@@ -2,15 +2,6 @@
 
 use super::support::*;
 
-/// Starts a member whose only peer behaves as `endpoint`.
-fn dialing(endpoint: Endpoint) -> (Network, Member) {
-    let network = Network::default();
-    network.set(&url("two"), endpoint);
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
-    (network, member)
-}
-
 /// The times of the requests for a stream, relative to the first.
 fn asked(network: &Network, kind: &str) -> Vec<Duration> {
     let requests = network.requests();
@@ -54,9 +45,7 @@ async fn backs_off_while_a_stream_cannot_be_opened() {
 
 #[tokio::test(start_paused = true)]
 async fn backs_off_while_the_peer_refuses_connections() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, member) = dialing(Endpoint::Refuses);
     sleep(Duration::from_secs(60)).await;
     let dials = network.dials().len();
     assert!((120..=250).contains(&dials), "{dials} dials");
@@ -89,10 +78,8 @@ async fn reports_a_peer_as_gone_if_its_stream_ends_and_its_address_refuses() {
         (responds("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n", 0), 0),
         (responds(STREAM_HEAD, 1500), 0),
     ] {
-        let network = Network::default();
-        let member = Member::start(1, &network);
         // A peer that has not started yet is not gone.
-        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (network, member) = dialing(Endpoint::Refuses);
         settle().await;
         network.set(&url("two"), responds(STREAM_HEAD, 1500));
         sleep(ms(1000)).await;
@@ -117,8 +104,7 @@ async fn backs_off_after_short_lived_streams() {
         check_waits(&times[1..], 100, took);
     }
     // A stream that stays open for 1 s resets the waits.
-    let answer = STREAM_HEAD.as_bytes().to_vec();
-    network.set(&url("two"), Endpoint::Responds(answer, Some(ms(1500))));
+    network.set(&url("two"), Endpoint::Responds(STREAM_HEAD.into(), Some(ms(1500))));
     sleep(Duration::from_secs(10)).await;
     let times = asked(&network, "msgapp");
     let [.., before, last] = times[..] else { panic!("{times:?}") };
@@ -164,20 +150,25 @@ async fn both_streams_find_the_working_address() {
     assert!(dials[4..].iter().all(|(_, dialed)| *dialed == url("b").to_string()), "{dials:?}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn connecting_times_out_after_2_seconds() {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::NeverConnects);
-    let member = Member::with(1, &network, |config| config.timeouts.probe = Duration::ZERO);
-    let start = Instant::now();
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
-    sleep(Duration::from_secs(60)).await;
+/// Checks that each stream has reported one timeout, so many seconds after `start`.
+#[track_caller]
+fn check_timeouts(member: &Member, start: Instant, seconds: u128) {
     let failed = member.recorder.timed_events("failed");
     assert_eq!(failed.len(), 2, "{failed:?}");
     for (at, text) in failed {
-        assert!(text.ends_with("failed: DialTimeout(2s)"), "{text}");
-        assert!((2000..=2002).contains(&(at - start).as_millis()), "{:?}", at - start);
+        assert!(text.ends_with(&format!("failed: DialTimeout({seconds}s)")), "{text}");
+        let after = (at - start).as_millis();
+        assert!((1000 * seconds..=1000 * seconds + 2).contains(&after), "after {after} ms");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connecting_times_out_after_2_seconds() {
+    let start = Instant::now();
+    let (network, member) =
+        dialing_with(Endpoint::NeverConnects, |it| it.timeouts.probe = Duration::ZERO);
+    sleep(Duration::from_secs(60)).await;
+    check_timeouts(&member, start, 2);
     let dials = network.dials();
     // Each attempt takes 2 s, followed by a wait of up to 1 s.
     assert!((2 * 20..=2 * 26).contains(&dials.len()), "{}", dials.len());
@@ -185,21 +176,13 @@ async fn connecting_times_out_after_2_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_for_a_response_times_out_after_5_seconds() {
-    let network = Network::default();
     // The peer sends nothing, or an incomplete head.
     let part = STREAM_HEAD.as_bytes()[..STREAM_HEAD.len() - 2].to_vec();
     for reaches in [Endpoint::Silent, Endpoint::Responds(part, None)] {
-        network.set(&url("two"), reaches);
-        let member = Member::start(1, &network);
         let start = Instant::now();
-        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (_network, member) = dialing(reaches);
         sleep(Duration::from_secs(30)).await;
-        let failed = member.recorder.timed_events("failed");
-        assert_eq!(failed.len(), 2, "{failed:?}");
-        for (at, text) in failed {
-            assert!(text.ends_with("failed: DialTimeout(5s)"), "{text}");
-            assert!((5000..=5002).contains(&(at - start).as_millis()), "{:?}", at - start);
-        }
+        check_timeouts(&member, start, 5);
         member.transport.stop().await;
     }
 }
@@ -225,9 +208,7 @@ async fn reconnects_after_the_read_timeout() {
             let opened = member.recorder.events(&format!("from {peer} opened"));
             assert_eq!(opened.len(), 4, "{opened:?}");
         }
-        one.transport.send(&control(MessageType::HEARTBEAT, 1, 2, 1)).unwrap();
-        one.transport.send(&append(1, &[5])).unwrap();
-        settle().await;
+        one.send_and_settle(&[heartbeat(1), append(1, &[5])]).await;
         assert_eq!(two.recorder.messages().len(), 2);
     }
 }
@@ -244,8 +225,7 @@ async fn reconnects_at_once_after_a_reset() {
         assert_eq!(ended.len(), 4, "{ended:?}");
         assert!(member.peer(peer).streams.iter().all(|stream| stream.is_incoming_open));
     }
-    one.transport.send(&control(MessageType::HEARTBEAT, 1, 2, 1)).unwrap();
-    settle().await;
+    one.send_and_settle(&[heartbeat(1)]).await;
     assert_eq!(two.recorder.messages().len(), 1);
 }
 

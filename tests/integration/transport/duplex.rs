@@ -75,8 +75,7 @@ async fn an_older_follower_gets_a_stream_with_one_direction() {
     client.closed().await;
     assert_eq!(member.recorder.events("ended"), ["msgapp to 2 ended: UnexpectedBytes"]);
 
-    let mut client = member.connect();
-    client.send("GET /raft/probing HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    let mut client = member.ask("GET /raft/probing HTTP/1.1\r\nHost: a\r\n\r\n").await;
     assert!(!client.reply().await.contains("Raftwire"));
 }
 
@@ -106,10 +105,8 @@ async fn an_older_leader_gets_no_answer_on_its_stream_and_etcd_gets_its_own_requ
         let probed = format!("HTTP/1.1 200 OK\r\n{headers}Content-Length: 2\r\n\r\n{{}}");
         let serve = |far| timeout(ms(1000), serve_without_duplex(far, probed.clone()));
         let servers: Vec<_> = far.into_iter().map(serve).map(tokio::spawn).collect();
-        let mut config = default_config(2);
-        config.is_duplex = is_duplex;
-        config.dial = Some(Sockets::new(near.into_iter().map(|it| Box::new(it) as _).collect()));
-        let member = Member::of(config);
+        let sockets = near.into_iter().map(|it| Box::new(it) as _).collect();
+        let member = Member::on_sockets(config_with(2, |it| it.is_duplex = is_duplex), sockets);
         member.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
         sleep(ms(10)).await;
         assert!(member.peer(1).stream(StreamKind::MsgApp).is_incoming_open);
@@ -158,17 +155,11 @@ async fn an_incomplete_or_invalid_answer_ends_the_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn strangers_do_not_stop_the_answers_of_a_follower_behind_nat() {
-    let mut pool = raftwire::buf::PoolConfig::default();
-    pool.budget_bytes = 16 << 20;
-    let member = Member::with_peer_and(|config| {
-        (config.is_duplex, config.pool) = (true, raftwire::buf::Pool::new(pool));
-    });
-    let head =
-        stream_request(MSGAPP, 2, 1, "HTTP/1.1").replace("GET /raft/stream/msgapp/2", "POST /raft");
+    let member = Member::with_peer_and(|it| (it.is_duplex, it.pool) = (true, pool(16 << 20)));
     let mut strangers = Vec::new();
     for number in 0..40 {
         let mut client = member.connect_from(Some(&format!("10.1.0.{number}")));
-        client.send(&head.replace("Host", "Content-Length: 4194304\r\nHost")).await;
+        client.send(&post_head("Content-Length: 4194304")).await;
         // The start of a field with 4 MB of data.
         client.0.write_all(b"\x3a\xf0\xff\xff\x01\x22\xe0\xff\xff\x01").await.unwrap();
         strangers.push(client);
@@ -184,10 +175,8 @@ async fn strangers_do_not_stop_the_answers_of_a_follower_behind_nat() {
 async fn a_follower_answers_while_it_takes_no_appends() {
     let [leader, follower] = start(&Network::default(), [true; 2], false).await;
     follower.recorder.pause_appends();
-    leader.send_all(&appends(&[1 << 20]));
-    settle().await;
-    follower.send_all(&[answer(1)]);
-    settle().await;
+    leader.send_and_settle(&appends(&[1 << 20])).await;
+    follower.send_and_settle(&[answer(1)]).await;
     assert_eq!(leader.recorder.messages(), [answer(1)]);
 }
 
@@ -200,8 +189,7 @@ async fn reports_the_answers_of_a_broken_connection_and_opens_a_new_one() {
     network.cut();
     sleep(ms(2000)).await;
     assert_eq!(follower.recorder.losses(), [(MessageClass::AppendResponse, 2)]);
-    follower.send_all(&[answer(3)]);
-    settle().await;
+    follower.send_and_settle(&[answer(3)]).await;
     assert_eq!(leader.recorder.messages(), [answer(3)]);
     assert_eq!(follower.peer(1).pipeline.written_messages, 0);
 }
@@ -229,8 +217,7 @@ async fn a_peer_that_is_cut_off_gets_no_answers() {
         } else {
             follower.transport.resume()
         }
-        follower.send_all(&[answer(index)]);
-        settle().await;
+        follower.send_and_settle(&[answer(index)]).await;
     }
     assert_eq!(leader.recorder.messages(), [1, 3, 4].map(answer));
 }
@@ -262,9 +249,8 @@ impl NoUpgrades {
         let leader = Member::with_peer_and(|config| config.is_duplex = true);
         network.set(&url("one"), Endpoint::Member(leader.transport.clone()));
         let proxy = Self { network, answer, failures: Arc::new(Mutex::new(failures)) };
-        let mut config = default_config(2);
-        (config.is_duplex, config.dial) = (true, Some(Arc::new(proxy.clone()) as _));
-        let follower = Member::of(config);
+        let config = config_with(2, |config| config.is_duplex = true);
+        let follower = Member::dialing(config, Arc::new(proxy.clone()));
         follower.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
         ([leader, follower], proxy)
     }
@@ -307,8 +293,7 @@ async fn a_failed_upgrade_gives_a_stream_without_duplex_until_an_upgrade_works()
             assert_eq!(follower.recorder.messages().len(), 300);
             assert_eq!(leader.peer(2).pipeline.written_messages, 0);
             assert_eq!(leader.peer(2).stream(StreamKind::MsgApp).written_messages, 300);
-            follower.send_all(&[self::answer(1)]);
-            settle().await;
+            follower.send_and_settle(&[self::answer(1)]).await;
             let is_duplex = follower.peer(1).pipeline.written_messages == 0;
             assert_eq!(is_duplex, failures == 1, "{answer:?}");
             assert_eq!(follower.recorder.events("ended").len(), usize::from(is_duplex));
@@ -325,8 +310,7 @@ async fn does_without_duplex_if_a_proxy_closes_after_the_upgrade() {
     );
     let ([leader, follower], proxy) = NoUpgrades::start(answer, 100);
     sleep(ms(60_000)).await;
-    leader.send_all(&[append(1, &[10])]);
-    settle().await;
+    leader.send_and_settle(&[append(1, &[10])]).await;
     assert_eq!(follower.recorder.messages().len(), 1);
     assert_eq!(leader.peer(2).pipeline.written_messages, 0);
     assert_eq!(*proxy.failures.lock().unwrap(), 95, "three at first, and two later ones");

@@ -50,12 +50,6 @@ impl Site {
     }
 }
 
-#[track_caller]
-fn assert_open(one: &Member, two: &Member) {
-    let events = (one.recorder.events(""), two.recorder.events(""));
-    assert!(all_open(&one.peer(2)) && all_open(&two.peer(1)), "{events:#?}");
-}
-
 #[tokio::test(start_paused = true)]
 async fn everything_arrives_through_the_proxy() {
     let kinds = [("http", Mode::Forwards), ("http", Mode::Closes), ("socks5", Mode::Forwards)];
@@ -96,7 +90,7 @@ async fn a_proxy_changes_nothing_for_a_peer_that_restarts() {
         let one = site.start(1, None);
         for down_ms in [30, 150, 700, 9000] {
             for _ in 0..down_ms / 10 {
-                one.send_errors(&[control(MessageType::HEARTBEAT, 1, 2, 1)]);
+                one.send_errors(&[heartbeat(1)]);
                 sleep(ms(10)).await;
             }
             let two = site.start(2, None);
@@ -143,8 +137,7 @@ async fn only_the_peer_can_say_that_a_member_was_removed() {
     assert_eq!(one.recorder.events("Removed"), [""; 0]);
     two.transport.remove_peer(MemberId(1));
     sleep(ms(100)).await;
-    one.send_all(&[proposal(10)]);
-    settle().await;
+    one.send_and_settle(&[proposal(10)]).await;
     assert_eq!(one.recorder.events("failed: Removed").len(), 3, "two streams and a post");
 }
 
@@ -204,17 +197,12 @@ async fn prefers_another_address_to_the_proxy() {
 
 #[tokio::test(start_paused = true)]
 async fn chunked_messages_share_a_limit() {
-    let mut pool = raftwire::buf::PoolConfig::default();
-    pool.budget_bytes = 16 << 20;
-    let member = Member::with_peer_and(|config| config.pool = raftwire::buf::Pool::new(pool));
-    let head =
-        stream_request(MSGAPP, 2, 1, "HTTP/1.1").replace("GET /raft/stream/msgapp/2", "POST /raft");
-    let head = head.replace("Host", "Transfer-Encoding: chunked\r\nHost") + "ffffff\r\n";
+    let member = Member::with_peer_and(|config| config.pool = pool(16 << 20));
+    let head = post_head("Transfer-Encoding: chunked") + "ffffff\r\n";
     let mut clients = Vec::new();
     // Strangers share 1 MiB beyond the first one of each body.
     for refusals in [0, 1] {
-        let mut client = member.connect();
-        client.send(&(head.clone() + &"a".repeat(1600 << 10))).await;
+        let client = member.ask(head.clone() + &"a".repeat(1600 << 10)).await;
         sleep(ms(1000)).await;
         assert_eq!(member.recorder.events("refused Some(400)").len(), refusals);
         clients.push(client);

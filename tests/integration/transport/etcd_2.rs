@@ -1,6 +1,7 @@
 //! The `msgapp` stream of etcd 2, which carries the entries of one term.
 
 use super::support::*;
+use crate::support::hex;
 use raftwire::raftpb::Wire;
 use raftwire_testkit::process;
 use serde_json::{Value, json};
@@ -35,31 +36,25 @@ async fn pair_with_etcd_2_0(network: &Network) -> [Member; 2] {
         accept_etcd_2(config);
         config.version = Version::new(2, 0, 13);
     });
-    let two = Member::with(2, network, accept_etcd_2);
-    network.set(&url("one"), Endpoint::Member(one.transport.clone()));
-    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
-    two.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+    let members = [one, Member::with(2, network, accept_etcd_2)];
+    introduce(network, &members);
     sleep(ms(200)).await;
-    [one, two]
+    members
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_falls_back_to_the_stream_of_its_leaders_term() {
-    let network = Network::default();
-    let [one, two] = pair_with_etcd_2_0(&network).await;
+    let [one, two] = pair_with_etcd_2_0(&Network::default()).await;
     for term in [3, 4] {
         // The follower does not know the term yet, so the first append is a request of its own.
         let first = append_in(term, 10);
-        one.send_all(std::slice::from_ref(&first));
-        settle().await;
+        one.send_and_settle(std::slice::from_ref(&first)).await;
         assert_eq!(two.recorder.messages(), [first]);
         two.send_all(&[answer_in(term, 2, 1)]);
         sleep(ms(2000)).await;
 
         let sent = [append_in(term, 11), append_in(term, 12)];
-        one.send_all(&sent);
-        settle().await;
+        one.send_and_settle(&sent).await;
         assert_eq!(two.recorder.messages(), sent.each_ref().map(streamed));
     }
     // Link heartbeats keep the stream open.
@@ -71,20 +66,17 @@ async fn a_follower_falls_back_to_the_stream_of_its_leaders_term() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_term_ends_the_stream_and_reports_what_is_lost() {
-    let network = Network::default();
-    let [one, two] = pair_with_etcd_2_0(&network).await;
+    let [one, two] = pair_with_etcd_2_0(&Network::default()).await;
     two.send_all(&[answer_in(3, 2, 1)]);
     sleep(ms(2000)).await;
 
     let old = append_in(2, 10);
-    one.send_all(std::slice::from_ref(&old));
-    settle().await;
+    one.send_and_settle(std::slice::from_ref(&old)).await;
     assert_eq!(two.recorder.messages(), [old], "an old term takes another way, with all fields");
     assert_eq!(one.recorder.events("Aborted"), [""; 0]);
 
     let new = append_in(4, 11);
-    one.send_all(&[append_in(3, 10), new.clone()]);
-    settle().await;
+    one.send_and_settle(&[append_in(3, 10), new.clone()]).await;
     assert_eq!(two.recorder.messages(), [new]);
     assert_eq!(one.recorder.events("Aborted"), ["msgapp to 2 ended: Aborted"]);
     assert_eq!(one.recorder.losses(), [(MessageClass::Append, 1)]);
@@ -93,20 +85,15 @@ async fn a_new_term_ends_the_stream_and_reports_what_is_lost() {
 #[tokio::test(start_paused = true)]
 async fn the_stream_is_offered_only_by_members_that_accept_etcd_2() {
     const NEW: &str = "X-Server-Version: 3.6.0\r\nX-Min-Cluster-Version: 2.0.0\r\n";
+    const BAD: &str = "400 Bad Request";
     for (version_min, from, headers, status, text) in [
         (3, "2", "X-Raft-Term: 5\r\n", "412 Precondition Failed", "incompatible version\n"),
         (3, "2", NEW, "404 Not Found", "invalid path\n"),
         (2, "x", "X-Raft-Term: 5\r\n", "404 Not Found", "invalid from\n"),
         (2, "3", "X-Raft-Term: 5\r\n", "404 Not Found", "error sender not found\n"),
-        (2, "2", NEW, "400 Bad Request", "invalid term field\n"),
-        (2, "2", "X-Raft-Term: +5\r\n", "400 Bad Request", "invalid term field\n"),
-        (
-            2,
-            "2",
-            "X-Raft-Term: 18446744073709551616\r\n",
-            "400 Bad Request",
-            "invalid term field\n",
-        ),
+        (2, "2", NEW, BAD, "invalid term field\n"),
+        (2, "2", "X-Raft-Term: +5\r\n", BAD, "invalid term field\n"),
+        (2, "2", "X-Raft-Term: 18446744073709551616\r\n", BAD, "invalid term field\n"),
         (2, "2", "X-Raft-Term: 18446744073709551615\r\n", "200 OK", ""),
     ] {
         let member = Member::with_peer_and(|config| {
@@ -156,9 +143,7 @@ impl Etcd {
     }
 
     fn send(&mut self, message: &Message) {
-        let bytes = message.encode(Dialect::V3_4);
-        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.tell(&json!({ "send": digits }));
+        self.tell(&json!({ "send": const_hex::encode(message.encode(Dialect::V3_4)) }));
     }
 
     /// Waits until etcd has received these messages.
@@ -175,11 +160,6 @@ impl Drop for Etcd {
     }
 }
 
-fn hex(text: &str) -> Vec<u8> {
-    let pair = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(pair).collect()
-}
-
 /// Removes the snapshot, which etcd 2 writes with empty data in each message.
 fn without_snapshot(message: Message) -> Message {
     Message { snapshot: None, ..message }
@@ -187,24 +167,17 @@ fn without_snapshot(message: Message) -> Message {
 
 async fn receives(who: &str, mut take: impl FnMut() -> Vec<Message>, expected: &[Message]) {
     let mut received = Vec::new();
-    let receiving = async {
-        while received.len() < expected.len() {
-            received.extend(take().into_iter().map(without_snapshot));
-            sleep(ms(1)).await;
-        }
-    };
-    let is_whole = timeout(Duration::from_secs(20), receiving).await.is_ok();
-    assert!(is_whole && received == expected, "{who} received {received:?}");
+    wait_until(who, || {
+        received.extend(take().into_iter().map(without_snapshot));
+        received.len() >= expected.len()
+    })
+    .await;
+    assert!(received == expected, "{who} received {received:?}");
 }
 
 async fn opens(member: &Member, event: &str, times: usize) {
-    let opening = async {
-        while member.recorder.events(event).len() < times {
-            sleep(ms(1)).await;
-        }
-    };
-    let is_open = timeout(Duration::from_secs(20), opening).await.is_ok();
-    assert!(is_open, "not {times} x {event}: {:?}", member.recorder.events(""));
+    let what = format!("{times} x {event}");
+    wait_until(&what, || member.recorder.events(event).len() >= times).await;
 }
 
 fn to_etcd(message: Message) -> Message {
@@ -219,14 +192,9 @@ async fn exchanges_messages_with_real_etcd_2() {
         let is_old = version == "2.0";
         let carried = |message: &Message| if is_old { streamed(message) } else { message.clone() };
         let mut etcd = Etcd::start(version);
-        let mut config = default_config(2);
-        accept_etcd_2(&mut config);
-        let ours = Member::of(config);
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        ours.transport.serve(listener).unwrap();
+        let (ours, url) = Member::listening(config_with(2, accept_etcd_2));
         ours.transport.add_peer(MemberId(1), &[etcd.url.clone()]).unwrap();
-        etcd.tell(&json!({ "peer": url }));
+        etcd.tell(&json!({ "peer": url.to_string() }));
         if !is_old {
             opens(&ours, "opened", 4).await;
         }
@@ -241,9 +209,7 @@ async fn exchanges_messages_with_real_etcd_2() {
                 opens(&ours, "msgapp from 1 opened", round + 1).await;
             }
             let sent: Vec<_> = (11..500).map(|index| append_in(term, index)).collect();
-            for message in &sent {
-                etcd.send(message);
-            }
+            sent.iter().for_each(|message| etcd.send(message));
             let expected: Vec<_> = sent.iter().map(carried).collect();
             receives("our member", || ours.recorder.messages(), &expected).await;
 

@@ -3,16 +3,11 @@
 use super::support::line::Line;
 use super::support::*;
 use raftwire::raftpb::Wire;
-use std::pin::Pin;
-use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, ReadBuf};
 
 /// Both streams are open in both directions.
-async fn open(members: &[Member; 2]) {
+async fn open([one, two]: &[Member; 2]) {
     sleep(ms(1000)).await;
-    for (member, peer) in members.iter().zip([2, 1]) {
-        assert!(all_open(&member.peer(peer)), "{:?}", member.peer(peer));
-    }
+    assert_open(one, two);
 }
 
 /// A large append and a large proposal take 17 s. Heartbeats and votes wait for the turns of other connections
@@ -73,9 +68,7 @@ async fn a_black_hole_is_noticed_within_5_s_by_both_members() {
         line.lose_from(2, false);
         // An attempt to connect may have begun, and ends after 2 s.
         sleep(ms(3500)).await;
-        for (member, peer) in members.iter().zip([2, 1]) {
-            assert!(all_open(&member.peer(peer)), "{:?}", member.peer(peer));
-        }
+        assert_open(&members[0], &members[1]);
     }
 }
 
@@ -106,31 +99,10 @@ async fn a_one_way_loss_costs_a_bounded_queue() {
     assert_eq!(one.queue(MSGAPP), QueueLevel::default());
 }
 
-/// Returns the bytes, and then the error of a connection that was reset.
-struct UntilReset(Vec<u8>);
-
-impl AsyncRead for UntilReset {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        if self.0.is_empty() {
-            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
-        }
-        let len = self.0.len().min(room.remaining());
-        room.put_slice(&self.0[..len]);
-        self.0.drain(..len);
-        Poll::Ready(Ok(()))
-    }
-}
-
 /// A message as the body of a request, with a `Content-Length`.
 fn post(message: &Message) -> Vec<u8> {
     let body = message.encode(Dialect::V3_6);
-    let head = stream_request(MSGAPP, 2, 1, "HTTP/1.1")
-        .replace("GET /raft/stream/msgapp/2", "POST /raft")
-        .replace("Host", &format!("Content-Length: {}\r\nHost", body.len()));
+    let head = post_head(&format!("Content-Length: {}", body.len()));
     [head.as_bytes(), &body].concat()
 }
 
@@ -143,9 +115,11 @@ async fn a_reset_at_every_byte_of_a_request_leaves_nothing_behind() {
     let stream = stream_request(MESSAGE, 2, 1, "HTTP/1.1").into_bytes();
     for request in [probe, other, post(&heartbeat), stream] {
         for len in 0..=request.len() {
-            let socket = tokio::io::join(UntilReset(request[..len].to_vec()), tokio::io::sink());
+            let script = Script::of("", []).then_always(AcceptAll);
+            script.receive(&request[..len]);
+            script.end_input(Err(ErrorKind::ConnectionReset));
             let start = Instant::now();
-            member.transport.accept(Box::new(socket), None).unwrap();
+            member.transport.accept(script.socket(), None).unwrap();
             settle().await;
             let received = member.recorder.messages();
             let is_whole = len == request.len() && request.starts_with(b"POST /raft");
@@ -161,10 +135,7 @@ async fn a_reset_at_every_byte_of_a_request_leaves_nothing_behind() {
 
 /// Starts member 1, whose only peer answers requests with `response` and then closes the connection, if ever.
 async fn posting(response: &[u8], lifetime: Option<Duration>) -> Member {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::Responds(response.to_vec(), lifetime));
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (_network, member) = dialing(Endpoint::Responds(response.to_vec(), lifetime));
     settle().await;
     member
 }
@@ -188,17 +159,11 @@ async fn a_reset_at_every_byte_of_a_response_loses_the_message_once() {
 async fn a_response_that_never_comes_loses_the_message_after_5_s() {
     for part in [&b""[..], b"HTTP/1.1 204 No Content\r\n"] {
         let member = posting(part, None).await;
-        let start = Instant::now();
         member.send_all(&[control(MessageType::VOTE, 1, 2, 1)]);
         sleep(ms(4500)).await;
         assert_eq!(member.recorder.losses(), []);
         sleep(ms(501)).await;
-        assert_eq!(
-            member.recorder.losses(),
-            [(MessageClass::Election, 1)],
-            "{:?}",
-            start.elapsed()
-        );
+        assert_eq!(member.recorder.losses(), [(MessageClass::Election, 1)]);
     }
 }
 
@@ -207,11 +172,7 @@ async fn a_response_that_never_comes_loses_the_message_after_5_s() {
 async fn a_response_in_drops_loses_the_message_after_5_s() {
     let (near, mut far) = tokio::io::duplex(64 << 10);
     let silent = || Box::new(tokio::io::join(tokio::io::empty(), tokio::io::sink())) as BoxSocket;
-    let member = Member::of({
-        let mut config = default_config(1);
-        config.dial = Some(Sockets::new(vec![Box::new(near), silent(), silent()]));
-        config
-    });
+    let member = Member::on_sockets(default_config(1), vec![Box::new(near), silent(), silent()]);
     member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     settle().await;
     member.send_all(&[control(MessageType::VOTE, 1, 2, 1)]);

@@ -3,7 +3,6 @@
 use super::snapshots::body;
 use super::support::*;
 use raftwire::GroupId;
-use raftwire::buf::{Pool, PoolConfig};
 use raftwire::transport::GroupRouter;
 
 const TWO: MemberId = MemberId(2);
@@ -17,8 +16,7 @@ struct Host {
 
 impl Host {
     fn start(id: u64, network: &Network, set: impl Fn(&mut TransportConfig)) -> Self {
-        let mut config = default_config(id);
-        config.has_groups = true;
+        let mut config = config_with(id, |config| config.has_groups = true);
         config.dial = Some(Arc::new(network.clone()));
         set(&mut config);
         let (transport, others) = (Transport::new(config).unwrap(), Arc::new(Recorder::default()));
@@ -136,9 +134,7 @@ async fn groups_keep_their_order_while_they_change_lanes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_blocked_group_holds_back_only_its_own_appends() {
-    let mut pool = PoolConfig::default();
-    pool.budget_bytes = 4 << 20;
-    let [one, two] = hosts(&Network::default(), |config| config.pool = Pool::new(pool)).await;
+    let [one, two] = hosts(&Network::default(), |config| config.pool = pool(4 << 20)).await;
     let blocked = two.add_group(1);
     let others = Arc::new(Mutex::new(0));
     let counted = others.clone();

@@ -4,10 +4,9 @@ use super::support::*;
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_pass_the_appends_that_the_handler_holds_back() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     two.recorder.pause_appends();
-    let (appends, heartbeat) = (appends(&[100_000; 8]), control(MessageType::HEARTBEAT, 1, 2, 7));
+    let (appends, heartbeat) = (appends(&[100_000; 8]), heartbeat(7));
     one.send_all(&appends);
     one.transport.send(&heartbeat).unwrap();
     sleep(ms(100)).await;
@@ -22,8 +21,7 @@ async fn an_append_on_the_message_stream_is_dropped_and_reported() {
     let one = Member::with_peer();
     let mut stream = one.open(MESSAGE).await;
     let heartbeat = control(MessageType::HEARTBEAT, 1, 2, 7);
-    one.send_all(&[append(10, &[5])]);
-    settle().await;
+    one.send_and_settle(&[append(10, &[5])]).await;
     one.transport.send(&heartbeat).unwrap();
     let response = [STREAM_HEAD.as_bytes(), &stream.read_for(ms(10)).await.0].concat();
 

@@ -8,18 +8,15 @@ fn proposal_of(index: u64, len: usize) -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_proposal_delays_only_proposals() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     two.recorder.pause_proposals();
     let mut proposals = Vec::new();
     for index in 0..10 {
         // The last one is posted as a request.
         proposals.push(proposal_of(index, if index < 9 { 100 } else { 100_000 }));
         one.send_all(&[proposals[index as usize].clone()]);
-        let heartbeat = control(MessageType::HEARTBEAT, 1, 2, index);
-        one.send_all(std::slice::from_ref(&heartbeat));
-        settle().await;
-        assert_eq!(two.recorder.messages(), [heartbeat]);
+        one.send_and_settle(&[heartbeat(index)]).await;
+        assert_eq!(two.recorder.messages(), [heartbeat(index)]);
     }
     two.recorder.resume();
     settle().await;
@@ -30,8 +27,7 @@ async fn a_slow_proposal_delays_only_proposals() {
 #[tokio::test(start_paused = true)]
 async fn drops_and_reports_proposals_above_the_limits() {
     for (len, sent, held) in [(1, 4100, 4096), (60_000, 300, 279)] {
-        let network = Network::default();
-        let [one, two] = pair(&network).await;
+        let [one, two] = pair(&Network::default()).await;
         two.recorder.pause_proposals();
         for index in 0..sent {
             one.send_all(&[proposal_of(index, len)]);
@@ -56,8 +52,7 @@ async fn reports_proposals_that_wait_when_the_stream_ends() {
     let network = Network::default();
     let [one, two] = pair(&network).await;
     two.recorder.pause_proposals();
-    one.send_all(&[proposal(5), proposal(6)]);
-    settle().await;
+    one.send_and_settle(&[proposal(5), proposal(6)]).await;
     network.cut();
     settle().await;
     assert_eq!(two.recorder.events("dropped"), ["dropped 2 proposal messages from 1"]);

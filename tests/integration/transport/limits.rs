@@ -50,10 +50,8 @@ async fn explains_a_refused_message() {
     let texts = errors.iter().map(|error| one.transport.explain(MemberId(2), *error));
     let [too_large, full] = &texts.collect::<Vec<_>>()[..] else { panic!("{errors:?}") };
     let limit = "above the limit 1000: raise TransportConfig::codec.limits on all members";
-    assert!(
-        too_large.starts_with("cannot send to member 2: ") && too_large.ends_with(limit),
-        "{too_large}"
-    );
+    assert!(too_large.starts_with("cannot send to member 2: "), "{too_large}");
+    assert!(too_large.ends_with(limit), "{too_large}");
     let limit =
         "to member 2: the queue to the peer is full: the limit is 1 messages or 67108864 bytes";
     assert!(full.contains(limit), "{full}");

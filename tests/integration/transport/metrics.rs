@@ -106,8 +106,7 @@ async fn removed_members_are_no_longer_known() {
 #[tokio::test(start_paused = true)]
 async fn metrics_count_real_bytes_and_drops() {
     let [one, two] = pair(&Network::default()).await;
-    one.send_all(&appends(&[100, 200]));
-    settle().await;
+    one.send_and_settle(&appends(&[100, 200])).await;
     assert_eq!(one.send_errors(&[snapshot(1, 1)]).len(), 1);
     let (sender, receiver) = (scrape(&one), scrape(&two));
     let sent = value(&sender, "etcd_network_peer_sent_bytes_total", &["2"]);
@@ -124,8 +123,7 @@ async fn metrics_count_real_bytes_and_drops() {
 async fn strangers_share_one_label() {
     let member = Member::with_peer();
     for from in ["a1", "a2", "a3"] {
-        let mut client = member.connect();
-        client.send(&format!("POST /raft HTTP/1.1\r\nHost: a\r\nX-Server-From: {from}\r\nX-Etcd-Cluster-Id: 7\r\nX-Server-Version: 3.6.0\r\nContent-Length: 1\r\n\r\nx")).await;
+        let mut client = member.ask(format!("POST /raft HTTP/1.1\r\nHost: a\r\nX-Server-From: {from}\r\nX-Etcd-Cluster-Id: 7\r\nX-Server-Version: 3.6.0\r\nContent-Length: 1\r\n\r\nx")).await;
         assert!(client.head().await.contains("400"));
     }
     let families = scrape(&member);

@@ -21,8 +21,7 @@ fn member_at(id: u64, host: &str, network: &Network) -> Member {
 /// Sends a message on each stream, a posted one and a snapshot. Returns how many of them `to` gets within 5 ms.
 async fn arrivals(from: &Member, to: &Member) -> usize {
     to.recorder.messages();
-    let heartbeat = control(MessageType::HEARTBEAT, 1, 2, 1);
-    from.send_all(&[append(1, &[1]), heartbeat, proposal(100_000)]);
+    from.send_all(&[append(1, &[1]), heartbeat(1), proposal(100_000)]);
     from.transport.send_snapshot(&snapshot(9, 10), SnapshotBody::empty()).unwrap();
     sleep(ms(5)).await;
     to.recorder.messages().len()
@@ -39,8 +38,7 @@ async fn set_peer_leaves_a_black_hole_or_a_process_that_still_runs() {
         if is_black_hole {
             network.blackhole();
             network.set(&url("old"), Endpoint::NeverConnects);
-            one.send_all(&[proposal(100_000)]);
-            settle().await;
+            one.send_and_settle(&[proposal(100_000)]).await;
         }
         if is_removed {
             one.transport.remove_peer(TWO);
@@ -89,8 +87,7 @@ async fn a_process_that_announces_nothing_in_responses_keeps_its_streams() {
     assert!(one.peer(2).streams.iter().all(|stream| stream.is_incoming_open));
     let request = stream_request(MSGAPP, 2, 1, "HTTP/1.1")
         .replace("X-Raft-To", "X-PeerURLs: http://two:2380\r\nX-Raft-To");
-    let mut client = one.connect();
-    client.send(&request).await;
+    let mut client = one.ask(&request).await;
     let head = client.head().await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
 }
@@ -123,19 +120,25 @@ async fn a_dial_and_a_snapshot_that_wait_go_to_the_new_address() {
     }
 }
 
+/// Starts two members, and waits until member 1 has sent half of the returned snapshot.
+async fn half_a_snapshot(network: &Network, sends_parts: bool) -> ([Member; 2], Message) {
+    let members = pair_with(network, |config| {
+        config.snapshot_limits.sends_parts = sends_parts;
+        config.snapshot_limits.bytes_per_second = Some(1 << 20);
+        config.snapshot_limits.uses_threads = false;
+    })
+    .await;
+    let sent = snapshot(9, 1 << 20);
+    members[0].transport.send_snapshot(&sent, SnapshotBody::empty()).unwrap();
+    sleep(ms(500)).await;
+    (members, sent)
+}
+
 /// A member of etcd gets its new address while it still runs at the old one.
 #[tokio::test(start_paused = true)]
 async fn update_peer_lets_a_snapshot_end_at_the_old_address() {
     for sends_parts in [true, false] {
-        let [one, two] = pair_with(&Network::default(), |config| {
-            config.snapshot_limits.sends_parts = sends_parts;
-            config.snapshot_limits.bytes_per_second = Some(1 << 20);
-            config.snapshot_limits.uses_threads = false;
-        })
-        .await;
-        let sent = snapshot(9, 1 << 20);
-        one.transport.send_snapshot(&sent, SnapshotBody::empty()).unwrap();
-        sleep(ms(500)).await;
+        let ([one, two], sent) = half_a_snapshot(&Network::default(), sends_parts).await;
         assert_eq!(two.recorder.messages().len(), 0);
         one.transport.update_peer(TWO, &[url("later")]).unwrap();
         sleep(ms(1500)).await;
@@ -146,14 +149,7 @@ async fn update_peer_lets_a_snapshot_end_at_the_old_address() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_in_parts_continues_at_the_new_address() {
     let network = Network::default();
-    let [one, two] = pair_with(&network, |config| {
-        config.snapshot_limits.bytes_per_second = Some(1 << 20);
-        config.snapshot_limits.uses_threads = false;
-    })
-    .await;
-    let sent = snapshot(9, 1 << 20);
-    one.transport.send_snapshot(&sent, SnapshotBody::empty()).unwrap();
-    sleep(ms(500)).await;
+    let ([one, two], sent) = half_a_snapshot(&network, true).await;
     network.blackhole();
     network.set(&url("new"), Endpoint::Member(two.transport.clone()));
     one.transport.set_peer(TWO, &[url("new")]).unwrap();

@@ -1,5 +1,6 @@
 //! Messages that are sent as requests of their own.
 
+use super::rafthttp::posting;
 use super::support::*;
 
 /// Starts members 1 and 2. Member 2 has no address for member 1, so member 1 has no stream to write to.
@@ -15,8 +16,7 @@ async fn pair_without_streams_to_two(network: &Network) -> [Member; 2] {
 
 #[tokio::test(start_paused = true)]
 async fn carries_all_messages_in_order_while_no_stream_is_open() {
-    let network = Network::default();
-    let [one, two] = pair_without_streams_to_two(&network).await;
+    let [one, two] = pair_without_streams_to_two(&Network::default()).await;
     let types = [
         MessageType::HEARTBEAT,
         MessageType::PROP,
@@ -34,24 +34,17 @@ async fn carries_all_messages_in_order_while_no_stream_is_open() {
     let received = two.recorder.messages();
     assert_eq!(received.len(), sent.len());
     for message_type in types.into_iter().chain([MessageType::APP]) {
-        let of = |messages: &[Message]| {
-            let wanted = |message: &&Message| message.message_type == message_type;
-            messages.iter().filter(wanted).cloned().collect::<Vec<_>>()
-        };
-        assert_eq!(of(&received), of(&sent), "{message_type:?}");
+        assert_eq!(of_type(&received, message_type), of_type(&sent, message_type));
     }
     assert_eq!(one.recorder.losses(), []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn reports_each_message_to_a_peer_that_is_down() {
-    let network = Network::default();
-    let one = Member::start(1, &network);
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (_network, one) = dialing(Endpoint::Refuses);
     settle().await;
     for index in 0..3 {
-        one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, index), append(100, &[10])]);
-        settle().await;
+        one.send_and_settle(&[heartbeat(index), append(100, &[10])]).await;
         let mut losses = one.recorder.losses();
         losses.sort();
         assert_eq!(losses, [(MessageClass::Append, 1), (MessageClass::Heartbeat, 1)]);
@@ -75,8 +68,8 @@ async fn returns_to_the_streams_in_order_while_messages_are_sent() {
     sleep(ms(100)).await;
     let received = two.recorder.messages();
     for message_type in [MessageType::APP_RESP, MessageType::APP] {
-        let of_type = received.iter().filter(|message| message.message_type == message_type);
-        assert!(of_type.map(|message| message.index).eq(0..3000), "{message_type:?}");
+        let indexes = of_type(&received, message_type).into_iter().map(|message| message.index);
+        assert!(indexes.eq(0..3000), "{message_type:?}");
     }
     for stream in one.peer(2).streams {
         assert!(stream.written_messages > 1000, "{stream:?}");
@@ -87,14 +80,10 @@ async fn returns_to_the_streams_in_order_while_messages_are_sent() {
 #[tokio::test(start_paused = true)]
 async fn does_not_use_a_connection_that_the_peer_is_about_to_close() {
     for wait in [4990, 4999, 5000, 5001] {
-        let network = Network::default();
         let accepted = b"HTTP/1.1 204 No Content\r\n\r\n".to_vec();
-        network.set(&url("two"), Endpoint::Responds(accepted, Some(ms(5000))));
-        let one = Member::start(1, &network);
-        one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
-        settle().await;
+        let (one, network) = posting(Endpoint::Responds(accepted, Some(ms(5000))), |_| {}).await;
         for _ in 0..3 {
-            one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, 0)]);
+            one.send_all(&[heartbeat(0)]);
             sleep(ms(wait)).await;
         }
         assert_eq!(one.recorder.losses(), [], "{wait}");
@@ -108,14 +97,11 @@ async fn does_not_use_a_connection_again_whose_request_is_incomplete() {
     const ACCEPTED: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
     let ((first, mut early), (second, mut late)) =
         (tokio::io::duplex(1 << 10), tokio::io::duplex(64 << 10));
-    let mut config = default_config(1);
-    config.dial = Some(Sockets::new(vec![Box::new(second), Box::new(first)]));
-    let one = Member::of(config);
+    let one = Member::on_sockets(default_config(1), vec![Box::new(second), Box::new(first)]);
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
     settle().await;
     early.write_all(ACCEPTED).await.unwrap();
-    one.send_all(&[append(1, &[10_000])]);
-    settle().await;
+    one.send_and_settle(&[append(1, &[10_000])]).await;
     assert_eq!(one.recorder.losses(), [(MessageClass::Append, 1)]);
     assert_eq!(one.recorder.events("post"), ["post to 2 failed: UnexpectedBytes"]);
     one.send_all(&[append(2, &[10])]);
@@ -128,18 +114,14 @@ async fn does_not_use_a_connection_again_whose_request_is_incomplete() {
 /// The order of messages matters less than that a stream works.
 #[tokio::test(start_paused = true)]
 async fn a_silent_pipeline_delays_a_new_stream_by_a_second() {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::Silent);
-    let one = Member::start(1, &network);
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (_network, one) = dialing(Endpoint::Silent);
     settle().await;
-    one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, 0)]);
-    settle().await;
+    one.send_and_settle(&[heartbeat(0)]).await;
     let mut stream = one.open(MESSAGE).await;
-    one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, 1)]);
+    one.send_all(&[heartbeat(1)]);
     assert_eq!(stream.read_for(ms(999)).await.0, b"");
     assert_ne!(stream.read_for(ms(2)).await.0, b"");
-    one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, 2)]);
+    one.send_all(&[heartbeat(2)]);
     assert_ne!(stream.read_for(ms(1)).await.0, b"");
 }
 

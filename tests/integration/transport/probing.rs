@@ -3,12 +3,7 @@
 use super::support::*;
 use raftwire::transport::ProbeStats;
 
-/// The response of a peer whose clock shows 2026-11-21T02:36:44Z.
-fn response(body: &str) -> Vec<u8> {
-    let length = body.len();
-    format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}").into_bytes()
-}
-
+/// The body of the response of a peer whose clock shows the year 2001.
 const OLD_TIME: &str = "{\"OK\":true,\"Now\":\"2001-11-21T02:36:44Z\"}\n";
 
 fn probes(network: &Network) -> usize {
@@ -33,10 +28,8 @@ async fn measures_the_round_trip_on_one_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_an_unhealthy_peer_and_a_different_clock_once() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
-    let respond = |body| Endpoint::Responds(response(body), Some(ms(1)));
+    let (network, member) = dialing(Endpoint::Refuses);
+    let respond = |body| Endpoint::Responds(response("200 OK", "", body).into(), Some(ms(1)));
     sleep(ms(20_000)).await;
     network.set(&url("two"), respond("{\"OK\":false}"));
     sleep(ms(20_000)).await;
@@ -68,10 +61,8 @@ async fn a_failed_probe_moves_to_the_next_address() {
 
 #[tokio::test(start_paused = true)]
 async fn no_probe_is_sent_if_the_period_is_zero() {
-    let network = Network::default();
-    let member = Member::with(1, &network, |config| config.timeouts.probe = Duration::ZERO);
-    network.set(&url("two"), Endpoint::Responds(response(OLD_TIME), None));
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let peer = responds(response("200 OK", "", OLD_TIME));
+    let (network, member) = dialing_with(peer, |config| config.timeouts.probe = Duration::ZERO);
     sleep(ms(60_000)).await;
     assert_eq!(probes(&network), 0);
     assert_eq!(member.peer(2).probes, ProbeStats::default());
@@ -79,9 +70,7 @@ async fn no_probe_is_sent_if_the_period_is_zero() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_stays_active_while_any_stream_is_open() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     assert_eq!(member.peer(2).active_since, None);
     let message = member.open(MESSAGE).await;
     let since = member.peer(2).active_since;
@@ -113,8 +102,7 @@ async fn a_silent_peer_becomes_inactive_within_the_read_timeout() {
 /// It still answers probes.
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_has_removed_this_member_stays_inactive() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     two.transport.remove_peer(MemberId(1));
     sleep(ms(60_000)).await;
     let stats = one.peer(2);

@@ -5,7 +5,6 @@ use raftwire::tls::Tls;
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::proxy::Proxy;
 use std::cell::Cell;
-use std::net::TcpListener;
 use tokio::net::TcpStream;
 
 /// Starts members 1 and 2. Each dials the other through a proxy.
@@ -13,37 +12,17 @@ async fn pair_through_proxies(
     refuses_streams: bool,
     set: impl Fn(&mut TransportConfig),
 ) -> ([Member; 2], [Proxy; 2]) {
-    let mut scheme = "http";
-    let members = [1, 2].map(|id| {
-        let mut config = default_config(id);
-        set(&mut config);
-        scheme = if config.tls.is_some() { "https" } else { "http" };
-        Member::of(config)
-    });
-    let mut proxies = Vec::new();
-    for (member, seed) in members.iter().zip(1..) {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let proxy = Proxy::start(listener.local_addr().unwrap(), seed).await;
-        proxy.refuse_streams(refuses_streams);
-        member.transport.serve(listener).unwrap();
-        proxies.push(proxy);
-    }
-    let proxies: [Proxy; 2] = proxies.try_into().ok().unwrap();
+    let [(one, first), (two, second)] = [1, 2].map(|id| Member::listening(config_with(id, &set)));
+    let scheme = if first.is_tls() { "https" } else { "http" };
+    let members = [one, two];
+    let proxies =
+        [Proxy::start(address_of(&first), 1).await, Proxy::start(address_of(&second), 2).await];
+    proxies.iter().for_each(|proxy| proxy.refuse_streams(refuses_streams));
     for (member, (id, proxy)) in members.iter().zip([(2, &proxies[1]), (1, &proxies[0])]) {
         let url = format!("{scheme}://{}", proxy.address).parse().unwrap();
         member.transport.add_peer(MemberId(id), &[url]).unwrap();
     }
     (members, proxies)
-}
-
-/// Waits until a condition holds, for much longer than it should take.
-async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waiting = async {
-        while !holds() {
-            sleep(ms(1)).await;
-        }
-    };
-    assert!(timeout(Duration::from_secs(30), waiting).await.is_ok(), "not in time: {what}");
 }
 
 /// Messages of three classes, of which each has the next index of its class.
@@ -88,9 +67,8 @@ async fn each_posted_message_arrives_unchanged_or_is_reported() {
     wait_until("open streams", || all_open(&one.peer(2))).await;
     assert!(received.len() > sent.len() / 2, "received {} of {}", received.len(), sent.len());
     for message_type in [MessageType::APP, MessageType::APP_RESP, MessageType::PROP] {
-        let of = |message: &&Message| message.message_type == message_type;
-        let mut sent = sent.iter().filter(of);
-        for message in received.iter().filter(of) {
+        let mut sent = of_type(&sent, message_type).into_iter();
+        for message in of_type(&received, message_type) {
             assert!(sent.any(|sent| sent == message), "altered or out of order: {message:?}");
         }
     }
@@ -139,7 +117,7 @@ async fn a_peer_that_is_gone_without_a_word_costs_a_bounded_queue_for_the_read_t
     wait_until("all streams", || all_open(&one.peer(2)) && all_open(&two.peer(1))).await;
     one.recorder.losses();
     two.recorder.messages();
-    one.send_all(&[control(MessageType::HEARTBEAT, 1, 2, 7)]);
+    one.send_all(&[heartbeat(7)]);
     wait_until("a message", || !two.recorder.messages().is_empty()).await;
 }
 
@@ -160,7 +138,7 @@ async fn all_certificates_and_the_ca_are_replaced_while_messages_flow() {
     let sending = async {
         loop {
             let index = next.replace(next.get() + 1);
-            one.send_errors(&[append(index, &[100]), control(MessageType::HEARTBEAT, 1, 2, index)]);
+            one.send_errors(&[append(index, &[100]), heartbeat(index)]);
             sleep(ms(1)).await;
         }
     };

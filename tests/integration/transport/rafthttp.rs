@@ -22,22 +22,17 @@ use super::support::*;
 
 const ACCEPTED: &str = "HTTP/1.1 204 No Content\r\n\r\n";
 
-fn heartbeat(index: u64) -> Message {
-    control(MessageType::HEARTBEAT, 1, 2, index)
-}
-
 /// Starts member 1. Its messages to member 2 are requests to this endpoint.
-async fn posting(endpoint: Endpoint, set: impl FnOnce(&mut TransportConfig)) -> (Member, Network) {
+pub(super) async fn posting(
+    endpoint: Endpoint,
+    set: impl FnOnce(&mut TransportConfig),
+) -> (Member, Network) {
     let network = Network::default();
     network.set(&url("two"), endpoint);
     let one = Member::with(1, &network, set);
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
     settle().await;
     (one, network)
-}
-
-fn responds(response: &str) -> Endpoint {
-    Endpoint::Responds(response.as_bytes().to_vec(), None)
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,8 +47,7 @@ async fn send_message() {
     ];
     let others = [proposal(8), append(1, &[8])];
     for sent in types.map(|kind| control(kind, 1, 2, 7)).into_iter().chain(others) {
-        one.send_all(std::slice::from_ref(&sent));
-        settle().await;
+        one.send_and_settle(std::slice::from_ref(&sent)).await;
         assert_eq!(two.recorder.messages(), [sent]);
     }
     let sent = snapshot(5, 8);
@@ -96,13 +90,11 @@ async fn serve_raft_prefix() {
         ("POST", "7", "6", &removed, "403 Forbidden"),
         ("POST", "7", "6", &valid, "204 No Content"),
     ] {
-        let mut client = one.connect();
         let head = format!(
             "{method} /raft HTTP/1.1\r\nHost: a\r\nX-Etcd-Cluster-Id: {cluster}\r\n\
              X-Server-Version: 3.6.0\r\nX-Min-Cluster-Version: 3.0.0\r\nContent-Length: {length}\r\n\r\n"
         );
-        client.send(&(head + body)).await;
-        let (line, _) = client.response().await;
+        let (line, _) = one.ask(head + body).await.response().await;
         assert_eq!(line, format!("HTTP/1.1 {status}"), "{method} {cluster} {length} {body:?}");
     }
     let [received] = &one.recorder.messages()[..] else { panic!("not one message") };
@@ -115,13 +107,11 @@ async fn a_member_may_forward_a_message_of_a_removed_one() {
     let one = Member::with_peer();
     one.transport.remove_peer(MemberId(9));
     for (sender, status) in [("2", "204 No Content"), ("9", "403 Forbidden")] {
-        let mut client = one.connect();
         let head =
             "POST /raft HTTP/1.1\r\nHost: a\r\nX-Etcd-Cluster-Id: 7\r\nX-Server-Version: 3.6.0\r\n";
         let body = "\x08\x02\x10\x01\x18\x09";
-        client
-            .send(&format!("{head}X-Server-From: {sender}\r\nContent-Length: 6\r\n\r\n{body}"))
-            .await;
+        let request = format!("{head}X-Server-From: {sender}\r\nContent-Length: 6\r\n\r\n{body}");
+        let mut client = one.ask(request).await;
         assert_eq!(client.response().await.0, format!("HTTP/1.1 {status}"));
     }
     assert_eq!(one.recorder.messages(), []);
@@ -152,8 +142,7 @@ async fn answers_posted_messages_as_etcd_does() {
 async fn serve_raft_stream_prefix() {
     for kind in [MSGAPP, MESSAGE] {
         let one = Member::with_peer();
-        let mut client = one.connect();
-        client.send(&stream_request(kind, 2, 1, "HTTP/1.1")).await;
+        let mut client = one.ask(stream_request(kind, 2, 1, "HTTP/1.1")).await;
         assert!(client.head().await.contains("\r\nX-Server-Version: 3.6.0\r\n"));
         settle().await;
         assert_eq!(one.recorder.events("opened"), [format!("{kind} to 2 opened")]);
@@ -176,8 +165,7 @@ async fn serve_raft_stream_prefix_bad() {
         ("Cluster-Id: 7", "Cluster-Id: 8", 412),
         ("Raft-To: 1", "Raft-To: 5", 412),
     ] {
-        let mut client = one.connect();
-        client.send(&good.replace(old, new)).await;
+        let mut client = one.ask(good.replace(old, new)).await;
         let (line, _) = client.response().await;
         assert!(line.contains(&status.to_string()), "{new}: {line}");
     }
@@ -192,18 +180,14 @@ async fn peer_pick() {
         (&[], "pipeline", "pipeline"),
     ] {
         for (sent, expected) in [(append(1, &[5]), app), (proposal(5), prop)] {
-            let network = Network::default();
-            network.set(&url("two"), responds(ACCEPTED));
-            let one = Member::start(1, &network);
-            one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+            let (network, one) = dialing(responds(ACCEPTED));
             let mut streams = Vec::new();
             for kind in open {
                 streams.push(one.open(kind).await);
             }
             settle().await;
             assert!(one.transport.send(&snapshot(1, 5)).is_err());
-            one.send_all(&[sent]);
-            settle().await;
+            one.send_and_settle(&[sent]).await;
             let is_posted = network.requests().iter().any(|(_, line)| line.starts_with("POST"));
             let stats = one.peer(2).streams;
             let used = stats.iter().find(|stream| stream.written_messages > 0);
@@ -216,8 +200,7 @@ async fn peer_pick() {
 #[tokio::test(start_paused = true)]
 async fn pipeline_send() {
     let (one, network) = posting(responds(ACCEPTED), |_| {}).await;
-    one.send_all(&[append(1, &[5])]);
-    settle().await;
+    one.send_and_settle(&[append(1, &[5])]).await;
     assert_eq!(network.requests()[0].1, "POST /raft HTTP/1.1");
     assert_eq!(one.recorder.losses(), []);
 }
@@ -227,8 +210,7 @@ async fn pipeline_keep_sending_when_post_error() {
     let refusal = "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\n\r\n";
     let (one, network) = posting(responds(refusal), |_| {}).await;
     for index in 0..50 {
-        one.send_all(&[heartbeat(index)]);
-        settle().await;
+        one.send_and_settle(&[heartbeat(index)]).await;
     }
     assert_eq!(network.requests().len(), 50);
     assert_eq!(one.recorder.losses(), [(MessageClass::Heartbeat, 1); 50]);
@@ -240,8 +222,7 @@ async fn pipeline_keep_sending_when_post_error() {
 async fn pipeline_exceed_maximum_serving() {
     let (one, _network) = posting(Endpoint::Silent, |config| config.queue.messages_max = 68).await;
     for index in 0..68 {
-        one.send_all(&[append(index, &[5])]);
-        settle().await;
+        one.send_and_settle(&[append(index, &[5])]).await;
     }
     assert_eq!(one.transport.send(&append(68, &[5])), Err(SendError::QueueFull));
     // Other classes have a limit of their own.
@@ -269,9 +250,7 @@ async fn pipeline_send_failed() {
 #[tokio::test(start_paused = true)]
 async fn pipeline_post() {
     let (socket, mut far) = tokio::io::duplex(64 << 10);
-    let mut config = default_config(1);
-    config.dial = Some(Sockets::new(vec![Box::new(socket)]));
-    let one = Member::of(config);
+    let one = Member::on_sockets(default_config(1), vec![Box::new(socket)]);
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
     settle().await;
     one.send_all(&[heartbeat(1)]);
@@ -311,12 +290,9 @@ async fn pipeline_post_bad() {
         // This is `PipelinePostErrorc` and `TransportErrorc`.
         ("403 Forbidden", "", "Removed"),
     ] {
-        let length = body.len();
-        let response = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}");
-        let (one, _network) = posting(responds(&response), |_| {}).await;
+        let (one, _network) = posting(responds(response(status, "", body)), |_| {}).await;
         assert_eq!(one.recorder.events(""), [""; 0]);
-        one.send_all(&[heartbeat(1)]);
-        settle().await;
+        one.send_and_settle(&[heartbeat(1)]).await;
         assert_eq!(one.recorder.events(""), [format!("post to 2 failed: {error}")]);
         assert_eq!(one.recorder.losses(), [(MessageClass::Heartbeat, 1)]);
     }
@@ -326,8 +302,7 @@ async fn pipeline_post_bad() {
 async fn stop_blocked_pipeline() {
     for endpoint in [Endpoint::Silent, Endpoint::NeverConnects] {
         let (one, _network) = posting(endpoint, |_| {}).await;
-        one.send_all(&(0..40).map(heartbeat).collect::<Vec<_>>());
-        settle().await;
+        one.send_and_settle(&(0..40).map(heartbeat).collect::<Vec<_>>()).await;
         let start = Instant::now();
         one.transport.stop().await;
         assert!(start.elapsed() <= ms(1001));
@@ -338,10 +313,7 @@ async fn stop_blocked_pipeline() {
 #[tokio::test(start_paused = true)]
 async fn stream_reader_stop_on_dial() {
     for endpoint in [Endpoint::Silent, Endpoint::NeverConnects] {
-        let network = Network::default();
-        network.set(&url("two"), endpoint);
-        let one = Member::start(1, &network);
-        one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (_network, one) = dialing(endpoint);
         settle().await;
         let start = Instant::now();
         one.transport.stop().await;
@@ -355,15 +327,8 @@ async fn transport_send() {
     one.add_undialed_peer(3);
     let _stream = one.open(MESSAGE).await;
     let to = |to| one.transport.send(&control(MessageType::HEARTBEAT, 1, to, 1));
-    assert_eq!(
-        [0, 2, 3, 4].map(to),
-        [
-            Err(SendError::UnknownPeer),
-            Ok(()),
-            Err(SendError::NoStream),
-            Err(SendError::UnknownPeer)
-        ]
-    );
+    let unknown = Err(SendError::UnknownPeer);
+    assert_eq!([0, 2, 3, 4].map(to), [unknown, Ok(()), Err(SendError::NoStream), unknown]);
 }
 
 /// This is also `TransportRemove`, `TransportRemoveIsIdempotent` and `TransportUpdate`.
@@ -380,10 +345,7 @@ async fn transport_add() {
     sleep(Duration::from_secs(1)).await;
     let dialed = network.dials().into_iter().map(|(_, url)| url);
     let dialed: std::collections::BTreeSet<_> = dialed.collect();
-    assert_eq!(
-        dialed.into_iter().collect::<Vec<_>>(),
-        ["http://new:2380", "http://one:2380", "http://two:2380"]
-    );
+    assert_eq!(dialed, ["new", "one", "two"].map(|host| url(host).to_string()).into());
     for _ in 0..2 {
         transport.remove_peer(MemberId(2));
         assert!(transport.peer(MemberId(2)).is_none());

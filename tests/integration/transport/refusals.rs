@@ -3,11 +3,7 @@
 use super::support::*;
 
 fn refusal(status: &str, version: &str, body: &str) -> Endpoint {
-    let length = body.len();
-    let head = format!(
-        "HTTP/1.1 {status}\r\n{version}X-Etcd-Cluster-Id: 7\r\nContent-Length: {length}\r\n\r\n"
-    );
-    Endpoint::Responds(format!("{head}{body}").into_bytes(), None)
+    responds(response(status, &format!("{version}X-Etcd-Cluster-Id: 7\r\n"), body))
 }
 
 #[tokio::test(start_paused = true)]
@@ -34,10 +30,7 @@ async fn reports_a_repeated_refusal_once() {
         ("200 OK", "X-Server-Version: \u{fc}\r\n", "", "Version"),
         ("410 Gone", "X-Server-Version: 99999999999999999999.0.0\r\n", "", "Version"),
     ] {
-        let network = Network::default();
-        network.set(&url("two"), refusal(status, version, body));
-        let member = Member::start(1, &network);
-        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (network, member) = dialing(refusal(status, version, body));
         sleep(Duration::from_secs(20)).await;
         let failed = member.recorder.sorted_events("failed");
         let expected = [("message", "Message"), ("msgapp", "MsgApp")].map(|(kind, variant)| {
@@ -56,10 +49,7 @@ async fn rejects_a_response_that_is_not_http() {
         (b"\x15\x03\x03\0\x02\x02\x46", "NeedsTls"),
         (b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.6.0\r\nTransfer-Encoding: gzip\r\n\r\n", "Head("),
     ] {
-        let network = Network::default();
-        network.set(&url("two"), Endpoint::Responds(answer.to_vec(), None));
-        let member = Member::start(1, &network);
-        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (_network, member) = dialing(Endpoint::Responds(answer.to_vec(), None));
         sleep(Duration::from_secs(4)).await;
         let failed = member.recorder.events("failed");
         assert_eq!(failed.len(), 2, "{failed:?}");
@@ -69,15 +59,11 @@ async fn rejects_a_response_that_is_not_http() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_a_removal_again_after_another_event() {
-    let network = Network::default();
     let gone = || refusal("410 Gone", "X-Server-Version: 3.6.0\r\n", "removed member\n");
-    network.set(&url("two"), gone());
-    let member = Member::start(1, &network);
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, member) = dialing(gone());
     sleep(Duration::from_secs(10)).await;
     assert_eq!(member.recorder.events("failed: Removed").len(), 2, "once for each stream");
-    let answer = STREAM_HEAD.as_bytes().to_vec();
-    network.set(&url("two"), Endpoint::Responds(answer, Some(ms(100))));
+    network.set(&url("two"), Endpoint::Responds(STREAM_HEAD.into(), Some(ms(100))));
     sleep(Duration::from_secs(3)).await;
     network.set(&url("two"), gone());
     sleep(Duration::from_secs(10)).await;
@@ -87,30 +73,23 @@ async fn reports_a_removal_again_after_another_event() {
 #[tokio::test(start_paused = true)]
 async fn refuses_peers_below_the_minimum_version_in_both_directions() {
     for (version_min, is_accepted) in [((3, 5), true), ((3, 6), true), ((3, 7), false)] {
-        let network = Network::default();
-        let one = Member::with(1, &network, |config| {
+        // The peer has version 3.6.0 and accepts 3.0.0.
+        let (_network, one) = dialing_with(responds(STREAM_HEAD), |config| {
             config.version = Version::new(3, 8, 0);
             config.version_min = Version::new(version_min.0, version_min.1, 9);
         });
-        // The peer has version 3.6.0 and accepts 3.0.0.
-        let answer = STREAM_HEAD.as_bytes().to_vec();
-        network.set(&url("two"), Endpoint::Responds(answer, None));
-        one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
         settle().await;
         let failed = one.recorder.events("failed: IncompatibleVersion").len();
         assert_eq!(failed, if is_accepted { 0 } else { 2 }, "dialed, {version_min:?}");
-        let mut client = one.connect();
-        client.send(&stream_request("message", 2, 1, "HTTP/1.1")).await;
+        let mut client = one.ask(stream_request("message", 2, 1, "HTTP/1.1")).await;
         let (line, _) = client.response().await;
         let expected = if is_accepted { "200 OK" } else { "412 Precondition Failed" };
         assert_eq!(line, format!("HTTP/1.1 {expected}"), "{version_min:?}");
     }
     // The request names the minimum version.
     let (socket, mut far) = tokio::io::duplex(64 << 10);
-    let mut config = default_config(1);
-    config.version_min = Version::new(3, 5, 0);
-    config.dial = Some(Sockets::new(vec![Box::new(socket)]));
-    let one = Member::of(config);
+    let config = config_with(1, |config| config.version_min = Version::new(3, 5, 0));
+    let one = Member::on_sockets(config, vec![Box::new(socket)]);
     one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     let request = read_head(&mut far).await;
     assert!(request.contains("X-Min-Cluster-Version: 3.5.0\r\n"), "{request}");
@@ -122,14 +101,10 @@ async fn refuses_streams_between_different_dialects() {
     let raft_rs = |config: &mut TransportConfig| config.codec.dialect = Dialect::RaftRs;
     let network = Network::default();
     let members = [Member::with(1, &network, raft_rs), Member::start(2, &network)];
-    for (member, name) in members.iter().zip(["one", "two"]) {
-        network.set(&url(name), Endpoint::Member(member.transport.clone()));
-    }
+    introduce(&network, &members);
     // etcd ignores the dialect header and opens the stream.
-    network.set(&url("etcd"), Endpoint::Responds(STREAM_HEAD.as_bytes().to_vec(), None));
-    members[0].transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    network.set(&url("etcd"), responds(STREAM_HEAD));
     members[0].transport.add_peer(MemberId(3), &[url("etcd")]).unwrap();
-    members[1].transport.add_peer(MemberId(1), &[url("one")]).unwrap();
     settle().await;
     for (member, streams) in members.iter().zip([4, 2]) {
         assert_eq!(member.recorder.events("failed: DialectMismatch").len(), streams);

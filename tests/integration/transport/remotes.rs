@@ -1,52 +1,52 @@
 //! Remotes, which are members that are not peers, and the calls that simulate a broken network.
 
+use super::rafthttp::posting;
 use super::support::*;
 
-/// Starts a member that names its address in requests.
-fn member(id: u64, name: &str, network: &Network) -> Member {
-    let member = Member::with(id, network, |config| config.urls = vec![url(name)]);
-    network.set(&url(name), Endpoint::Member(member.transport.clone()));
-    member
+/// Starts members 1 and 2, which name their addresses in requests but do not know each other.
+fn strangers(network: &Network) -> [Member; 2] {
+    [(1, "one"), (2, "two")].map(|(id, name)| {
+        let member = Member::with(id, network, |config| config.urls = vec![url(name)]);
+        network.set(&url(name), Endpoint::Member(member.transport.clone()));
+        member
+    })
 }
 
-fn heartbeat(from: u64, to: u64) -> Message {
+fn heartbeat_of(from: u64, to: u64) -> Message {
     control(MessageType::HEARTBEAT, from, to, 0)
 }
 
 /// Sends the request of member `from` for a stream, with these addresses. Returns the status.
 async fn request_stream(member: &Member, from: u64, urls: &str) -> String {
     let request = stream_request(MSGAPP, from, 1, "HTTP/1.1");
-    let mut client = member.connect();
-    client.send(&request.replace("X-Raft-To", &format!("X-PeerURLs: {urls}\r\nX-Raft-To"))).await;
+    let mut client =
+        member.ask(request.replace("X-Raft-To", &format!("X-PeerURLs: {urls}\r\nX-Raft-To"))).await;
     client.response().await.0
 }
 
 #[tokio::test(start_paused = true)]
 async fn answers_a_member_that_it_does_not_know() {
     let network = Network::default();
-    let [one, two] = [member(1, "one", &network), member(2, "two", &network)];
-    assert_eq!(two.transport.send(&heartbeat(2, 1)), Err(SendError::UnknownPeer));
+    let [one, two] = strangers(&network);
+    assert_eq!(two.transport.send(&heartbeat_of(2, 1)), Err(SendError::UnknownPeer));
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
     settle().await;
-    one.send_all(&[heartbeat(1, 2)]);
-    settle().await;
-    assert_eq!(two.recorder.messages(), [heartbeat(1, 2)]);
-    two.send_all(&[heartbeat(2, 1)]);
-    settle().await;
-    assert_eq!(one.recorder.messages(), [heartbeat(2, 1)]);
+    one.send_and_settle(&[heartbeat(0)]).await;
+    assert_eq!(two.recorder.messages(), [heartbeat(0)]);
+    two.send_and_settle(&[heartbeat_of(2, 1)]).await;
+    assert_eq!(one.recorder.messages(), [heartbeat_of(2, 1)]);
     assert!(network.requests().is_empty(), "a remote gets no streams");
 }
 
 #[tokio::test(start_paused = true)]
 async fn accepts_messages_as_soon_as_a_member_is_added() {
     for add in [Transport::add_peer, Transport::add_remote] {
-        let network = Network::default();
-        let [one, two] = [member(1, "one", &network), member(2, "two", &network)];
+        let [one, two] = strangers(&Network::default());
         // No task of the transport runs before `stop`.
         add(&one.transport, MemberId(2), &[url("two")]).unwrap();
-        one.send_all(&[heartbeat(1, 2)]);
+        one.send_all(&[heartbeat(0)]);
         one.transport.stop().await;
-        assert_eq!(two.recorder.messages(), [heartbeat(1, 2)]);
+        assert_eq!(two.recorder.messages(), [heartbeat(0)]);
     }
 }
 
@@ -62,7 +62,7 @@ fn start_opens_the_lanes_unless_the_runtime_has_ended() {
         let transport = Transport::<Message>::new(default_config(1)).unwrap();
         transport.add_remote(MemberId(2), &[url("two")]).unwrap();
         transport.start(Arc::new(|_, _: Message| {}), &handle).unwrap();
-        assert_eq!(transport.send(&heartbeat(1, 2)), expected);
+        assert_eq!(transport.send(&heartbeat(0)), expected);
     }
 }
 
@@ -70,7 +70,7 @@ fn start_opens_the_lanes_unless_the_runtime_has_ended() {
 async fn reports_a_message_that_is_lost_before_its_writer_runs() {
     let one = Member::start(1, &Network::default());
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
-    one.send_all(&[heartbeat(1, 2)]);
+    one.send_all(&[heartbeat(0)]);
     one.transport.remove_peer(MemberId(2));
     settle().await;
     assert_eq!(one.recorder.losses(), [(MessageClass::Heartbeat, 1)]);
@@ -78,14 +78,12 @@ async fn reports_a_message_that_is_lost_before_its_writer_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn learns_an_unknown_member_from_its_stream_request() {
-    let network = Network::default();
-    let [one, two] = [member(1, "one", &network), member(2, "two", &network)];
+    let [one, two] = strangers(&Network::default());
     one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     settle().await;
     assert_eq!(one.recorder.events("failed: UnknownMember").len(), 2);
-    two.send_all(&[heartbeat(2, 1)]);
-    settle().await;
-    assert_eq!(one.recorder.messages(), [heartbeat(2, 1)]);
+    two.send_and_settle(&[heartbeat_of(2, 1)]).await;
+    assert_eq!(one.recorder.messages(), [heartbeat_of(2, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,7 +101,7 @@ async fn does_not_learn_invalid_or_removed_members() {
         let line = request_stream(&one, from, urls).await;
         assert!(line.contains(status), "{from} {urls}: {line}");
         settle().await;
-        let sent = one.transport.send(&heartbeat(1, from));
+        let sent = one.transport.send(&heartbeat_of(1, from));
         assert_eq!(sent, Err(SendError::UnknownPeer), "{from} {urls}");
     }
 }
@@ -111,13 +109,12 @@ async fn does_not_learn_invalid_or_removed_members() {
 /// etcd keeps any number of remotes forever.
 #[tokio::test(start_paused = true)]
 async fn strangers_cannot_displace_a_remote_that_is_used() {
-    let network = Network::default();
-    let [one, _two] = [member(1, "one", &network), member(2, "two", &network)];
+    let [one, _two] = strangers(&Network::default());
     assert!(request_stream(&one, 2, "http://two:2380").await.contains("404"));
     settle().await;
-    one.send_all(&[heartbeat(1, 2)]);
-    settle().await;
-    let is_known = |id: u64| one.transport.send(&heartbeat(1, id)) != Err(SendError::UnknownPeer);
+    one.send_and_settle(&[heartbeat(0)]).await;
+    let is_known =
+        |id: u64| one.transport.send(&heartbeat_of(1, id)) != Err(SendError::UnknownPeer);
     for stranger in 100..200 {
         request_stream(&one, stranger, "http://stranger:2380").await;
     }
@@ -137,22 +134,20 @@ async fn strangers_cannot_displace_a_remote_that_is_used() {
 /// The remotes are checked every minute.
 #[tokio::test(start_paused = true)]
 async fn strangers_cannot_displace_a_remote_after_a_check() {
-    let network = Network::default();
-    let [one, _two] = [member(1, "one", &network), member(2, "two", &network)];
+    let [one, _two] = strangers(&Network::default());
     assert!(request_stream(&one, 2, "http://two:2380").await.contains("404"));
     settle().await;
-    one.send_all(&[heartbeat(1, 2)]);
+    one.send_all(&[heartbeat(0)]);
     sleep(Duration::from_secs(61)).await;
     for stranger in 100..200 {
         request_stream(&one, stranger, "http://stranger:2380").await;
     }
-    assert_ne!(one.transport.send(&heartbeat(1, 2)), Err(SendError::UnknownPeer));
+    assert_ne!(one.transport.send(&heartbeat(0)), Err(SendError::UnknownPeer));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_remote_becomes_a_peer_and_keeps_its_messages() {
-    let network = Network::default();
-    let [one, two] = [member(1, "one", &network), member(2, "two", &network)];
+    let [one, two] = strangers(&Network::default());
     two.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
     one.transport.add_remote(MemberId(2), &[url("elsewhere")]).unwrap();
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
@@ -172,27 +167,21 @@ async fn a_remote_becomes_a_peer_and_keeps_its_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_remote_loses_its_messages_at_once() {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::Silent);
-    let one = Member::start(1, &network);
-    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
-    settle().await;
-    one.send_all(&[heartbeat(1, 2)]);
-    settle().await;
-    one.send_all(&[heartbeat(1, 2)]);
+    let (one, _network) = posting(Endpoint::Silent, |_| {}).await;
+    one.send_and_settle(&[heartbeat(0)]).await;
+    one.send_all(&[heartbeat(0)]);
     one.transport.remove_peer(MemberId(2));
     settle().await;
     assert_eq!(one.recorder.losses(), [(MessageClass::Heartbeat, 2)]);
-    assert_eq!(one.transport.send(&heartbeat(1, 2)), Err(SendError::UnknownPeer));
+    assert_eq!(one.transport.send(&heartbeat(0)), Err(SendError::UnknownPeer));
 }
 
 #[tokio::test(start_paused = true)]
 async fn removing_all_peers_does_not_remove_them_from_the_cluster() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     one.transport.remove_all_peers();
     settle().await;
-    assert_eq!(one.transport.send(&heartbeat(1, 2)), Err(SendError::UnknownPeer));
+    assert_eq!(one.transport.send(&heartbeat(0)), Err(SendError::UnknownPeer));
     assert_eq!(one.recorder.events("ended").len(), 4);
     sleep(Duration::from_secs(3)).await;
     assert_eq!(two.recorder.events("failed: UnknownMember").len(), 2);
@@ -204,13 +193,11 @@ async fn removing_all_peers_does_not_remove_them_from_the_cluster() {
 /// etcd still accepts requests from a peer that was cut.
 #[tokio::test(start_paused = true)]
 async fn transport_cut_mend() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     two.transport.add_remote(MemberId(3), &[]).unwrap();
     let exchange = async || {
-        one.send_all(&[heartbeat(1, 2), append(1, &[5]), proposal(100_000)]);
-        two.send_all(&[heartbeat(2, 1)]);
-        settle().await;
+        one.send_all(&[heartbeat(0), append(1, &[5]), proposal(100_000)]);
+        two.send_and_settle(&[heartbeat_of(2, 1)]).await;
         (two.recorder.messages().len(), one.recorder.messages().len())
     };
     let cut = |member: &Member, peer| member.transport.cut_peer(MemberId(peer));

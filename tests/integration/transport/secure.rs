@@ -17,21 +17,12 @@ async fn exchange_everything(tls: &Tls) {
         config.timeouts.probe = ms(50);
     })
     .await;
-    let [one, two] = &members[..] else { panic!("a pair") };
+    let [one, two] = &members;
     let sent = appends(&SIZES);
     one.send_all(&sent);
-    let posted = proposal(200_000);
-    one.send_all(std::slice::from_ref(&posted));
-    let vote = control(MessageType::VOTE, 1, 2, 7);
-    one.send_all(std::slice::from_ref(&vote));
-    let mut received = Vec::new();
-    let receiving = async {
-        while received.len() < sent.len() + 2 {
-            received.extend(two.recorder.messages());
-            sleep(ms(1)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), receiving).await.unwrap();
+    let (posted, vote) = (proposal(200_000), control(MessageType::VOTE, 1, 2, 7));
+    one.send_all(&[posted.clone(), vote.clone()]);
+    let mut received = two.receive(sent.len() + 2).await;
     assert!(received.contains(&posted) && received.contains(&vote));
     received.retain(|message| message.message_type == MessageType::APP);
     assert!(received == sent);
@@ -46,13 +37,10 @@ async fn exchange_everything(tls: &Tls) {
     file.write_all(&database).unwrap();
     file.rewind().unwrap();
     one.transport.send_snapshot(&snapshot(9, 10), SnapshotBody::file(file).unwrap()).unwrap();
-    let probing = async {
-        // Check the probe first, because `snapshots()` returns each outcome only once.
-        while one.peer(2).probes.round_trip.is_none() || one.recorder.snapshots().is_empty() {
-            sleep(ms(1)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), probing).await.unwrap();
+    // Check the probe first, because `snapshots()` returns each outcome only once.
+    let is_probed = || one.peer(2).probes.round_trip.is_some();
+    wait_until("a probe and the snapshot", || is_probed() && !one.recorder.snapshots().is_empty())
+        .await;
     assert!(two.recorder.databases() == [Ok(database)]);
     for member in &members {
         assert_eq!(member.recorder.events("ended"), [""; 0]);

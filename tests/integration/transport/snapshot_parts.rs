@@ -24,6 +24,13 @@ struct Link {
     passed: Arc<AtomicUsize>,
 }
 
+impl Link {
+    /// Waits until a snapshot is on its way.
+    async fn begun(&self) {
+        wait_until("the first bytes", || self.passed.load(Relaxed) > 100_000).await;
+    }
+}
+
 impl Dial for Link {
     fn dial(&self, _: &PeerUrl) -> DialFuture {
         let ((near, near_end), (far_end, far)) =
@@ -67,11 +74,9 @@ fn connect_to(
     set: impl Fn(&mut TransportConfig),
 ) -> (Member, Member, Arc<Link>) {
     let link = Arc::new(Link { to: two.transport.clone().into(), fault, passed: Arc::default() });
-    let mut config = default_config(1);
-    config.dial = Some(link.clone());
-    config.redial.wait_min = ms(1);
+    let mut config = config_with(1, |config| config.redial.wait_min = ms(1));
     set(&mut config);
-    let one = Member::of(config);
+    let one = Member::dialing(config, link.clone());
     one.transport.add_remote(TWO, &[url("two")]).unwrap();
     (one, two, link)
 }
@@ -80,21 +85,15 @@ fn send(member: &Member, body: SnapshotBody) -> SentSnapshot {
     member.transport.send_snapshot_in(GroupId(0), TWO, &snapshot(9, 10), body).unwrap()
 }
 
-async fn until(mut holds: impl FnMut() -> bool) {
-    let waiting = async {
-        while !holds() {
-            sleep(ms(1)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), waiting).await.unwrap();
-}
-
 fn endless() -> SnapshotBody {
     SnapshotBody::until_end(io::repeat(7))
 }
 
-fn slow(config: &mut TransportConfig) {
-    config.snapshot_limits.bytes_per_second = Some(1 << 20);
+fn slow(sends_parts: bool) -> impl Fn(&mut TransportConfig) {
+    move |config| {
+        config.snapshot_limits.bytes_per_second = Some(1 << 20);
+        config.snapshot_limits.sends_parts = sends_parts;
+    }
 }
 
 #[tokio::test]
@@ -126,33 +125,31 @@ async fn gives_up_if_no_part_gets_through() {
 
 #[tokio::test]
 async fn a_receiver_that_has_restarted_ends_the_snapshot() {
-    let (one, two, link) = connect(Fault::None, slow);
+    let (one, two, link) = connect(Fault::None, slow(true));
     let sent = send(&one, endless());
-    until(|| link.passed.load(Relaxed) > 100_000).await;
+    link.begun().await;
     let restarted = Member::of(default_config(2));
     *link.to.lock().unwrap() = restarted.transport.clone();
     two.transport.stop().await;
     let error = sent.outcome().await.unwrap_err();
     assert!(matches!(*error, ConnectionError::Status(404 | 500, _)), "{error}");
-    until(|| two.recorder.databases().first().is_some_and(Result::is_err)).await;
+    wait_until("the receiver", || two.recorder.databases().first().is_some_and(Result::is_err))
+        .await;
 }
 
 #[tokio::test]
 async fn cancels_one_snapshot_and_not_the_other() {
     for sends_parts in [true, false] {
-        let (one, two, link) = connect(Fault::None, |config| {
-            slow(config);
-            config.snapshot_limits.sends_parts = sends_parts;
-        });
+        let (one, two, link) = connect(Fault::None, slow(sends_parts));
         let canceled = send(&one, endless());
-        until(|| link.passed.load(Relaxed) > 100_000).await;
+        link.begun().await;
         let other = send(&one, body(database(100_000)));
         canceled.cancel();
         assert!(matches!(*canceled.outcome().await.unwrap_err(), ConnectionError::Canceled));
         other.outcome().await.unwrap();
         assert_eq!(one.recorder.snapshots(), ["lost", "written"]);
         let mut databases = Vec::new();
-        until(|| {
+        wait_until("the receiver", || {
             databases.extend(two.recorder.databases());
             databases.len() == 2
         })
@@ -165,10 +162,7 @@ async fn cancels_one_snapshot_and_not_the_other() {
 #[tokio::test]
 async fn all_snapshots_share_the_rate_and_need_no_length() {
     for sends_parts in [true, false] {
-        let (one, two, _) = connect(Fault::None, |config| {
-            slow(config);
-            config.snapshot_limits.sends_parts = sends_parts;
-        });
+        let (one, two, _) = connect(Fault::None, slow(sends_parts));
         let start = Instant::now();
         let unknown = |len| SnapshotBody::until_end(io::Cursor::new(database(len)));
         for sent in [send(&one, unknown(300_000)), send(&one, unknown(300_000))] {
@@ -187,7 +181,8 @@ async fn a_body_that_fails_is_never_taken_for_whole() {
     let short = SnapshotBody::new(io::Cursor::new(database(1 << 20)), (1 << 20) + 1);
     let error = send(&one, short).outcome().await.unwrap_err();
     assert!(error.to_string().contains("fewer bytes"), "{error}");
-    until(|| two.recorder.databases() == [Err(ErrorKind::UnexpectedEof)]).await;
+    wait_until("the receiver", || two.recorder.databases() == [Err(ErrorKind::UnexpectedEof)])
+        .await;
     assert_eq!(two.recorder.messages(), []);
 }
 
@@ -211,9 +206,7 @@ async fn without_threads_the_handler_gets_only_whole_databases_that_fit_in_memor
             (limits.uses_threads, limits.sends_parts) = (false, sends_parts);
             limits.message_bytes_max = LIMIT as u64;
         };
-        let mut config = default_config(2);
-        set(&mut config);
-        let (one, two, _) = connect_to(Member::of(config), Fault::None, set);
+        let (one, two, _) = connect_to(Member::of(config_with(2, set)), Fault::None, set);
         let error =
             send(&one, SnapshotBody::until_end(bound(LIMIT + 1))).outcome().await.unwrap_err();
         assert!(error.to_string().contains("raise message_bytes_max"), "{error}");
@@ -244,11 +237,11 @@ async fn sends_a_file_from_its_position() {
 async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
     for ending in ["remove", "stop the sender", "stop the receiver"] {
         let (one, two, link) = connect(Fault::None, |config| {
-            slow(config);
+            slow(true)(config);
             config.timeouts.resume = ms(100);
         });
         let sent = send(&one, endless());
-        until(|| link.passed.load(Relaxed) > 100_000).await;
+        link.begun().await;
         match ending {
             "remove" => one.transport.remove_peer(TWO),
             "stop the sender" => one.transport.stop().await,
@@ -257,28 +250,23 @@ async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
         assert!(sent.outcome().await.is_err(), "{ending}");
         assert_eq!(one.recorder.snapshots(), ["lost"], "{ending}");
         two.transport.stop().await;
-        until(|| matches!(two.recorder.databases()[..], [Err(_)])).await;
+        wait_until("the receiver", || matches!(two.recorder.databases()[..], [Err(_)])).await;
         assert_eq!(two.recorder.messages(), []);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_peer_is_given_up_before_the_body_is_read() {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::Silent);
-    let (one, start) = (Member::start(1, &network), Instant::now());
-    one.transport.add_peer(TWO, &[url("two")]).unwrap();
+    let start = Instant::now();
+    let (_network, one) = dialing(Endpoint::Silent);
     assert!(send(&one, endless()).outcome().await.is_err());
     assert_eq!(start.elapsed().as_secs(), 5);
 }
 
 #[tokio::test]
 async fn the_sender_learns_why_the_receiver_refuses() {
-    let (one, _, link) = connect(Fault::None, |_| {});
-    let mut config = default_config(2);
-    config.snapshot_limits.database_bytes_max = 1 << 20;
-    let small = Member::of(config);
-    *link.to.lock().unwrap() = small.transport.clone();
+    let small = config_with(2, |config| config.snapshot_limits.database_bytes_max = 1 << 20);
+    let (one, _two, _) = connect_to(Member::of(small), Fault::None, |_| {});
     let error = send(&one, endless()).outcome().await.unwrap_err();
     assert!(error.to_string().contains("larger than this member allows"), "{error}");
 }

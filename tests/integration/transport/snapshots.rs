@@ -3,7 +3,6 @@
 use super::support::*;
 use raftwire::transport::SnapshotBody;
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::net::TcpListener;
 
 /// The largest piece that is read and written at once.
 const PIECE: usize = 256 << 10;
@@ -25,7 +24,7 @@ fn as_one_request(config: &mut TransportConfig) {
 
 /// Waits until a condition holds. Virtual time stops while a thread blocks, so this measures real time.
 #[allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
-async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+async fn spin_until(what: &str, mut holds: impl FnMut() -> bool) {
     let start = std::time::Instant::now();
     while !holds() {
         assert!(start.elapsed() < Duration::from_secs(30), "not in time: {what}");
@@ -33,10 +32,17 @@ async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
+/// Lets the other tasks run. `settle` would hang, because virtual time stops while a thread blocks.
+async fn yield_times(count: usize) {
+    for _ in 0..count {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// Waits for the outcome of the next snapshot.
 pub(crate) async fn outcome(member: &Member) -> &'static str {
     let mut outcomes = Vec::new();
-    wait_until("an outcome", || {
+    spin_until("an outcome", || {
         outcomes = member.recorder.snapshots();
         !outcomes.is_empty()
     })
@@ -47,8 +53,7 @@ pub(crate) async fn outcome(member: &Member) -> &'static str {
 
 #[tokio::test(start_paused = true)]
 async fn sends_the_message_and_the_whole_database() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     for (index, len) in (1..).zip([0, 1, PIECE - 1, PIECE, PIECE + 1, 5 * PIECE + 7]) {
         let (sent, expected) = (snapshot(index, len / 9), database(len));
         one.transport.send_snapshot(&sent, body(expected.clone())).unwrap();
@@ -85,8 +90,7 @@ impl Read for Failing {
 
 #[tokio::test(start_paused = true)]
 async fn the_peer_discards_an_incomplete_database() {
-    let network = Network::default();
-    let [one, two] = pair_with(&network, as_one_request).await;
+    let [one, two] = pair_with(&Network::default(), as_one_request).await;
     let announced = 3 * PIECE;
     let fail = || Err(io::Error::other("bad disk"));
     let cases: [(usize, End, &str); 6] = [
@@ -105,7 +109,7 @@ async fn the_peer_discards_an_incomplete_database() {
         let errors = one.recorder.events("post to 2 failed: Snapshot");
         assert!(errors.last().unwrap().contains(reason), "{errors:?}");
         let mut databases = Vec::new();
-        wait_until("the end of the reader", || {
+        spin_until("the end of the reader", || {
             databases.extend(two.recorder.databases());
             !databases.is_empty()
         })
@@ -138,10 +142,7 @@ async fn refuses_what_cannot_be_sent() {
 /// A peer that accepts the snapshot must answer in time, and one that accepts nothing must fail earlier.
 #[tokio::test(start_paused = true)]
 async fn a_silent_peer_is_given_up() {
-    let network = Network::default();
-    network.set(&url("two"), Endpoint::Silent);
-    let one = Member::with(1, &network, as_one_request);
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (_network, one) = dialing_with(Endpoint::Silent, as_one_request);
     for (len, seconds, reason) in [(10, 120..=121, "ReadTimeout"), (1 << 20, 5..=7, "WriteTimeout")]
     {
         let start = Instant::now();
@@ -157,19 +158,13 @@ async fn a_silent_peer_is_given_up() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
     for ending in ["remove", "stop the sender", "stop the receiver"] {
-        let network = Network::default();
-        let [one, two] = pair_with(&network, as_one_request).await;
+        let [one, two] = pair_with(&Network::default(), as_one_request).await;
         // The reader blocks until the test ends.
         let (release, released) = std::sync::mpsc::channel::<()>();
-        let reader = ReadUntil(released);
-        let body = SnapshotBody::new(
-            Read::chain(io::Cursor::new(database(PIECE)), reader),
-            2 * PIECE as u64,
-        );
+        let reader = Read::chain(io::Cursor::new(database(PIECE)), ReadUntil(released));
+        let body = SnapshotBody::new(reader, 2 * PIECE as u64);
         one.transport.send_snapshot(&snapshot(9, 10), body).unwrap();
-        for _ in 0..1000 {
-            tokio::task::yield_now().await;
-        }
+        yield_times(1000).await;
         match ending {
             "remove" => one.transport.remove_peer(MemberId(2)),
             "stop the sender" => one.transport.stop().await,
@@ -177,7 +172,7 @@ async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
         }
         assert_eq!(outcome(&one).await, "lost", "{ending}");
         drop(release);
-        wait_until("the end of the reader", || !two.recorder.databases().is_empty()).await;
+        spin_until("the end of the reader", || !two.recorder.databases().is_empty()).await;
         assert_eq!(two.recorder.messages(), []);
     }
 }
@@ -208,27 +203,21 @@ pub(crate) fn without_date(reply: &str) -> String {
     reply.split_inclusive('\n').filter(is_kept).collect()
 }
 
-/// A request from member 2. The body is one chunk.
-fn request(body: &[u8]) -> Vec<u8> {
-    let mut request = b"POST /raft/snapshot HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\
-        X-Etcd-Cluster-Id: cdf818194e3a8c32\r\nX-Min-Cluster-Version: 3.0.0\r\nX-Server-From: 2\r\n\
-        X-Server-Version: 3.4.23\r\n\r\n"
-        .to_vec();
-    if !body.is_empty() {
-        write!(request, "{:x}\r\n", body.len()).unwrap();
-        request.extend_from_slice(body);
-        request.extend_from_slice(b"\r\n");
-    }
-    request.extend_from_slice(b"0\r\n\r\n");
-    request
+/// Starts member 1 in the cluster of the transcripts.
+fn receiver(set: impl FnOnce(&mut TransportConfig)) -> Member {
+    Member::with_peer_and(|config| {
+        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
+        set(config);
+    })
 }
 
-/// A frame of the `message` stream.
-fn frame(message: &Message) -> Vec<u8> {
-    let mut queue = raftwire::buf::WriteQueue::new();
-    raftwire::codec::message::Encoder::new(codec_config()).encode(message, &mut queue).unwrap();
-    let len = queue.len();
-    bytes::Buf::copy_to_bytes(&mut queue, len).to_vec()
+/// A request from member 2. The body is one chunk.
+fn request(body: &[u8]) -> Vec<u8> {
+    let head = b"POST /raft/snapshot HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\
+        X-Etcd-Cluster-Id: cdf818194e3a8c32\r\nX-Min-Cluster-Version: 3.0.0\r\nX-Server-From: 2\r\n\
+        X-Server-Version: 3.4.23\r\n\r\n";
+    let body = if body.is_empty() { Vec::new() } else { chunk(body) };
+    [head, &body[..], LAST_CHUNK].concat()
 }
 
 fn to_one(message: Message) -> Message {
@@ -237,10 +226,7 @@ fn to_one(message: Message) -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn answers_as_etcd_does() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-        config.snapshot_limits.message_bytes_max = 1 << 20;
-    });
+    let member = receiver(|config| config.snapshot_limits.message_bytes_max = 1 << 20);
     let ok = [&frame(&to_one(snapshot(9, 10)))[..], &database(100)].concat();
     let mut client = member.connect();
     for (name, body) in [
@@ -262,31 +248,20 @@ async fn answers_as_etcd_does() {
 
 #[tokio::test(start_paused = true)]
 async fn refuses_snapshots_that_raft_cannot_process() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-    });
+    let member = receiver(|_| {});
     member.transport.remove_peer(MemberId(0xdead));
     let removed = Message { from: MemberId(0xdead), ..to_one(snapshot(9, 10)) };
     let elsewhere = Message { to: MemberId(5), ..to_one(snapshot(9, 10)) };
     let without = to_one(message(MessageType::SNAP, 2, 1));
     for (message, status, text) in [
-        (
-            removed,
-            500,
-            "failed to process raft message (cannot process message from removed member)",
-        ),
-        (
-            elsewhere,
-            500,
-            "failed to process raft message (cannot process message to mismatch member)",
-        ),
-        (without, 400, "failed to decode raft message (the message has no snapshot)"),
+        (removed, 500, "process raft message (cannot process message from removed member)"),
+        (elsewhere, 500, "process raft message (cannot process message to mismatch member)"),
+        (without, 400, "decode raft message (the message has no snapshot)"),
     ] {
-        let mut client = member.connect();
-        client.0.write_all(&request(&frame(&message))).await.unwrap();
+        let mut client = member.ask(request(&frame(&message))).await;
         let (line, body) = client.response().await;
         assert!(line.starts_with(&format!("HTTP/1.1 {status} ")), "{line}");
-        assert_eq!(body, format!("{text}\n"));
+        assert_eq!(body, format!("failed to {text}\n"));
     }
     assert_eq!(member.recorder.databases(), []);
     assert_eq!(member.recorder.messages(), []);
@@ -295,11 +270,8 @@ async fn refuses_snapshots_that_raft_cannot_process() {
 /// The peer refuses a snapshot before it has received all of it. The sender still learns the reason.
 #[tokio::test(start_paused = true)]
 async fn an_early_refusal_ends_the_request() {
-    let network = Network::default();
-    let one = Member::start(1, &network);
-    let two = Member::with(2, &network, |config| config.cluster = ClusterId(8));
-    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let two = Member::with(2, &Network::default(), |config| config.cluster = ClusterId(8));
+    let (_network, one) = dialing(Endpoint::Member(two.transport.clone()));
     one.transport.send_snapshot(&snapshot(9, 10), body(database(20 * PIECE))).unwrap();
     assert_eq!(outcome(&one).await, "lost");
     assert_eq!(one.recorder.events("post to 2"), ["post to 2 failed: ClusterMismatch"]);
@@ -329,42 +301,28 @@ async fn refuses_a_database_above_the_limit_and_tells_the_sender() {
 
 #[tokio::test(start_paused = true)]
 async fn receives_a_limited_number_at_once() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-        config.snapshot_limits.receiving_max = 1;
-    });
+    let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
     let request = request(&frame(&to_one(snapshot(9, 10))));
-    let mut first = member.connect();
     let (start, end) = request.split_at(request.len() - 5);
-    first.0.write_all(start).await.unwrap();
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-    let mut second = member.connect();
-    second.0.write_all(&request).await.unwrap();
+    let mut first = member.ask(start).await;
+    yield_times(100).await;
+    let mut second = member.ask(&request).await;
     assert_eq!(second.response().await.1, "too many snapshots\n");
     first.0.write_all(end).await.unwrap();
     assert_eq!(first.response().await.0, "HTTP/1.1 204 No Content");
-    let mut third = member.connect();
-    third.0.write_all(&request).await.unwrap();
+    let mut third = member.ask(&request).await;
     assert_eq!(third.response().await.0, "HTTP/1.1 204 No Content");
 }
 
 #[tokio::test(start_paused = true)]
 async fn newer_connections_do_not_end_a_snapshot() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-        config.connections_max = 2;
-    });
+    let member = receiver(|config| config.connections_max = 2);
     let request = request(&frame(&to_one(snapshot(9, 10))));
-    let mut sender = member.connect();
     let (start, end) = request.split_at(request.len() - 5);
-    sender.0.write_all(start).await.unwrap();
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
+    let mut sender = member.ask(start).await;
+    yield_times(100).await;
     let newer: Vec<_> = (0..10).map(|_| member.connect()).collect();
-    wait_until("evictions", || member.recorder.events("too many connections").len() == 8).await;
+    spin_until("evictions", || member.recorder.events("too many connections").len() == 8).await;
     sender.0.write_all(end).await.unwrap();
     assert_eq!(sender.response().await.0, "HTTP/1.1 204 No Content");
     // Afterwards the connection is the oldest one without a stream.
@@ -378,37 +336,27 @@ async fn newer_connections_do_not_end_a_snapshot() {
 /// A client that sends a byte a second must not keep others from sending their snapshots.
 #[tokio::test(start_paused = true)]
 async fn a_slow_client_loses_the_place_of_its_snapshot() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-        config.snapshot_limits.receiving_max = 1;
-    });
+    let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
     let request = request(&frame(&to_one(snapshot(9, 1000))));
-    let mut slow = member.connect();
-    slow.0.write_all(&request[..request.len() - 500]).await.unwrap();
+    let mut slow = member.ask(&request[..request.len() - 500]).await;
     for byte in &request[request.len() - 500..][..6] {
         assert_eq!(member.recorder.events("refused"), [""; 0]);
         sleep(ms(1000)).await;
         let _ = slow.0.write_all(&[*byte]).await;
     }
     assert!(slow.response().await.1.contains("less than 64 KiB received in 5s"));
-    let mut next = member.connect();
-    next.0.write_all(&request).await.unwrap();
+    let mut next = member.ask(&request).await;
     assert_eq!(next.response().await.0, "HTTP/1.1 204 No Content");
 }
 
 #[tokio::test(start_paused = true)]
 async fn strangers_do_not_take_the_places_of_peers() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-        config.snapshot_limits.receiving_max = 1;
-    });
-    member.transport.add_peer(MemberId(3), &["http://10.0.0.3:2380".parse().unwrap()]).unwrap();
+    let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
+    member.transport.add_peer(MemberId(3), &[url("10.0.0.3")]).unwrap();
     let request = request(&frame(&to_one(snapshot(9, 10))));
     let mut stranger = member.connect_from(Some("10.1.0.1"));
     stranger.0.write_all(&request[..request.len() - 5]).await.unwrap();
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
+    yield_times(100).await;
     let mut peer = member.connect_from(Some("10.0.0.3"));
     peer.0.write_all(&request).await.unwrap();
     assert_eq!(peer.response().await.0, "HTTP/1.1 204 No Content");
@@ -416,22 +364,15 @@ async fn strangers_do_not_take_the_places_of_peers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_peer_loses_the_place_of_its_snapshot() {
-    let member = Member::with_peer_and(|config| {
-        config.cluster = ClusterId(0xcdf8_1819_4e3a_8c32);
-        config.snapshot_limits.receiving_max = 1;
-    });
+    let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
     member.add_undialed_peer(3);
     let request = request(&frame(&to_one(snapshot(9, 10))));
-    let mut removed = member.connect();
-    removed.0.write_all(&request[..request.len() - 5]).await.unwrap();
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
+    let mut removed = member.ask(&request[..request.len() - 5]).await;
+    yield_times(100).await;
     member.transport.remove_peer(MemberId(2));
     removed.closed().await;
-    let mut next = member.connect();
     let text = String::from_utf8_lossy(&request).replace("X-Server-From: 2", "X-Server-From: 3");
-    next.0.write_all(text.as_bytes()).await.unwrap();
+    let mut next = member.ask(text).await;
     // The message names the removed member.
     assert!(next.response().await.1.contains("removed member"));
 }
@@ -439,13 +380,8 @@ async fn a_removed_peer_loses_the_place_of_its_snapshot() {
 /// Over TCP, the kernel sends the file.
 #[tokio::test]
 async fn sends_a_file_over_tcp() {
-    let mut config = default_config(1);
-    as_one_request(&mut config);
-    let one = Member::of(config);
-    let two = Member::of(default_config(2));
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-    two.transport.serve(listener).unwrap();
+    let one = Member::of(config_with(1, as_one_request));
+    let (two, url) = Member::listening(default_config(2));
     one.transport.add_peer(MemberId(2), &[url]).unwrap();
     for len in [0, 1, 9 << 20] {
         let expected = database(len);
@@ -494,10 +430,8 @@ async fn a_remote_receives_snapshots() {
 /// The peer does not know this member, so it refuses the streams.
 #[tokio::test(start_paused = true)]
 async fn an_accepted_snapshot_makes_the_peer_active() {
-    let network = Network::default();
-    let [one, two] = [1, 2].map(|id| Member::start(id, &network));
-    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let two = Member::start(2, &Network::default());
+    let (_network, one) = dialing(Endpoint::Member(two.transport.clone()));
     sleep(ms(2000)).await;
     assert_eq!(one.peer(2).disconnections, 0);
     one.transport.send_snapshot(&snapshot(9, 10), body(database(100))).unwrap();

@@ -1,7 +1,7 @@
 //! Starting, stopping and dropping a transport.
 
+use super::strangers::Busy;
 use super::support::*;
-use raftwire::transport::{HttpHandler, HttpRequest, ResponseFuture};
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,19 +11,14 @@ async fn stop_ends_all_tasks() {
         Endpoint::Refuses,
         Endpoint::NeverConnects,
         Endpoint::Silent,
-        Endpoint::Responds(STREAM_HEAD.as_bytes().to_vec(), None),
+        responds(STREAM_HEAD),
         Endpoint::Responds(STREAM_HEAD.as_bytes()[..9].to_vec(), None),
     ] {
-        let network = Network::default();
-        network.set(&url("two"), reaches);
-        let member = Member::start(1, &network);
-        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (network, member) = dialing(reaches);
         sleep(ms(1500)).await;
         let mut waiting = member.connect();
         let blocked = member.open("msgapp").await;
-        for index in 0..40 {
-            member.transport.send(&append(index, &[4000])).unwrap();
-        }
+        member.send_appends(0..40);
         settle().await;
         let start = Instant::now();
         member.transport.stop().await;
@@ -41,8 +36,7 @@ async fn stop_ends_all_tasks() {
 
 #[tokio::test(start_paused = true)]
 async fn two_members_stop_one_after_the_other() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let [one, two] = pair(&Network::default()).await;
     sleep(Duration::from_secs(2)).await;
     one.transport.stop().await;
     settle().await;
@@ -65,13 +59,12 @@ async fn a_refused_message_causes_no_event() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stopped_transport_refuses_all_calls() {
-    let network = Network::default();
-    let [one, _two] = pair(&network).await;
+    let [one, _two] = pair(&Network::default()).await;
     one.transport.stop().await;
     assert!(matches!(one.transport.add_peer(MemberId(3), &[]), Err(TransportError::Stopped)));
     let (socket, _far) = tokio::io::duplex(10);
     assert!(matches!(one.transport.accept(Box::new(socket), None), Err(TransportError::Stopped)));
-    let sent = one.transport.send(&control(MessageType::HEARTBEAT, 1, 2, 1));
+    let sent = one.transport.send(&heartbeat(1));
     assert_eq!(sent, Err(SendError::Stopped));
     assert_eq!(one.transport.send(&append(1, &[1])), Err(SendError::Stopped));
     let started = one.transport.start(one.recorder.clone(), &Handle::current());
@@ -80,16 +73,13 @@ async fn a_stopped_transport_refuses_all_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn dropping_the_last_clone_closes_all_connections() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    network.set(&url("two"), Endpoint::Responds(STREAM_HEAD.as_bytes().to_vec(), None));
-    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (network, member) = dialing(responds(STREAM_HEAD));
     let mut stream = member.open("message").await;
     let mut waiting = member.connect();
     let clone = member.transport.clone();
     drop(member.transport);
     settle().await;
-    clone.send(&control(MessageType::HEARTBEAT, 1, 2, 1)).unwrap();
+    clone.send(&heartbeat(1)).unwrap();
     let (bytes, is_closed) = stream.read_for(ms(5)).await;
     assert!(!bytes.is_empty() && !is_closed);
     drop(clone);
@@ -108,8 +98,7 @@ async fn peers_can_be_added_before_the_transport_starts() {
     let two = Member::start(2, &network);
     two.add_undialed_peer(1);
     network.set(&url("two"), Endpoint::Member(two.transport.clone()));
-    let mut config = default_config(1);
-    config.dial = Some(Arc::new(network.clone()));
+    let config = config_with(1, |config| config.dial = Some(Arc::new(network.clone())));
     let transport = Transport::<Message>::new(config).unwrap();
     transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     assert_eq!(transport.send(&append(1, &[1])), Err(SendError::NoStream));
@@ -155,8 +144,7 @@ async fn stop_releases_the_handler() {
 #[tokio::test(start_paused = true)]
 async fn every_opened_event_is_followed_by_an_ended_event() {
     for is_removed in [true, false] {
-        let network = Network::default();
-        let [one, _two] = pair(&network).await;
+        let [one, _two] = pair(&Network::default()).await;
         if is_removed {
             one.transport.remove_peer(MemberId(2));
         } else {
@@ -170,9 +158,7 @@ async fn every_opened_event_is_followed_by_an_ended_event() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_requested_during_a_stop_reports_both_events_or_none() {
-    let network = Network::default();
-    let member = Member::start(1, &network);
-    member.add_undialed_peer(2);
+    let member = Member::with_peer();
     let _stream = member.open("msgapp").await;
     // The socket accepts only a part of the response head.
     let (mut client, far) = tokio::io::duplex(10);
@@ -188,18 +174,12 @@ async fn a_stream_requested_during_a_stop_reports_both_events_or_none() {
 
 #[tokio::test]
 async fn a_stop_timeout_of_zero_still_reports_lost_messages() {
-    let network = Network::default();
-    let member = Member::with(1, &network, |config| config.timeouts.stop = Duration::ZERO);
+    let (member, url) = Member::listening(config_with(1, |it| it.timeouts.stop = Duration::ZERO));
     member.add_undialed_peer(2);
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    member.transport.serve(listener).unwrap();
-    let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
+    let mut client = tokio::net::TcpStream::connect(address_of(&url)).await.unwrap();
     client.write_all(stream_request("msgapp", 2, 1, "HTTP/1.1").as_bytes()).await.unwrap();
     assert!(read_head(&mut client).await.starts_with("HTTP/1.1 200 OK\r\n"));
-    while !member.peer(2).streams[0].is_outgoing_open {
-        sleep(ms(1)).await;
-    }
+    wait_until("the stream", || member.peer(2).streams[0].is_outgoing_open).await;
     // More than the system's socket buffers hold.
     let data = Some(Bytes::from(vec![1; 8 << 20]));
     let mut sent = append(1, &[0]);
@@ -229,22 +209,18 @@ async fn every_message_is_written_or_reported_as_lost() {
             state ^= state << 17;
             state % below
         };
-        let network = Network::default();
-        let member = Member::with(1, &network, |config| {
+        let member = Member::with_peer_and(|config| {
             config.queue.messages_max = 50;
             config.codec.limits.entry_bytes_max = 9000;
             config.codec.limits.message_bytes_max = 9000;
         });
-        member.add_undialed_peer(2);
         let mut clients: Vec<Client> = Vec::new();
         let mut sent = 0;
         for _ in 0..300 {
             match random(10) {
                 0 => {
-                    let mut client = member.connect();
                     let kind = ["msgapp", "message"][random(2) as usize];
-                    client.send(&stream_request(kind, 2, 1, "HTTP/1.1")).await;
-                    clients.push(client);
+                    clients.push(member.ask(stream_request(kind, 2, 1, "HTTP/1.1")).await);
                 }
                 1 if !clients.is_empty() => {
                     clients.swap_remove(random(clients.len() as u64) as usize);
@@ -302,21 +278,8 @@ async fn concurrent_add_and_remove_leave_a_dialed_peer() {
         });
         removed.await.unwrap();
         added.await.unwrap().unwrap();
-        let failing = async {
-            while member.recorder.events("failed: Dial").len() < 2 {
-                sleep(ms(1)).await;
-            }
-        };
+        let failing = wait_until("dials", || member.recorder.events("failed: Dial").len() >= 2);
         assert!(timeout(Duration::from_secs(5), failing).await.is_ok(), "round {round}");
-    }
-}
-
-/// Dials a peer that never answers a request, and never sends a complete one.
-struct NeverAnswers;
-
-impl HttpHandler for NeverAnswers {
-    fn answer(&self, _: HttpRequest) -> ResponseFuture {
-        Box::pin(std::future::pending())
     }
 }
 
@@ -325,29 +288,23 @@ async fn stop_takes_a_second_at_most_whatever_the_sockets_do() {
     let network = Network::default();
     network.set(&url("silent"), Endpoint::Silent);
     network.set(&url("lost"), Endpoint::NeverConnects);
-    let one =
-        Member::with(1, &network, |config| config.http_handler = Some(Arc::new(NeverAnswers)));
+    let one = Member::with(1, &network, |config| config.http_handler = Some(Arc::new(Busy)));
     for (peer, name) in [(2, "silent"), (3, "lost")] {
         one.transport.add_peer(MemberId(peer), &[url(name)]).unwrap();
     }
     settle().await;
     // These messages wait for responses, and for connections.
     for to in [2, 3] {
-        one.send_all(&[
-            control(MessageType::HEARTBEAT, 1, to, 1),
-            control(MessageType::APP, 1, to, 1),
-        ]);
+        one.send_all(&[MessageType::HEARTBEAT, MessageType::APP].map(|it| control(it, 1, to, 1)));
     }
     // This stream accepts nothing.
     let _stream = one.open(MSGAPP).await;
     one.send_all(&appends(&[100_000, 100_000]));
     // One request has no answer, one no end, and one no body.
     let mut clients = [(); 3].map(|()| one.connect());
-    let post = stream_request(MSGAPP, 2, 1, "HTTP/1.1");
-    let post = post.replace("GET /raft/stream/msgapp/2", "POST /raft");
     clients[0].send(UNKNOWN_REQUEST).await;
     clients[1].send("GET /raft").await;
-    clients[2].send(&post.replace("Host", "Content-Length: 100\r\nHost")).await;
+    clients[2].send(&post_head("Content-Length: 100")).await;
     settle().await;
     let start = Instant::now();
     one.transport.stop().await;

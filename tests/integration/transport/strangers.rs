@@ -1,7 +1,6 @@
 //! What a client that is no member can hold on the peer port, and for how long.
 
 use super::support::*;
-use raftwire::buf::{Pool, PoolConfig};
 use raftwire::raftpb::Wire;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 
@@ -15,7 +14,7 @@ impl HttpHandler for Echo {
 }
 
 /// Never answers.
-struct Busy;
+pub(super) struct Busy;
 
 impl HttpHandler for Busy {
     fn answer(&self, _: HttpRequest) -> ResponseFuture {
@@ -48,8 +47,7 @@ async fn a_body_that_never_ends_is_cut_off_after_5_s() {
         ("Content-Length: 60000", "", 1000),
     ] {
         let start = Instant::now();
-        let mut client = member.connect();
-        client.send(&format!("POST /a HTTP/1.1\r\n{framing}\r\n\r\n")).await;
+        let mut client = member.ask(format!("POST /a HTTP/1.1\r\n{framing}\r\n\r\n")).await;
         while client.0.write_all(drop.as_bytes()).await.is_ok() && start.elapsed() < ms(5600) {
             sleep(ms(every)).await;
         }
@@ -98,8 +96,7 @@ async fn responses_that_nobody_reads_do_not_pile_up() {
 #[tokio::test(start_paused = true)]
 async fn an_announced_body_above_the_limit_is_refused_at_once() {
     let member = Member::with_peer_and(|config| config.http_handler = Some(Arc::new(Echo)));
-    let mut client = member.connect();
-    client.send("POST /a HTTP/1.1\r\nContent-Length: 65537\r\n\r\n").await;
+    let mut client = member.ask("POST /a HTTP/1.1\r\nContent-Length: 65537\r\n\r\n").await;
     let start = Instant::now();
     assert_eq!(client.response().await.0, "HTTP/1.1 413 Request Entity Too Large");
     assert!(client.closed().await - start <= ms(501));
@@ -110,8 +107,7 @@ async fn an_announced_body_above_the_limit_is_refused_at_once() {
 async fn the_connection_ends_after_a_request_of_http_1_0() {
     let member = Member::with_peer();
     for headers in ["", "Connection: keep-alive\r\n"] {
-        let mut client = member.connect();
-        client.send(&format!("GET /raft/probing HTTP/1.0\r\n{headers}\r\n")).await;
+        let mut client = member.ask(format!("GET /raft/probing HTTP/1.0\r\n{headers}\r\n")).await;
         let (read, is_closed) = client.read_for(ms(501)).await;
         let text = String::from_utf8(read).unwrap();
         assert!(text.contains("Connection: close\r\n") && is_closed, "{text}");
@@ -121,13 +117,9 @@ async fn the_connection_ends_after_a_request_of_http_1_0() {
 /// Clients announce large messages and send most of them. The messages of a peer must still find memory.
 #[tokio::test(start_paused = true)]
 async fn unfinished_messages_of_strangers_do_not_stop_peers() {
-    let mut pool = PoolConfig::default();
-    pool.budget_bytes = 16 << 20;
-    let member = Member::with_peer_and(|config| config.pool = Pool::new(pool));
-    member.transport.add_peer(MemberId(3), &["http://10.0.0.3:2380".parse().unwrap()]).unwrap();
-    let head =
-        stream_request(MSGAPP, 2, 1, "HTTP/1.1").replace("GET /raft/stream/msgapp/2", "POST /raft");
-    let with_length = |length| head.replace("Host", &format!("Content-Length: {length}\r\nHost"));
+    let member = Member::with_peer_and(|config| config.pool = pool(16 << 20));
+    member.transport.add_peer(MemberId(3), &[url("10.0.0.3")]).unwrap();
+    let with_length = |length| post_head(&format!("Content-Length: {length}"));
     let mut strangers = Vec::new();
     for number in 0..40 {
         let mut client = member.connect_from(Some(&format!("10.1.0.{number}")));

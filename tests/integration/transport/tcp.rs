@@ -1,45 +1,30 @@
 //! Two members over TCP, in real time.
 
 use super::support::*;
+use crate::support::tcp::start;
 use raftwire::codec::CodecConfig;
 use raftwire::codec::framed::MsgAppV2;
 use raftwire::transport::SnapshotBody;
 use std::io::{Read, Write};
-use std::net::TcpListener;
 use tokio_util::codec::Encoder;
 
 /// Starts two members with all streams open. Returns their addresses too.
 pub(crate) async fn pair_over_tcp(
     set: impl Fn(&mut TransportConfig),
-) -> (Vec<Member>, Vec<PeerUrl>) {
-    let mut members = Vec::new();
-    let mut urls = Vec::new();
-    for id in [1, 2] {
-        let mut config = default_config(id);
-        set(&mut config);
-        let scheme = if config.tls.is_some() { "https" } else { "http" };
-        let member = Member::of(config);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        urls.push(format!("{scheme}://{}", listener.local_addr().unwrap()).parse().unwrap());
-        member.transport.serve(listener).unwrap();
-        members.push(member);
-    }
-    members[0].transport.add_peer(MemberId(2), &urls[1..]).unwrap();
-    members[1].transport.add_peer(MemberId(1), &urls[..1]).unwrap();
-    let opening = async {
-        while !members.iter().all(|member| all_open(&member.transport.stats()[0])) {
-            sleep(ms(1)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), opening).await.unwrap();
-    (members, urls)
+) -> ([Member; 2], [PeerUrl; 2]) {
+    let [(one, first), (two, second)] = [1, 2].map(|id| Member::listening(config_with(id, &set)));
+    let urls = [first, second];
+    one.transport.add_peer(MemberId(2), &urls[1..]).unwrap();
+    two.transport.add_peer(MemberId(1), &urls[..1]).unwrap();
+    wait_until("all streams", || all_open(&one.peer(2)) && all_open(&two.peer(1))).await;
+    ([one, two], urls)
 }
 
 #[tokio::test]
 async fn heartbeats_flow_while_snapshots_are_sent() {
     const SNAPSHOTS: usize = 3;
     let (members, _) = pair_over_tcp(|_| {}).await;
-    let [one, two] = &members[..] else { panic!("a pair") };
+    let [one, two] = &members;
     let sent = snapshot(9, 20 << 20);
     let types = [MessageType::HEARTBEAT_RESP, MessageType::HEARTBEAT];
     let mut received = [0, 0];
@@ -87,7 +72,7 @@ async fn heartbeats_flow_while_snapshots_are_sent() {
 async fn messages_sent_right_before_a_stop_arrive() {
     for round in 0..30 {
         let (members, _) = pair_over_tcp(|config| config.timeouts.stop = ms(30_000)).await;
-        let [one, two] = &members[..] else { panic!("a pair") };
+        let [one, two] = &members;
         let bytes = [0, 1000, 1 << 20][round % 3];
         let sent: Vec<_> = (0..10).map(|index| append(index, &[bytes])).collect();
         let votes: Vec<_> = (0..10).map(|index| control(MessageType::VOTE, 1, 2, index)).collect();
@@ -97,31 +82,14 @@ async fn messages_sent_right_before_a_stop_arrive() {
         }
         one.transport.stop().await;
         assert_eq!(one.recorder.losses(), [], "round {round}");
-        let mut received = Vec::new();
-        let receiving = async {
-            while received.len() < 20 {
-                received.extend(two.recorder.messages());
-                sleep(ms(1)).await;
-            }
-        };
-        let is_whole = timeout(Duration::from_secs(30), receiving).await.is_ok();
-        assert!(is_whole, "{} of 20 in round {round}", received.len());
+        let received = two.receive(20).await;
         let of = |wanted| received.iter().filter(move |message| message.message_type == wanted);
         assert!(of(MessageType::APP).eq(&sent) && of(MessageType::VOTE).eq(&votes));
         // The end of a stream arrives after its last message.
-        let closing = async {
-            while two.recorder.events("from 1 ended").len() < 2 {
-                sleep(ms(1)).await;
-            }
-        };
-        timeout(Duration::from_secs(30), closing).await.unwrap();
+        wait_until("the ends", || two.recorder.events("from 1 ended").len() >= 2).await;
         two.transport.stop().await;
-        assert_eq!(
-            two.recorder.events("from 1 ended: Closed").len(),
-            2,
-            "{:?}",
-            two.recorder.events("")
-        );
+        let closed = two.recorder.events("from 1 ended: Closed").len();
+        assert_eq!(closed, 2, "{:?}", two.recorder.events(""));
     }
 }
 
@@ -149,16 +117,10 @@ async fn short_entries_after_long_ones_are_delivered() {
     msgapp.write_all(&answer).await.unwrap();
     let receiving = async {
         let body_bytes = (answer.len() - STREAM_HEAD.len()) as u64;
-        while member.peer(1).streams.iter().all(|stream| stream.read_bytes < body_bytes) {
-            sleep(ms(1)).await;
-        }
+        let is_read = || member.peer(1).streams.iter().any(|it| it.read_bytes >= body_bytes);
+        wait_until("the first part", is_read).await;
         msgapp.write_all(&rest).await.unwrap();
-        let mut received = Vec::new();
-        while received.len() < sent.len() {
-            sleep(ms(1)).await;
-            received.extend(member.recorder.messages());
-        }
-        assert!(received == sent);
+        assert!(member.receive(sent.len()).await == sent);
     };
     timeout(Duration::from_secs(4), receiving).await.unwrap();
 }
@@ -169,15 +131,7 @@ async fn a_backlog_of_short_payloads_arrives_unchanged() {
     let (members, _) = pair_over_tcp(|config| config.socket.send_bytes = Some(100_000)).await;
     let sent: Vec<_> = (0..100).map(|at| append(10 + 64 * at, &[1024; 64])).collect();
     members[0].send_all(&sent);
-    let receiving = async {
-        let mut received = Vec::new();
-        while received.len() < sent.len() {
-            sleep(ms(1)).await;
-            received.extend(members[1].recorder.messages());
-        }
-        assert!(received == sent);
-    };
-    timeout(Duration::from_secs(20), receiving).await.unwrap();
+    assert!(members[1].receive(sent.len()).await == sent);
 }
 
 /// Sends useless requests, and reconnects whenever the member closes the connection.
@@ -215,23 +169,12 @@ async fn a_peer_connects_at_once_despite_300_unknown_clients() {
         }
         // The address of a peer may have more connections than these.
         let refusal = if last == 1 { "refused Some(404)" } else { "too many connections" };
-        let crowding = async {
-            while one.recorder.events(refusal).len() < 300 {
-                sleep(ms(1)).await;
-            }
-        };
-        timeout(Duration::from_secs(30), crowding).await.unwrap();
+        wait_until(refusal, || one.recorder.events(refusal).len() >= 300).await;
 
         let two = Member::of(default_config(2));
-        two.transport
-            .add_peer(MemberId(1), &[format!("http://{address}").parse().unwrap()])
-            .unwrap();
-        let opening = async {
-            while !two.peer(1).streams.iter().all(|stream| stream.is_incoming_open) {
-                sleep(ms(1)).await;
-            }
-        };
-        timeout(Duration::from_secs(30), opening).await.unwrap();
+        let url = format!("http://{address}").parse().unwrap();
+        two.transport.add_peer(MemberId(1), &[url]).unwrap();
+        wait_until("streams", || two.peer(1).streams.iter().all(|it| it.is_incoming_open)).await;
         assert_eq!(two.recorder.events("failed"), [""; 0], "from 127.0.0.{last}");
         clients.shutdown().await;
         two.transport.stop().await;
@@ -239,32 +182,31 @@ async fn a_peer_connects_at_once_despite_300_unknown_clients() {
     }
 }
 
+/// Blocks until the text `end` has arrived, and reads no further.
+fn read_until(socket: &mut std::net::TcpStream, end: &str) -> String {
+    let (mut text, mut byte) = (String::new(), [0]);
+    while !text.ends_with(end) {
+        socket.read_exact(&mut byte).unwrap();
+        text.push(byte[0].into());
+    }
+    text
+}
+
 #[test]
 fn one_yield_is_enough_to_write_before_blocking_the_thread() {
     const PEERS: [u64; 4] = [2, 3, 4, 5];
     let driver = Driver::start().unwrap();
     let raft = Arc::new(Recorder::default());
-    let config = default_config(1);
-    let transport = Transport::new(config).unwrap();
-    transport.start(raft.clone(), driver.handle()).unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    transport.serve(listener).unwrap();
+    let (transport, url) = start(default_config(1), raft.clone(), driver.handle());
     let mut sockets = Vec::new();
     for peer in PEERS {
         transport.add_peer(MemberId(peer), &[]).unwrap();
         for kind in ["msgapp", "message"] {
-            let mut socket = std::net::TcpStream::connect(address).unwrap();
+            let mut socket = std::net::TcpStream::connect(address_of(&url)).unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
             let request = stream_request(kind, peer, 1, "HTTP/1.1");
             socket.write_all(request.as_bytes()).unwrap();
-            let mut head = Vec::new();
-            while !head.ends_with(b"\r\n\r\n") {
-                let mut byte = [0];
-                socket.read_exact(&mut byte).unwrap();
-                head.extend(byte);
-            }
-            assert!(head.starts_with(b"HTTP/1.1 200 OK\r\n"));
+            assert!(read_until(&mut socket, "\r\n\r\n").starts_with("HTTP/1.1 200 OK\r\n"));
             sockets.push(socket);
         }
     }
@@ -274,30 +216,18 @@ fn one_yield_is_enough_to_write_before_blocking_the_thread() {
             let streams = transport.peer(MemberId(peer)).unwrap().streams;
             streams.iter().all(|stream| stream.is_outgoing_open)
         };
-        while !PEERS.into_iter().all(attached) {
-            sleep(ms(1)).await;
-        }
+        wait_until("the writers", || PEERS.into_iter().all(attached)).await;
         for round in 0..100 {
             for to in PEERS {
-                transport
-                    .send(&Message {
-                        to: MemberId(to),
-                        ..append(10 + round, &[1000 * to as usize])
-                    })
-                    .unwrap();
+                let append = append(10 + round, &[1000 * to as usize]);
+                transport.send(&Message { to: MemberId(to), ..append }).unwrap();
                 transport.send(&control(MessageType::HEARTBEAT, 1, to, round)).unwrap();
             }
             yield_once().await;
             // Blocking reads stand for an fsync. They block the driver's only thread.
             for socket in &mut sockets {
-                let mut line = Vec::new();
-                while !line.ends_with(b"\r\n") {
-                    let mut byte = [0];
-                    socket.read_exact(&mut byte).unwrap();
-                    line.extend(byte);
-                }
-                let size = std::str::from_utf8(&line).unwrap().trim_end();
-                let mut chunk = vec![0; usize::from_str_radix(size, 16).unwrap() + 2];
+                let size = read_until(socket, "\r\n");
+                let mut chunk = vec![0; usize::from_str_radix(size.trim_end(), 16).unwrap() + 2];
                 socket.read_exact(&mut chunk).unwrap();
             }
         }
@@ -316,11 +246,8 @@ async fn works_on_a_multi_threaded_runtime() {
         let transport = members[from as usize - 1].transport.clone();
         senders.push(tokio::spawn(async move {
             for index in 1..=MESSAGES {
-                let append = Message {
-                    from: MemberId(from),
-                    to: MemberId(to),
-                    ..append(index, &[index as usize % 9000])
-                };
+                let append = append(index, &[index as usize % 9000]);
+                let append = Message { from: MemberId(from), to: MemberId(to), ..append };
                 transport.send(&append).unwrap();
                 transport.send(&control(MessageType::HEARTBEAT, from, to, index)).unwrap();
                 if index % 100 == 0 {
@@ -332,17 +259,8 @@ async fn works_on_a_multi_threaded_runtime() {
     for sender in senders {
         sender.await.unwrap();
     }
-    let mut received = [Vec::new(), Vec::new()];
-    let receiving = async {
-        while received.iter().any(|received| received.len() < 2 * MESSAGES as usize) {
-            for (member, received) in members.iter().zip(&mut received) {
-                received.extend(member.recorder.messages());
-            }
-            sleep(ms(1)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), receiving).await.unwrap();
-    for received in received {
+    for member in &members {
+        let received = member.receive(2 * MESSAGES as usize).await;
         for message_type in [MessageType::APP, MessageType::HEARTBEAT] {
             let of = received.iter().filter(|message| message.message_type == message_type);
             assert!(of.map(|message| message.index).eq(1..=MESSAGES));
@@ -355,8 +273,7 @@ async fn works_on_a_multi_threaded_runtime() {
         assert_eq!(member.recorder.losses(), []);
     }
     for url in &urls {
-        let authority = PeerUrl::authority(url).to_owned();
-        let connected = tokio::net::TcpStream::connect(authority).await;
+        let connected = tokio::net::TcpStream::connect(address_of(url)).await;
         assert!(connected.is_err(), "it still listens");
     }
     let kinds = members[0].transport.stats()[0].streams.map(|stream| stream.kind);

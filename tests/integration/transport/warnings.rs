@@ -6,15 +6,12 @@ use tracing::{Dispatch, Level};
 
 #[tokio::test(start_paused = true)]
 async fn warns_at_once_only_about_what_does_not_go_away() {
-    let answer = |status: &str, version: &str, body: &str| {
-        let head = format!("HTTP/1.1 {status}\r\n{version}Content-Length: {}", body.len());
-        Some(Endpoint::Responds(format!("{head}\r\n\r\n{body}").into_bytes(), None))
-    };
+    let answer = |status, version, body| responds(response(status, version, body));
     // With a single subscriber, a thread without one could turn a line off for all threads.
     let _second = Dispatch::new(NoSubscriber::new());
     let version = "X-Server-Version: 3.6.0\r\n";
     for (endpoint, early, error) in [
-        (None, 0, "cannot connect"),
+        (Endpoint::Refuses, 0, "cannot connect"),
         (answer("503 Service Unavailable", "", "starting"), 0, "status 503: starting"),
         (answer("404 Not Found", version, ""), 0, "does not know this member"),
         (answer("412 Precondition Failed", version, "cluster ID mismatch"), 2, "another cluster"),
@@ -23,10 +20,7 @@ async fn warns_at_once_only_about_what_does_not_go_away() {
         let log = tracing_subscriber::fmt().with_max_level(Level::WARN);
         let _log = set_default(log.with_writer(file.reopen().unwrap()).finish());
         let warnings = || std::fs::read_to_string(&file).unwrap();
-        let network = Network::default();
-        endpoint.into_iter().for_each(|endpoint| network.set(&url("two"), endpoint));
-        let member = Member::with(1, &network, |config| config.timeouts.probe = Duration::ZERO);
-        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let (_network, member) = dialing_with(endpoint, |it| it.timeouts.probe = Duration::ZERO);
         sleep(Duration::from_secs(9)).await;
         assert_eq!(warnings().lines().count(), early, "{}", warnings());
         sleep(Duration::from_secs(20)).await;

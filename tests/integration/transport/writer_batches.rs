@@ -1,14 +1,10 @@
 //! Which bytes the writer hands to the socket in each call.
 
 use super::support::*;
-use raftwire::codec::framed::MessageStream;
-use tokio_util::codec::Encoder;
 
 #[tokio::test(start_paused = true)]
 async fn writes_a_single_message_in_one_call() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, []);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer(MSGAPP, []).await;
     let sent = appends(&[0, 1, 53, 1000, 4000]);
     let mut written = Vec::new();
     for message in &sent {
@@ -32,12 +28,9 @@ async fn writes_a_single_message_in_one_call() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_messages_sent_together_as_one_chunk() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, [plain(AcceptAll)]);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer(MSGAPP, [plain(AcceptAll)]).await;
     let sent = appends(&[100; 64]);
-    member.send_all(&sent);
-    settle().await;
+    member.send_and_settle(&sent).await;
     assert_eq!(decode_batches(MSGAPP, &script.written()), [sent]);
     script.finish();
     let stats = member.transport.peer(MemberId(2)).unwrap().streams[0];
@@ -52,12 +45,9 @@ async fn writes_payloads_of_4_kib_without_a_copy() {
         (&[4096, 10, 5000][..], vectored(5, AcceptAll)),
         (&[4096, 4096, 4096][..], vectored(7, AcceptAll)),
     ] {
-        let member = Member::with_peer();
-        let script = script(MSGAPP, [step]);
-        member.attach(MSGAPP, &script).await;
+        let (member, script) = writer(MSGAPP, [step]).await;
         let sent = appends(lens);
-        member.send_all(&sent);
-        settle().await;
+        member.send_and_settle(&sent).await;
         assert_eq!(decode_batches(MSGAPP, &script.written()), [sent], "{lens:?}");
         script.finish();
     }
@@ -69,21 +59,18 @@ async fn uses_plain_writes_if_the_socket_has_no_vectored_ones() {
     let script = script(MSGAPP, [plain(AcceptAll)]).not_vectored();
     member.attach(MSGAPP, &script).await;
     let sent = appends(&[4096, 10, 5000]);
-    member.send_all(&sent);
-    settle().await;
+    member.send_and_settle(&sent).await;
     assert_eq!(decode_batches(MSGAPP, &script.written()), [sent]);
     script.finish();
 }
 
 #[tokio::test(start_paused = true)]
 async fn flushes_once_when_no_more_messages_wait() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, [vectored(5, Accept(100)), any(Accept(5000)), any(AcceptAll)]);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) =
+        writer(MSGAPP, [vectored(5, Accept(100)), any(Accept(5000)), any(AcceptAll)]).await;
     assert_eq!(script.flushes(), 1, "after the head of the response");
     let sent = appends(&[4096, 10, 5000]);
-    member.send_all(&sent);
-    settle().await;
+    member.send_and_settle(&sent).await;
     assert_eq!((script.calls().len(), script.flushes()), (3, 1));
     assert_eq!(decode_batches(MSGAPP, &script.written()), [sent]);
     script.finish();
@@ -91,15 +78,11 @@ async fn flushes_once_when_no_more_messages_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn continues_a_partial_write() {
-    let member = Member::with_peer();
     let sent = appends(&[20, 4096, 0, 4097, 60]);
-    let mut expected = Vec::new();
     // First without a partial write, then with one at each position, then with many.
-    let whole = script(MSGAPP, [vectored(5, AcceptAll)]);
-    member.attach(MSGAPP, &whole).await;
-    member.send_all(&sent);
-    settle().await;
-    expected.extend(whole.written());
+    let (member, whole) = writer(MSGAPP, [vectored(5, AcceptAll)]).await;
+    member.send_and_settle(&sent).await;
+    let expected = whole.written();
     assert_eq!(decode_batches(MSGAPP, &expected), [&sent[..]]);
     whole.finish();
 
@@ -113,11 +96,8 @@ async fn continues_a_partial_write() {
             let script = script(MSGAPP, steps).then_always(AcceptAll);
             let script = if vectored { script } else { script.not_vectored() };
             member.attach(MSGAPP, &script).await;
-            member.send_all(&sent);
-            settle().await;
-            let written = script.written();
-
-            assert!(written == expected, "cut at {first}, vectored: {vectored}");
+            member.send_and_settle(&sent).await;
+            assert!(script.written() == expected, "cut at {first}, vectored: {vectored}");
             script.check();
         }
     }
@@ -125,8 +105,7 @@ async fn continues_a_partial_write() {
     {
         let script = script(MSGAPP, []).then_always(does);
         member.attach(MSGAPP, &script).await;
-        member.send_all(&sent);
-        settle().await;
+        member.send_and_settle(&sent).await;
         assert!(script.written() == expected, "{does:?} at a time");
         script.check();
     }
@@ -134,12 +113,10 @@ async fn continues_a_partial_write() {
 
 #[tokio::test(start_paused = true)]
 async fn messages_sent_during_a_write_form_the_next_chunk() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, [any(Accept(7)), any(Block), any(AcceptAll), plain(AcceptAll)]);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) =
+        writer(MSGAPP, [any(Accept(7)), any(Block), any(AcceptAll), plain(AcceptAll)]).await;
     let sent = appends(&[5000, 2, 3, 4]);
-    member.send_all(&sent[..1]);
-    settle().await;
+    member.send_and_settle(&sent[..1]).await;
     for message in &sent[1..] {
         member.transport.send(message).unwrap();
         settle().await;
@@ -157,12 +134,9 @@ async fn messages_sent_during_a_write_form_the_next_chunk() {
 async fn limits_the_bytes_of_a_batch() {
     const BATCH_BYTES_MAX: usize = 1 << 20;
     for len in [500, 10_000, 100_000, 300_000] {
-        let member = Member::with_peer();
-        let script = script(MSGAPP, []).then_always(AcceptAll);
-        member.attach(MSGAPP, &script).await;
+        let (member, script) = writer_then(MSGAPP, [], AcceptAll).await;
         let sent = appends(&vec![len; (8_000_000 / len).min(4000)]);
-        member.send_all(&sent);
-        settle().await;
+        member.send_and_settle(&sent).await;
         let written = script.written();
         let chunks = split_chunks(&written);
         let frame = len + 100;
@@ -178,12 +152,9 @@ async fn limits_the_bytes_of_a_batch() {
 
 #[tokio::test(start_paused = true)]
 async fn passes_at_most_1024_slices_to_a_call() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, []).then_always(AcceptAll);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer_then(MSGAPP, [], AcceptAll).await;
     let sent = [append(10, &[4096; 3000]), append(3010, &[4096; 2])];
-    member.send_all(&sent);
-    settle().await;
+    member.send_and_settle(&sent).await;
     let calls = script.calls();
     assert!(calls.iter().all(|call| call.slices.unwrap() <= 1024), "{calls:?}");
     assert_eq!(decode_batches(MSGAPP, &script.written()).concat(), sent);
@@ -262,8 +233,7 @@ async fn writes_no_chunks_for_http_1_0() {
     assert!(script.head().starts_with("HTTP/1.0 200 OK\r\n"), "{}", script.head());
     assert!(!script.head().contains("Transfer-Encoding"), "{}", script.head());
     let sent = appends(&[20, 30]);
-    member.send_all(&sent);
-    settle().await;
+    member.send_and_settle(&sent).await;
     let written = Bytes::from(script.written());
     let frames = decode_chunks(MSGAPP, &[written]);
     assert_eq!(frames[0].iter().map(|(_, message)| message.clone()).collect::<Vec<_>>(), sent);
@@ -277,9 +247,7 @@ async fn answers_to_messages_received_together_form_one_batch() {
     let pairs = [(); 2].map(|()| tokio::io::duplex(64 << 10));
     let (near, far): (Vec<_>, Vec<_>) = pairs.into_iter().unzip();
     let boxed = near.into_iter().map(|socket| Box::new(socket) as BoxSocket).collect();
-    let mut config = default_config(1);
-    config.dial = Some(Sockets::new(boxed));
-    let member = Member::of(config);
+    let member = Member::on_sockets(default_config(1), boxed);
     member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     let script = script(MESSAGE, [plain(AcceptAll)]);
     member.attach(MESSAGE, &script).await;
@@ -289,16 +257,8 @@ async fn answers_to_messages_received_together_form_one_batch() {
         transport.send(&control(MessageType::HEARTBEAT_RESP, 1, 2, index)).unwrap();
     });
     // 100 heartbeats, each in its own chunk.
-    let mut codec = MessageStream::<Message>::new(codec_config());
-    let mut stream = BytesMut::new();
-    for index in 0..100 {
-        let mut frame = BytesMut::new();
-        let heartbeat = Message { index, ..message(MessageType::HEARTBEAT, 2, 1) };
-        codec.encode(&heartbeat, &mut frame).unwrap();
-        stream.extend_from_slice(format!("{:x}\r\n", frame.len()).as_bytes());
-        stream.extend_from_slice(&frame);
-        stream.extend_from_slice(b"\r\n");
-    }
+    let heartbeats = (0..100).map(|index| control(MessageType::HEARTBEAT, 2, 1, index));
+    let stream: Vec<_> = heartbeats.flat_map(|heartbeat| chunk(&frame(&heartbeat))).collect();
     for mut socket in far {
         let mut request = vec![0; 1000];
         let len = socket.read(&mut request).await.unwrap();

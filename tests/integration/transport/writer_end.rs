@@ -8,19 +8,12 @@ async fn a_failed_write_reports_all_lost_messages() {
         [(Accept(0), "Io(Kind(WriteZero))"), (Fail(ErrorKind::BrokenPipe), "Io(Kind(BrokenPipe))")]
     {
         for taken in [None, Some(50)] {
-            let member = Member::with_peer();
             let steps = taken.map(|bytes| any(Accept(bytes))).into_iter();
-            let script = script(MESSAGE, steps.chain([any(Block), any(does)]));
-            member.attach(MESSAGE, &script).await;
+            let (member, script) = writer(MESSAGE, steps.chain([any(Block), any(does)])).await;
             let types = [MessageType::HEARTBEAT, MessageType::HEARTBEAT, MessageType::VOTE];
             // Three messages are being written. Two more wait in each lane.
-            member.send_all(&types.map(|kind| control(kind, 1, 2, 1)));
-            settle().await;
-            member.send_all(&[
-                control(MessageType::HEARTBEAT, 1, 2, 2),
-                proposal(10),
-                proposal(5000),
-            ]);
+            member.send_and_settle(&types.map(|kind| control(kind, 1, 2, 1))).await;
+            member.send_all(&[heartbeat(2), proposal(10), proposal(5000)]);
             member.transport.send(&control(MessageType::PRE_VOTE, 1, 2, 2)).unwrap();
             assert_eq!(member.queue(MESSAGE).messages, 7);
             script.release();
@@ -46,15 +39,13 @@ async fn a_failed_write_reports_all_lost_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn bytes_or_a_close_from_the_peer_end_the_stream() {
-    let member = Member::with_peer();
-    let script1 = script(MSGAPP, []);
-    member.attach(MSGAPP, &script1).await;
+    let (member, script1) = writer(MSGAPP, []).await;
     script1.receive(b"GET");
     settle().await;
     assert_eq!(member.recorder.events("ended"), ["msgapp to 2 ended: UnexpectedBytes"]);
     let script2 = script(MSGAPP, []);
     member.attach(MSGAPP, &script2).await;
-    script2.end_input();
+    script2.end_input(Ok(()));
     settle().await;
     assert_eq!(member.recorder.events("ended")[1..], ["msgapp to 2 ended: Closed"]);
     script1.finish();
@@ -85,16 +76,13 @@ async fn stop_ends_the_http_body() {
 async fn stop_writes_all_queued_messages() {
     // The socket blocks, so that messages wait in both lanes.
     let steps = [any(Accept(30)), any(Block)];
-    let member = Member::with_peer();
-    let script = script(MESSAGE, steps).then_always(AcceptAll);
-    member.attach(MESSAGE, &script).await;
+    let (member, script) = writer_then(MESSAGE, steps, AcceptAll).await;
     let sent = [
         control(MessageType::VOTE, 1, 2, 1),
         control(MessageType::VOTE, 1, 2, 2),
         proposal(700_000),
     ];
-    member.send_all(&sent[..1]);
-    settle().await;
+    member.send_and_settle(&sent[..1]).await;
     member.send_all(&sent[1..]);
     // All callers of `stop` wait until the messages are written.
     let stopping = [(); 2].map(|()| {
@@ -117,14 +105,11 @@ async fn stop_writes_all_queued_messages() {
 #[tokio::test(start_paused = true)]
 async fn flush_waits_only_for_messages_queued_before() {
     for is_written in [true, false] {
-        let member = Member::with_peer();
         let then = if is_written { any(AcceptAll) } else { any(Fail(ErrorKind::BrokenPipe)) };
-        let script = script(MSGAPP, [any(Block), then, any(Block)]).then_always(AcceptAll);
-        member.attach(MSGAPP, &script).await;
+        let (member, script) = writer_then(MSGAPP, [any(Block), then, any(Block)], AcceptAll).await;
         // The queue is empty, so this returns at once.
         member.transport.flush().await;
-        member.send_all(&appends(&[10]));
-        settle().await;
+        member.send_and_settle(&appends(&[10])).await;
         let transport = member.transport.clone();
         let flushing = tokio::spawn(async move { transport.flush().await });
         sleep(Duration::from_secs(1)).await;
@@ -140,12 +125,9 @@ async fn flush_waits_only_for_messages_queued_before() {
 #[tokio::test(start_paused = true)]
 async fn stop_does_not_wait_for_a_blocked_socket() {
     for steps in [&[][..], &[any(Accept(30))][..]] {
-        let member = Member::with_peer();
-        let script = script(MSGAPP, steps.iter().copied()).then_always(Block);
-        member.attach(MSGAPP, &script).await;
+        let (member, script) = writer_then(MSGAPP, steps.iter().copied(), Block).await;
         let sent = appends(&[100, 100, 100]);
-        member.send_all(&sent[..1]);
-        settle().await;
+        member.send_and_settle(&sent[..1]).await;
         member.send_all(&sent[1..]);
         let start = Instant::now();
         member.transport.stop().await;
@@ -161,14 +143,11 @@ async fn stop_does_not_wait_for_a_blocked_socket() {
 async fn does_not_end_the_http_body_inside_a_chunk() {
     for missing in 1..=20 {
         for is_replaced in [true, false] {
-            let member = Member::with_peer();
             // The socket accepts bytes again at the moment when the stream is closed.
             let steps = [any(AcceptAllBut(missing)), any(BlockOnce)];
-            let script1 = script(MSGAPP, steps).then_always(AcceptAll);
-            member.attach(MSGAPP, &script1).await;
+            let (member, script1) = writer_then(MSGAPP, steps, AcceptAll).await;
             let sent = appends(&[100]);
-            member.send_all(&sent);
-            settle().await;
+            member.send_and_settle(&sent).await;
             let whole = script1.written();
             let script2 = script(MSGAPP, []).then_always(AcceptAll);
             if is_replaced {

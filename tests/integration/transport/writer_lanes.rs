@@ -4,10 +4,8 @@ use super::support::*;
 
 #[tokio::test(start_paused = true)]
 async fn small_messages_overtake_proposals() {
-    let member = Member::with_peer();
-    let script = script(MESSAGE, [any(Block)]).then_always(AcceptAll);
-    member.attach(MESSAGE, &script).await;
-    let first = control(MessageType::HEARTBEAT, 1, 2, 0);
+    let (member, script) = writer_then(MESSAGE, [any(Block)], AcceptAll).await;
+    let first = heartbeat(0);
     member.transport.send(&first).unwrap();
     settle().await;
     let proposals = [proposal(4 << 20), proposal(3 << 20)];
@@ -31,14 +29,10 @@ async fn small_messages_overtake_proposals() {
 
 #[tokio::test(start_paused = true)]
 async fn small_messages_wait_for_at_most_one_batch() {
-    let member = Member::with_peer();
-    let script = script(MESSAGE, [any(Accept(100)), any(Block)]).then_always(AcceptAll);
-    member.attach(MESSAGE, &script).await;
+    let (member, script) = writer_then(MESSAGE, [any(Accept(100)), any(Block)], AcceptAll).await;
     let proposals = [proposal(4 << 20), proposal(3 << 20)];
-    member.send_all(&proposals);
-    settle().await;
-    let controls: Vec<_> =
-        (1..=3).map(|index| control(MessageType::HEARTBEAT, 1, 2, index)).collect();
+    member.send_and_settle(&proposals).await;
+    let controls: Vec<_> = (1..=3).map(heartbeat).collect();
     member.send_all(&controls);
     script.release();
     settle().await;
@@ -48,17 +42,13 @@ async fn small_messages_wait_for_at_most_one_batch() {
 
 #[tokio::test(start_paused = true)]
 async fn sends_appends_on_the_message_stream_while_msgapp_is_closed() {
-    let member = Member::with_peer();
-    let on_message = script(MESSAGE, [plain(AcceptAll)]);
-    member.attach(MESSAGE, &on_message).await;
+    let (member, on_message) = writer(MESSAGE, [plain(AcceptAll)]).await;
     let sent = appends(&[10, 20, 30, 40]);
-    member.send_all(&sent[..2]);
-    settle().await;
+    member.send_and_settle(&sent[..2]).await;
     assert_eq!(decode_batches(MESSAGE, &on_message.written()), [&sent[..2]]);
     let on_msgapp = script(MSGAPP, [plain(AcceptAll)]);
     member.attach(MSGAPP, &on_msgapp).await;
-    member.send_all(&sent[2..]);
-    settle().await;
+    member.send_and_settle(&sent[2..]).await;
     assert_eq!(decode_batches(MSGAPP, &on_msgapp.written()), [&sent[2..]]);
     on_message.finish();
     on_msgapp.finish();
@@ -78,8 +68,7 @@ async fn reports_a_batch_once_it_is_written_completely() {
         }
     });
     let sent = appends(&[100, 200, 300, 5000, 6000]);
-    member.send_all(&sent[..3]);
-    settle().await;
+    member.send_and_settle(&sent[..3]).await;
     member.send_all(&sent[3..]);
     assert_eq!(member.recorder.traffic(), [""; 0], "the batch is not written completely");
     script.push(any(AcceptAll));
@@ -101,14 +90,11 @@ async fn reports_a_batch_once_it_is_written_completely() {
 
 #[tokio::test(start_paused = true)]
 async fn does_not_report_link_heartbeats_or_partial_writes() {
-    let member = Member::with_peer();
     let steps = [plain(AcceptAll), any(Accept(50)), any(Fail(ErrorKind::BrokenPipe))];
-    let script = script(MSGAPP, steps);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer(MSGAPP, steps).await;
     sleep(ms(1700)).await;
     assert_eq!(script.written(), HEARTBEAT);
-    member.send_all(&appends(&[100, 200]));
-    settle().await;
+    member.send_and_settle(&appends(&[100, 200])).await;
     assert_eq!(member.recorder.events("ended").len(), 1);
     assert_eq!(member.recorder.traffic(), [""; 0]);
 }

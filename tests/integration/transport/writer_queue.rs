@@ -29,20 +29,13 @@ async fn one_yield_lets_all_writers_run() {
     let leader = tokio::spawn(async move {
         for round in 0..50 {
             for to in PEERS {
-                let rounds = 10 + 3 * round;
-                for index in rounds..rounds + 3 {
-                    transport
-                        .send(&Message { to: MemberId(to), ..append(index, &[500 * to as usize]) })
-                        .unwrap();
+                let send = |message| transport.send(&Message { to: MemberId(to), ..message });
+                for index in 10 + 3 * round..13 + 3 * round {
+                    send(append(index, &[500 * to as usize])).unwrap();
                 }
-                transport
-                    .send(&Message {
-                        to: MemberId(to),
-                        ..control(MessageType::HEARTBEAT, 1, 2, round)
-                    })
-                    .unwrap();
+                send(heartbeat(round)).unwrap();
                 // The proposal takes the other lane of the `message` stream.
-                transport.send(&Message { to: MemberId(to), ..proposal(5000) }).unwrap();
+                send(proposal(5000)).unwrap();
             }
             assert!(scripts.iter().all(|(_, _, script)| script.written().is_empty()));
             match round % 2 {
@@ -86,13 +79,10 @@ async fn writes_at_most_4_batches_per_turn() {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_holds_4096_messages() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, [any(Accept(1)), any(Block)]).then_always(AcceptAll);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer_then(MSGAPP, [any(Accept(1)), any(Block)], AcceptAll).await;
     let sent = appends(&[10; 5000]);
     // Messages that are being written count too.
-    member.send_all(&sent[..100]);
-    settle().await;
+    member.send_and_settle(&sent[..100]).await;
     assert_eq!(member.send_errors(&sent[100..]), [SendError::QueueFull; 904]);
     assert_eq!(member.queue(MSGAPP).messages, 4096);
     script.release();
@@ -103,9 +93,7 @@ async fn a_queue_holds_4096_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_holds_64_mib() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, []).then_always(Block);
-    member.attach(MSGAPP, &script).await;
+    let (member, _script) = writer_then(MSGAPP, [], Block).await;
     let len = 1 << 20;
     let data = Some(Bytes::from(vec![1; len]));
     let mut sent = appends(&[0; 70]);

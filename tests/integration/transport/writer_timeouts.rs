@@ -5,10 +5,8 @@ use super::support::*;
 #[tokio::test(start_paused = true)]
 async fn sends_a_heartbeat_every_1666_ms_on_an_idle_stream() {
     for kind in [MSGAPP, MESSAGE] {
-        let member = Member::with_peer();
-        let script = script(kind, []).then_always(AcceptAll);
         let start = Instant::now();
-        member.attach(kind, &script).await;
+        let (member, script) = writer_then(kind, [], AcceptAll).await;
         for heartbeat in 1..100 {
             let due = start + heartbeat * ms(1666);
             tokio::time::sleep_until(due - ms(1)).await;
@@ -33,12 +31,9 @@ async fn sends_a_heartbeat_every_1666_ms_on_an_idle_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn sends_no_heartbeat_while_messages_are_queued() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, [any(Accept(1)), any(Block)]).then_always(AcceptAll);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer_then(MSGAPP, [any(Accept(1)), any(Block)], AcceptAll).await;
     let sent = appends(&[10, 20, 30]);
-    member.send_all(&sent[..1]);
-    settle().await;
+    member.send_and_settle(&sent[..1]).await;
     member.send_all(&sent[1..]);
     sleep(ms(4900)).await;
     script.release();
@@ -52,23 +47,18 @@ async fn sends_no_heartbeat_while_messages_are_queued() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_replaces_a_due_heartbeat() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, [any(AcceptAll)]);
     let start = Instant::now();
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer(MSGAPP, [any(AcceptAll)]).await;
     tokio::time::sleep_until(start + ms(1666)).await;
     let sent = appends(&[10]);
-    member.send_all(&sent);
-    settle().await;
+    member.send_and_settle(&sent).await;
     assert_eq!(decode_batches(MSGAPP, &script.written()), [sent]);
     script.finish();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_write_does_not_time_out() {
-    let member = Member::with_peer();
-    let script = script(MSGAPP, []).then_always(Block);
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer_then(MSGAPP, [], Block).await;
     let sent = appends(&[1 << 20]);
     member.send_all(&sent);
     for _ in 0..60 {
@@ -87,9 +77,7 @@ async fn a_slow_write_does_not_time_out() {
 #[tokio::test(start_paused = true)]
 async fn write_timeout_restarts_with_each_byte() {
     for (every, survives) in [(4700, true), (5100, false)] {
-        let member = Member::with_peer();
-        let script = script(MSGAPP, []).then_always(Block);
-        member.attach(MSGAPP, &script).await;
+        let (member, script) = writer_then(MSGAPP, [], Block).await;
         member.send_all(&appends(&[5000]));
         for _ in 0..20 {
             settle().await;
@@ -103,9 +91,7 @@ async fn write_timeout_restarts_with_each_byte() {
 #[tokio::test(start_paused = true)]
 async fn write_timeout_ends_a_blocked_stream() {
     for offset in (0..=1600).step_by(100) {
-        let member = Member::with_peer();
-        let script = script(MSGAPP, []).then_always(Block);
-        member.attach(MSGAPP, &script).await;
+        let (member, script) = writer_then(MSGAPP, [], Block).await;
         sleep(ms(offset)).await;
         let sent = Instant::now();
         member.send_all(&appends(&[5000, 10]));
@@ -124,9 +110,7 @@ async fn write_timeout_ends_a_blocked_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn write_timeout_applies_to_heartbeats() {
-    let member = Member::with_peer();
-    let script = script(MESSAGE, []).then_always(Block);
-    member.attach(MESSAGE, &script).await;
+    let (member, _script) = writer_then(MESSAGE, [], Block).await;
     sleep(Duration::from_secs(8)).await;
     assert_eq!(member.recorder.events("ended"), ["message to 2 ended: WriteTimeout(5s)"]);
     assert_eq!(member.recorder.losses(), []);

@@ -1,6 +1,6 @@
 //! A line between two members that can be slow, and can lose what one of them sends.
 
-use super::{Member, default_config};
+use super::{Member, config_with};
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportConfig};
@@ -51,10 +51,8 @@ impl Line {
         };
         let line = Arc::new(Self { members: Mutex::default(), lanes: [lane(), lane()] });
         let members = [0, 1].map(|from| {
-            let mut config = default_config(from as u64 + 1);
-            config.dial = Some(Arc::new(LineEnd { line: line.clone(), from }));
-            set(&mut config);
-            Member::of(config)
+            let end = Arc::new(LineEnd { line: line.clone(), from });
+            Member::dialing(config_with(from as u64 + 1, &set), end)
         });
         line.members.lock().unwrap().extend(members.iter().map(|member| member.transport.clone()));
         for (member, peer) in members.iter().zip([2, 1]) {
@@ -80,11 +78,11 @@ impl Line {
         let mut piece = vec![0; TURN_BYTES];
         loop {
             let len = tokio::select! {
-                            biased;
-                            // Like an acknowledgement that never arrives, this also stops the sender.
-            () = lost(&mut is_lost) => std::future::pending().await,
-                            len = source.read(&mut piece) => len?,
-                        };
+                biased;
+                // Like an acknowledgement that never arrives, this also stops the sender.
+                () = lost(&mut is_lost) => std::future::pending().await,
+                len = source.read(&mut piece) => len?,
+            };
             if len == 0 {
                 return target.shutdown().await;
             }

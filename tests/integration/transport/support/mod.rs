@@ -6,6 +6,7 @@ mod network;
 mod recorder;
 mod script;
 
+pub(crate) use crate::support::tcp::{address_of, all_open};
 pub(crate) use bytes::{Bytes, BytesMut};
 pub(crate) use network::{Endpoint, Network, read_head};
 pub(crate) use raftwire::codec::FrameKind;
@@ -25,9 +26,13 @@ pub(crate) use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub(crate) use tokio::runtime::Handle;
 pub(crate) use tokio::time::{Instant, sleep, timeout};
 
+use crate::support::{connection, tcp};
+use raftwire::buf::{Pool, PoolConfig};
 use raftwire::codec;
 use raftwire::codec::framed::{MessageStream, MsgAppV2};
 use raftwire::raftpb::{Snapshot, SnapshotMetadata};
+use script::{Action, Step};
+use std::ops::Range;
 use std::task::Poll;
 use tokio::io::DuplexStream;
 use tokio_util::codec::Decoder;
@@ -77,6 +82,18 @@ pub(crate) fn default_config(id: u64) -> TransportConfig {
     TransportConfig::new(MemberId(id), ClusterId(7))
 }
 
+pub(crate) fn config_with(id: u64, set: impl FnOnce(&mut TransportConfig)) -> TransportConfig {
+    let mut config = default_config(id);
+    set(&mut config);
+    config
+}
+
+pub(crate) fn pool(budget_bytes: usize) -> Pool {
+    let mut config = PoolConfig::default();
+    config.budget_bytes = budget_bytes;
+    Pool::new(config)
+}
+
 /// A running transport and the recorder that handles its messages and events.
 pub(crate) struct Member {
     pub(crate) transport: Transport<Message>,
@@ -90,10 +107,24 @@ impl Member {
     }
 
     pub(crate) fn with(id: u64, network: &Network, set: impl FnOnce(&mut TransportConfig)) -> Self {
-        let mut config = default_config(id);
-        set(&mut config);
-        config.dial = Some(Arc::new(network.clone()));
+        Self::dialing(config_with(id, set), Arc::new(network.clone()))
+    }
+
+    /// Starts a member that dials these sockets, each once, the last first.
+    pub(crate) fn on_sockets(config: TransportConfig, sockets: Vec<BoxSocket>) -> Self {
+        Self::dialing(config, Arc::new(Sockets(Mutex::new(sockets))))
+    }
+
+    pub(crate) fn dialing(mut config: TransportConfig, dial: Arc<dyn Dial>) -> Self {
+        config.dial = Some(dial);
         Self::of(config)
+    }
+
+    /// Starts a member that listens on a free port of TCP. Returns its URL too.
+    pub(crate) fn listening(config: TransportConfig) -> (Self, PeerUrl) {
+        let recorder = Arc::new(Recorder::default());
+        let (transport, url) = tcp::start(config, recorder.clone(), &Handle::current());
+        (Self { transport, recorder }, url)
     }
 
     /// Starts member 1 with peer 2, which it does not dial.
@@ -102,9 +133,7 @@ impl Member {
     }
 
     pub(crate) fn with_peer_and(set: impl FnOnce(&mut TransportConfig)) -> Self {
-        let mut config = default_config(1);
-        set(&mut config);
-        let member = Self::of(config);
+        let member = Self::of(config_with(1, set));
         member.add_undialed_peer(2);
         member
     }
@@ -135,6 +164,28 @@ impl Member {
         assert_eq!(self.send_errors(messages), []);
     }
 
+    /// Sends messages, and lets all tasks run until they wait.
+    pub(crate) async fn send_and_settle(&self, messages: &[Message]) {
+        self.send_all(messages);
+        settle().await;
+    }
+
+    /// Sends an append of 4000 bytes for each index. 17 of them are more than a socket's buffer holds.
+    pub(crate) fn send_appends(&self, indexes: Range<u64>) {
+        indexes.for_each(|index| self.transport.send(&append(index, &[4000])).unwrap());
+    }
+
+    /// Waits until at least `count` messages have arrived, and takes them.
+    pub(crate) async fn receive(&self, count: usize) -> Vec<Message> {
+        let mut received = Vec::new();
+        wait_until(&format!("{count} messages"), || {
+            received.extend(self.recorder.messages());
+            received.len() >= count
+        })
+        .await;
+        received
+    }
+
     /// Sends messages, and returns the errors.
     pub(crate) fn send_errors(&self, messages: &[Message]) -> Vec<SendError> {
         messages.iter().filter_map(|message| self.transport.send(message).err()).collect()
@@ -152,10 +203,16 @@ impl Member {
         Client(socket)
     }
 
+    /// Opens a connection to the member from an unknown address, and sends `request`.
+    pub(crate) async fn ask(&self, request: impl AsRef<[u8]>) -> Client {
+        let mut client = self.connect();
+        client.0.write_all(request.as_ref()).await.unwrap();
+        client
+    }
+
     /// Opens a stream from the member to member 2.
     pub(crate) async fn open(&self, kind: &str) -> Client {
-        let mut client = self.connect();
-        client.send(&stream_request(kind, 2, 1, "HTTP/1.1")).await;
+        let mut client = self.ask(stream_request(kind, 2, 1, "HTTP/1.1")).await;
         let head = client.head().await;
         assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
         settle().await;
@@ -182,21 +239,61 @@ pub(crate) async fn pair_with(
     set: impl Fn(&mut TransportConfig),
 ) -> [Member; 2] {
     let members = [1, 2].map(|id| Member::with(id, network, &set));
-    for (member, name) in members.iter().zip(["one", "two"]) {
-        network.set(&url(name), Endpoint::Member(member.transport.clone()));
-    }
-    members[0].transport.add_peer(MemberId(2), &[url("two")]).unwrap();
-    members[1].transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+    introduce(network, &members);
     sleep(ms(200)).await;
-    for (member, peer) in members.iter().zip([2, 1]) {
-        assert!(all_open(&member.peer(peer)), "{:?}", member.peer(peer));
-    }
+    assert_open(&members[0], &members[1]);
     members
 }
 
-/// Whether both streams are open in both directions.
-pub(crate) fn all_open(peer: &PeerStats) -> bool {
-    peer.streams.iter().all(|stream| stream.is_incoming_open && stream.is_outgoing_open)
+/// Gives members 1 and 2 the addresses `one` and `two`, and makes each a peer of the other.
+pub(crate) fn introduce(network: &Network, [one, two]: &[Member; 2]) {
+    network.set(&url("one"), Endpoint::Member(one.transport.clone()));
+    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
+    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    two.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+}
+
+/// Asserts that all four streams between members 1 and 2 are open.
+#[track_caller]
+pub(crate) fn assert_open(one: &Member, two: &Member) {
+    let events = (one.recorder.events(""), two.recorder.events(""));
+    assert!(all_open(&one.peer(2)) && all_open(&two.peer(1)), "{events:#?}");
+}
+
+/// Starts member 1 with peer 2, whose address `two` leads to `endpoint`.
+pub(crate) fn dialing(endpoint: Endpoint) -> (Network, Member) {
+    dialing_with(endpoint, |_| {})
+}
+
+pub(crate) fn dialing_with(
+    endpoint: Endpoint,
+    set: impl FnOnce(&mut TransportConfig),
+) -> (Network, Member) {
+    let network = Network::default();
+    network.set(&url("two"), endpoint);
+    let member = Member::with(1, &network, set);
+    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    (network, member)
+}
+
+/// An endpoint that sends this response, and keeps the connection open.
+pub(crate) fn responds(response: impl AsRef<[u8]>) -> Endpoint {
+    Endpoint::Responds(response.as_ref().to_vec(), None)
+}
+
+/// A response with a `Content-Length`. Each of the `headers` ends with a line break.
+pub(crate) fn response(status: &str, headers: &str, body: &str) -> String {
+    format!("HTTP/1.1 {status}\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len())
+}
+
+/// Waits until a condition holds. The limit only ends a test that would hang.
+pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let waiting = async {
+        while !holds() {
+            sleep(ms(1)).await;
+        }
+    };
+    assert!(timeout(Duration::from_secs(30), waiting).await.is_ok(), "not in time: {what}");
 }
 
 /// The client's end of a connection to a member.
@@ -244,8 +341,33 @@ impl Client {
 }
 
 /// A scripted socket whose client requests a stream from member 1 to member 2.
-pub(crate) fn script(kind: &str, steps: impl IntoIterator<Item = script::Step>) -> Script {
+pub(crate) fn script(kind: &str, steps: impl IntoIterator<Item = Step>) -> Script {
     Script::of(&stream_request(kind, 2, 1, "HTTP/1.1"), steps)
+}
+
+/// Starts member 1 with a stream to member 2 on a socket that expects exactly these writes.
+pub(crate) async fn writer(kind: &str, steps: impl IntoIterator<Item = Step>) -> (Member, Script) {
+    let (member, script) = (Member::with_peer(), script(kind, steps));
+    member.attach(kind, &script).await;
+    (member, script)
+}
+
+/// Like [`writer`], but the socket responds to all further writes with `then`.
+pub(crate) async fn writer_then(
+    kind: &str,
+    steps: impl IntoIterator<Item = Step>,
+    then: Action,
+) -> (Member, Script) {
+    let (member, script) = (Member::with_peer(), script(kind, steps).then_always(then));
+    member.attach(kind, &script).await;
+    (member, script)
+}
+
+/// The head with which member 2 posts a message to member 1. `framing` is the header that tells where the body ends.
+pub(crate) fn post_head(framing: &str) -> String {
+    let head = stream_request(MSGAPP, 2, 1, "HTTP/1.1");
+    let head = head.replace("GET /raft/stream/msgapp/2", "POST /raft");
+    head.replace("Host", &format!("{framing}\r\nHost"))
 }
 
 /// The request of member `from` of cluster 7 for a stream of member `to`.
@@ -269,6 +391,11 @@ pub(crate) fn message(message_type: MessageType, from: u64, to: u64) -> Message 
 /// A small message. `index` tells it from others.
 pub(crate) fn control(message_type: MessageType, from: u64, to: u64, index: u64) -> Message {
     Message { index, ..message(message_type, from, to) }
+}
+
+/// A heartbeat from member 1 to 2.
+pub(crate) fn heartbeat(index: u64) -> Message {
+    control(MessageType::HEARTBEAT, 1, 2, index)
 }
 
 /// A `MsgApp` from member 1 to 2 after entry `index`, with entries of these lengths.
@@ -306,6 +433,10 @@ pub(crate) fn snapshot(index: u64, len: usize) -> Message {
     Message { snapshot: Some(Box::new(snapshot)), ..message(MessageType::SNAP, 1, 2) }
 }
 
+pub(crate) fn of_type(messages: &[Message], wanted: MessageType) -> Vec<&Message> {
+    messages.iter().filter(|message| message.message_type == wanted).collect()
+}
+
 /// Splits an HTTP body into the payloads of its chunks.
 pub(crate) fn split_chunks(written: &[u8]) -> Vec<Bytes> {
     let mut rest = Bytes::copy_from_slice(written);
@@ -323,10 +454,20 @@ pub(crate) fn split_chunks(written: &[u8]) -> Vec<Bytes> {
     chunks
 }
 
-pub(crate) fn codec_config() -> codec::CodecConfig {
+fn codec_config() -> codec::CodecConfig {
     let mut config = codec::CodecConfig::new(MemberId(2), MemberId(1));
     config.dialect = Dialect::V3_6;
     config
+}
+
+/// Returns `message` as a frame of the `message` stream.
+pub(crate) fn frame(message: &Message) -> Vec<u8> {
+    connection::encoded(message, codec_config())
+}
+
+/// Returns `payload` as one chunk of an HTTP body.
+pub(crate) fn chunk(payload: &[u8]) -> Vec<u8> {
+    [format!("{:x}\r\n", payload.len()).as_bytes(), payload, b"\r\n"].concat()
 }
 
 /// Decodes the chunks of a stream. No frame may lie across two chunks.
@@ -365,13 +506,7 @@ pub(crate) fn decode_batches(kind: &str, written: &[u8]) -> Vec<Vec<Message>> {
 }
 
 /// Dials these sockets, each once, the last first.
-pub(crate) struct Sockets(Mutex<Vec<BoxSocket>>);
-
-impl Sockets {
-    pub(crate) fn new(sockets: Vec<BoxSocket>) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(sockets)))
-    }
-}
+struct Sockets(Mutex<Vec<BoxSocket>>);
 
 impl Dial for Sockets {
     fn dial(&self, _: &PeerUrl) -> DialFuture {

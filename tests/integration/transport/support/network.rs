@@ -81,8 +81,10 @@ impl Network {
             wakers.into_iter().for_each(Waker::wake);
         }
     }
+}
 
-    fn connect(&self, url: &PeerUrl) -> DialFuture {
+impl Dial for Network {
+    fn dial(&self, url: &PeerUrl) -> DialFuture {
         let mut state = self.state();
         state.dials.push((Instant::now(), url.to_string()));
         let endpoint = state.endpoints.get(&url.to_string()).cloned();
@@ -138,12 +140,6 @@ impl Network {
             }
         };
         Box::pin(async move { Ok(socket) })
-    }
-}
-
-impl Dial for Network {
-    fn dial(&self, url: &PeerUrl) -> DialFuture {
-        self.connect(url)
     }
 }
 

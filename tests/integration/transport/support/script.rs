@@ -56,10 +56,11 @@ pub(crate) struct Call {
     pub(crate) taken: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     input: VecDeque<u8>,
-    input_ended: bool,
+    /// What a read returns after the input: the end, or an error. With `None` it waits.
+    input_end: Option<Result<(), io::ErrorKind>>,
     reader: Option<Waker>,
     writer: Option<Waker>,
     is_vectored: bool,
@@ -89,18 +90,9 @@ impl Script {
     pub(crate) fn of(request: &str, steps: impl IntoIterator<Item = Step>) -> Self {
         Self(Arc::new(Mutex::new(State {
             input: request.bytes().collect(),
-            input_ended: false,
-            reader: None,
-            writer: None,
             is_vectored: true,
-            head: Vec::new(),
             steps: steps.into_iter().collect(),
-            default_action: None,
-            calls: Vec::new(),
-            flushes: 0,
-            written: Vec::new(),
-            failures: Vec::new(),
-            is_dropped: false,
+            ..State::default()
         })))
     }
 
@@ -141,9 +133,9 @@ impl Script {
         self.wake();
     }
 
-    /// Closes the member's read side.
-    pub(crate) fn end_input(&self) {
-        lock(&self.0).input_ended = true;
+    /// Ends the member's read side, with or without an error.
+    pub(crate) fn end_input(&self, end: Result<(), io::ErrorKind>) {
+        lock(&self.0).input_end = Some(end);
         self.wake();
     }
 
@@ -296,7 +288,10 @@ impl AsyncRead for ScriptedSocket {
         room: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let mut state = lock(&self.0);
-        if state.input.is_empty() && !state.input_ended {
+        if state.input.is_empty() {
+            if let Some(end) = state.input_end {
+                return Poll::Ready(end.map_err(Into::into));
+            }
             state.reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
