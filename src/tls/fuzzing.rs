@@ -5,7 +5,7 @@
 //!
 //! - Nothing panics, and the input bounds the memory.
 //! - [`Outline`] reads each valid certificate, and agrees with [`Parsed`].
-//! - An accepted certificate is valid now and not revoked. It is in the CA file, or a chain of signatures leads there.
+//! - An accepted certificate is valid now and not revoked. It is in the CA file, or a chain of valid CAs leads there.
 //! - The other side changes nothing by sending its certificates twice.
 
 use super::chain::{Check, Roots};
@@ -14,6 +14,7 @@ use super::pem::Pem;
 use super::revoked;
 use super::x509::{Algorithms, Outline, Parsed, Purpose, is_signed};
 use crate::fuzzing::Env;
+use std::collections::VecDeque;
 use std::time::Duration;
 use tokio_rustls::rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, UnixTime, alg_id,
@@ -107,18 +108,25 @@ fn parse(der: &[u8]) -> Option<Parsed> {
     Some(parsed)
 }
 
-/// Returns whether names and signatures lead from `own` to `root`. It ignores all other rules.
+/// Returns whether signatures of valid CAs lead from `own` to `root`. It ignores purposes, names and policies.
 fn leads_to(root: &Parsed, own: &Parsed, sent: &[Parsed]) -> bool {
-    let has_issued = |issuer: &Parsed, child: &Parsed| {
+    // `below` is the number of CAs under the issuer. The search reaches each one by its shortest chain.
+    let has_issued = |issuer: &Parsed, child: &Parsed, below: u32| {
         issuer.subject == child.issuer
             && issuer.key.has_made(&child.signature, ALGORITHMS) == Some(true)
+            && issuer.validity.contains(&NOW_SECONDS)
+            && !(issuer.extensions.must_not_sign || issuer.extensions.has_unknown_critical)
+            && issuer.extensions.path_length.is_none_or(|limit| below <= limit)
     };
-    let (mut reached, mut left) = (vec![own], Vec::from_iter(sent));
-    while let Some(child) = reached.pop() {
-        if has_issued(root, child) {
+    let is_ca = |it: &Parsed| it.extensions.is_ca == Some(true);
+    let (mut reached, mut left) = (VecDeque::from([(own, 0)]), Vec::from_iter(sent));
+    while let Some((child, below)) = reached.pop_front() {
+        // Before version 3, a root cannot say that it is a CA.
+        if has_issued(root, child, below) && (is_ca(root) || !root.is_version_3) {
             return true;
         }
-        reached.extend(left.extract_if(.., |issuer| has_issued(issuer, child)));
+        let issuers = left.extract_if(.., |it| is_ca(it) && has_issued(it, child, below));
+        reached.extend(issuers.map(|it| (it, below + 1)));
     }
     false
 }
