@@ -34,6 +34,10 @@ fn same<T: PartialEq + std::fmt::Debug>(ours: T, go: T, of: &dyn std::fmt::Debug
 }
 
 impl Node for Both {
+    fn has_entry(&self, index: u64, term: u64) -> bool {
+        self.ours.has_entry(index, term)
+    }
+
     fn input(&mut self, input: &Input, timeout: u32) -> (Outcome, Status) {
         same(self.ours.input(input, timeout), self.go.input(input, timeout), input)
     }
