@@ -37,7 +37,7 @@
 //! connection. Connections that are open stay open.
 //!
 //! Source: etcd 3.7.4, `client/pkg/transport/listener.go:368-613` and `listener_tls.go:54-298`.
-//! `docs/security.md` in the repository lists the differences.
+//! `docs/conformance.md` and `docs/security.md` in the repository list the differences.
 
 mod address;
 mod certificate;

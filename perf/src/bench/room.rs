@@ -181,7 +181,7 @@ impl<C> Clusters<C> {
         let mib = self.budget_bytes >> 20;
         self.has_dropped.then(|| {
             format!(
-                "{load}, {medium}: some turns had a new cluster, to keep the data within {mib} MiB"
+                "{load}, {medium}: some trials had a new cluster, to keep the data within {mib} MiB"
             )
         })
     }

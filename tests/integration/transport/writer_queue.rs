@@ -55,7 +55,7 @@ async fn one_yield_lets_all_writers_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn writes_at_most_4_batches_per_turn() {
+async fn writes_at_most_4_batches_per_poll() {
     for batches in [4, 5] {
         let member = Member::with_peer();
         let scripts = attach_all(&member, &[2, 3]).await;

@@ -119,11 +119,11 @@ impl Pace {
     }
 
     /// Counts a tick. Returns whether the client has stalled.
-    fn tick(&mut self, is_clients_turn: bool, bytes_min: usize) -> bool {
-        if !is_clients_turn || self.bytes >= bytes_min {
+    fn tick(&mut self, waits_for_client: bool, bytes_min: usize) -> bool {
+        if !waits_for_client || self.bytes >= bytes_min {
             *self = Self::default();
         }
-        self.ticks = self.ticks.saturating_add(is_clients_turn.into());
+        self.ticks = self.ticks.saturating_add(waits_for_client.into());
         self.ticks >= TICKS
     }
 }

@@ -5,7 +5,7 @@
 
 use super::messages::work_bytes;
 use super::receive::CALL_BYTES;
-use super::send::TURN_BYTES;
+use super::send::SHARE_BYTES;
 use super::{Connection, OUTPUT_BYTES_MAX, Pace, UNREAD_RESPONSES_MAX};
 use crate::Handler;
 use crate::stream::Call;
@@ -65,7 +65,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
 
     /// Returns whether it has stopped for lack of room in the output.
     fn collect_parts(&mut self, cx: &mut Context<'_>) -> bool {
-        let end = (self.output.len() + TURN_BYTES).max(OUTPUT_BYTES_MAX - TURN_BYTES);
+        let end = (self.output.len() + SHARE_BYTES).max(OUTPUT_BYTES_MAX - SHARE_BYTES);
         while self.output.len() < end
             && self.account.has_room_for_response()
             && let Poll::Ready(Some(next)) = self.parts.poll_next_unpin(cx)
@@ -100,7 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Returns whether another round may find more.
     fn collect_replies(&mut self, cx: &mut Context<'_>) -> bool {
         self.pace = Pace::default();
-        let end = (self.output.len() + TURN_BYTES).max(OUTPUT_BYTES_MAX);
+        let end = (self.output.len() + SHARE_BYTES).max(OUTPUT_BYTES_MAX);
         let parts = self.parts.len();
         while let Poll::Ready(Some(reply)) = self.calls.poll_next_unpin(cx) {
             // The client may have canceled the call.

@@ -60,11 +60,11 @@ const OUTPUT_BYTES_KEPT: usize = 16 << 10;
 const SLICES_MAX: usize = 64;
 
 /// How often a connection reads before the other tasks of the thread run.
-const READS_PER_TURN: u32 = 16;
+const READS_PER_POLL: u32 = 16;
 
 /// How many bytes a connection unpacks before the other tasks run. A single byte may stand for a header field of
 /// 4 KiB, or for 1 KiB of a message.
-const WORK_BYTES_PER_TURN: usize = 1 << 20;
+const WORK_BYTES_PER_POLL: usize = 1 << 20;
 
 /// While so many bytes wait for the socket, the connection reads no requests.
 const OUTPUT_BYTES_MAX: usize = 256 << 10;
@@ -305,9 +305,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        self.quota.begin_turn(cx);
+        self.quota.begin_poll(cx);
         let ended = self.exchange(cx);
-        self.quota.end_turn(cx);
+        self.quota.end_poll(cx);
         // The clock comes last, so that it sees all that the client has sent.
         if ended.is_pending() && self.poll_clock(cx)? {
             cx.waker().wake_by_ref();
@@ -316,8 +316,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     fn exchange(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        self.work_bytes_left = WORK_BYTES_PER_TURN;
-        for _ in 0..READS_PER_TURN {
+        self.work_bytes_left = WORK_BYTES_PER_POLL;
+        for _ in 0..READS_PER_POLL {
             self.receive()?;
             let has_more = self.answer(cx);
             let is_written = self.poll_write(cx)?.is_ready();

@@ -16,8 +16,8 @@ use tokio::task::yield_now;
 const CALLS_PER_ROUND: usize = 512;
 
 /// The limits for one poll. With fewer calls, the system calls of the poll would cost more than its calls.
-pub(super) const CALLS_PER_TURN_MAX: usize = 512;
-const CALLS_PER_TURN_MIN: usize = 16;
+pub(super) const CALLS_PER_POLL_MAX: usize = 512;
+const CALLS_PER_POLL_MIN: usize = 16;
 
 /// How many requests a poll reads for each call that it may begin. Reading ahead finds the calls that go first.
 const REQUESTS_PER_CALL: usize = 2;
@@ -45,11 +45,11 @@ impl Quota {
         }
     }
 
-    pub(super) fn begin_turn(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn begin_poll(&mut self, cx: &mut Context<'_>) {
         if self.pause.is_empty() || self.pause.poll_next_unpin(cx).is_ready() {
             let busy = self.busy_connections.load(Ordering::Relaxed).max(1);
             self.calls_left =
-                (CALLS_PER_ROUND / busy).clamp(CALLS_PER_TURN_MIN, CALLS_PER_TURN_MAX);
+                (CALLS_PER_ROUND / busy).clamp(CALLS_PER_POLL_MIN, CALLS_PER_POLL_MAX);
             self.requests_left = REQUESTS_PER_CALL * self.calls_left;
         }
     }
@@ -70,7 +70,7 @@ impl Quota {
         self.calls_left -= 1;
     }
 
-    pub(super) fn end_turn(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn end_poll(&mut self, cx: &mut Context<'_>) {
         self.set_busy(!self.may_begin() || !self.may_read());
         if self.is_busy && self.pause.is_empty() {
             self.pause.push(yield_now().boxed());

@@ -19,7 +19,7 @@ const CALL_HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
 const CALL_TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 
 /// How much data a stream sends before the next one sends.
-pub(super) const TURN_BYTES: usize = 64 << 10;
+pub(super) const SHARE_BYTES: usize = 64 << 10;
 
 /// How much of a response the account counts. Otherwise one very long response would stop all others until its end.
 ///
@@ -114,14 +114,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Sends as much data of a stream as the client accepts, and what follows it.
     pub(super) fn send(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let (mut turn_bytes, data_bytes) = (TURN_BYTES, stream.data.len());
+        let (mut share_bytes, data_bytes) = (SHARE_BYTES, stream.data.len());
         while !stream.data.is_empty() {
             let window = self.window.min(self.stream_window + stream.send_credit);
-            let len = stream.data.len().min(frame::PAYLOAD_BYTES_MAX).min(turn_bytes);
+            let len = stream.data.len().min(frame::PAYLOAD_BYTES_MAX).min(share_bytes);
             let len = len.min(usize::try_from(window).unwrap_or_default());
             if len == 0 {
                 // If only the window of the stream is empty, the client's next WINDOW_UPDATE adds it to the queue.
-                let is_ready = turn_bytes == 0 || self.window <= 0;
+                let is_ready = share_bytes == 0 || self.window <= 0;
                 if is_ready && stream.enqueue() {
                     self.queue.push_back(id);
                 }
@@ -145,12 +145,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 // Growing step by step would copy the output again and again.
                 let frames = &mut self.output.frames;
                 if frames.len() + len > OUTPUT_BYTES_KEPT.max(frames.capacity()) {
-                    frames.reserve((OUTPUT_BYTES_MAX + TURN_BYTES).saturating_sub(frames.len()));
+                    frames.reserve((OUTPUT_BYTES_MAX + SHARE_BYTES).saturating_sub(frames.len()));
                 }
                 frames.put_slice(&payload);
             }
             self.pings.count(len, &mut self.output.frames);
-            turn_bytes -= len;
+            share_bytes -= len;
             // This never fails, because a frame is short.
             let sent = i64::try_from(len).unwrap_or_default();
             self.window -= sent;

@@ -16,8 +16,8 @@ use std::task::{Context, Poll, ready};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-/// How many compressed bytes a stream unpacks before other work has its turn. They may stand for 1 MiB.
-const PACKED_BYTES_PER_TURN: usize = 1 << 10;
+/// How many compressed bytes a stream unpacks before other work runs. They may stand for 1 MiB.
+const PACKED_BYTES_PER_POLL: usize = 1 << 10;
 
 /// Reads what a client says about a request in its header fields. The last part of the result is its token.
 pub(super) fn read_fields<'a>(
@@ -110,7 +110,7 @@ impl Stream for Requests {
     type Item = Result<Bytes, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.packed_bytes >= PACKED_BYTES_PER_TURN {
+        if self.packed_bytes >= PACKED_BYTES_PER_POLL {
             self.packed_bytes = 0;
             context.waker().wake_by_ref();
             return Poll::Pending;

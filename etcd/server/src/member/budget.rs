@@ -2,7 +2,7 @@
 
 mod watch_queues;
 
-use super::turns::Turns;
+use super::permits::Permits;
 use crate::config::Host;
 use std::fmt;
 use std::net::SocketAddr;
@@ -48,15 +48,15 @@ pub(crate) struct Budgets {
     /// The events for clients that do not read their watches.
     pub(crate) watch_queues: WatchQueues,
     /// For long ranges. The other processors serve short requests.
-    pub(crate) long_reads: Turns,
+    pub(crate) long_reads: Permits,
     /// For short reads that miss the page cache.
-    pub(crate) cold_reads: Turns,
+    pub(crate) cold_reads: Permits,
     /// For hashes, which read the whole database.
-    pub(crate) hashes: Turns,
+    pub(crate) hashes: Permits,
     /// For passwords and signatures. Half of the processors stay free for other requests.
-    pub(crate) passwords: Turns,
+    pub(crate) passwords: Permits,
     /// For the conversion of long messages from and to JSON.
-    pub(crate) conversions: Turns,
+    pub(crate) conversions: Permits,
     /// When a range was last refused for lack of memory.
     range_refused: Mutex<Option<Instant>>,
 }
@@ -76,11 +76,11 @@ impl Budgets {
             ranges_in_parts: Allowance::new(256 / divisor),
             watch_queues: WatchQueues::new((128 << 20) / divisor as usize),
             // Each takes up to half of `range_mib` while it reads.
-            long_reads: Turns::new(2),
-            cold_reads: Turns::new(16),
-            hashes: Turns::new(1),
-            passwords: Turns::new((host.processors / 2).max(1)),
-            conversions: Turns::new(1),
+            long_reads: Permits::new(2),
+            cold_reads: Permits::new(16),
+            hashes: Permits::new(1),
+            passwords: Permits::new((host.processors / 2).max(1)),
+            conversions: Permits::new(1),
             range_refused: Mutex::default(),
         }
     }

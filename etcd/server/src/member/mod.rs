@@ -7,7 +7,7 @@
 //! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state
 //! budget       the memory that requests may take
-//! turns        the threads for work that waits for the disk
+//! permits      the threads for work that waits for the disk
 //! handle       Member: the server with its settings and budgets
 //! propose      passes requests to the log
 //! alarms       raises alarms, and checks the quota
@@ -29,13 +29,13 @@ pub(crate) mod leadership;
 pub(crate) mod leases;
 pub(crate) mod membership;
 pub(crate) mod patch;
+mod permits;
 mod propose;
 pub(crate) mod quorum;
 mod release;
 mod server;
 #[cfg(test)]
 pub(crate) mod tests;
-mod turns;
 pub(crate) mod v2;
 
 pub use applied::Applied;
@@ -43,7 +43,7 @@ pub use applier::{Applier, Digest};
 pub(crate) use budget::{Permit, Share};
 pub(crate) use commit_pace::COMMIT_GAP;
 pub(crate) use handle::Member;
+pub(crate) use permits::run_blocking;
 pub(crate) use propose::propose;
 pub(crate) use release::ReleaseChoice;
 pub use server::Server;
-pub(crate) use turns::run_blocking;

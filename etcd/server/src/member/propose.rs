@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The size from which a request waits for its turn.
+/// The size from which a request waits in line.
 const LARGE_BYTES: usize = 16 << 10;
 
 /// How long to wait before a request is proposed again that was dropped twice.
@@ -56,7 +56,7 @@ async fn submit_large(
 ) -> Result<Applied, ProposeError> {
     let (server, room) = (member.server.clone(), member.budgets.large_bytes.clone());
     let timeout = member.timeout;
-    // A new task waits for the budget, for the same reason as in `Turns::run`.
+    // A new task waits for the budget, for the same reason as in `Permits::run`.
     let mut task = JoinSet::new();
     task.spawn(async move {
         let applied_index = || server.node.with_status(|status| status.applied);
@@ -77,26 +77,26 @@ async fn submit_large(
     task.join_next().await.and_then(Result::ok).unwrap_or(Err(ProposeError::Stopped))
 }
 
-/// Waits for the turn of a request, and returns its deadline too.
+/// Waits for the permit of a request, and returns its deadline too.
 ///
 /// The time begins anew if the member has applied entries meanwhile. So a burst does not time out on a slow disk.
 async fn wait_in_line<T>(
-    turn: impl Future<Output = T>,
+    permit: impl Future<Output = T>,
     timeout: Duration,
     applied_index: impl Fn() -> u64,
 ) -> Result<(T, Instant), ProposeError> {
     // Any longer time could overflow the clock.
     let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
-    let (mut turn, mut deadline) = (pin!(turn), Instant::now() + timeout);
+    let (mut permit, mut deadline) = (pin!(permit), Instant::now() + timeout);
     loop {
         let before = applied_index();
-        let waited = timeout_at(deadline, &mut turn).await;
+        let waited = timeout_at(deadline, &mut permit).await;
         let has_advanced = applied_index() != before;
         if has_advanced {
             deadline = Instant::now() + timeout;
         }
         match waited {
-            Ok(turn) => return Ok((turn, deadline)),
+            Ok(permit) => return Ok((permit, deadline)),
             Err(_) if has_advanced => {}
             Err(_) => return Err(ProposeError::Timeout),
         }
@@ -144,12 +144,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_stays_in_line_while_the_member_applies_entries() {
-        // The turn comes after 30 s, and the member applies an entry each second until it stops.
+        // The permit comes after 30 s, and the member applies an entry each second until it stops.
         for (stop, deadline, waited) in [(100, Some(37), 30), (10, None, 21), (0, None, 7)] {
             let (begin, second) = (Instant::now(), Duration::from_secs(1));
             let applied_index = || begin.elapsed().as_secs().min(stop);
-            let turn = wait_in_line(sleep(30 * second), 7 * second, applied_index).await;
-            assert_eq!(turn.ok().map(|((), at)| (at - begin).as_secs()), deadline);
+            let permit = wait_in_line(sleep(30 * second), 7 * second, applied_index).await;
+            assert_eq!(permit.ok().map(|((), at)| (at - begin).as_secs()), deadline);
             assert_eq!(begin.elapsed().as_secs(), waited);
         }
     }

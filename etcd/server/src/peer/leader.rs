@@ -111,7 +111,7 @@ impl LeaderClient {
         request: Request<Bytes>,
     ) -> Option<Response<Bytes>> {
         let (this, leader) = (self.clone(), self.other_leader()?);
-        // A new task waits for the permit, for the same reason as in `Turns::run`.
+        // A new task waits for the permit, for the same reason as in `Permits::run`.
         let mut task = JoinSet::new();
         task.spawn(async move {
             let asked = async {

@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// How many responses are sent between two reads of requests. Such a read costs as much as a response.
-const TURN: u32 = 100;
+const ROUND: u32 = 100;
 
 #[derive(Clone, Debug)]
 pub(super) struct Watch {
@@ -33,7 +33,7 @@ impl Watch {
             requests,
             events: Events::new(self.member.clone(), caller.share.clone()),
             progress,
-            turn: 0,
+            round: 0,
         }
     }
 
@@ -67,16 +67,16 @@ pub(super) struct Watches {
     events: Events,
     progress: Interval,
     /// How many responses are sent before the task reads requests again.
-    turn: u32,
+    round: u32,
 }
 
 impl Watches {
     /// Executes the requests that have arrived, and notifies about the progress when it is time.
-    fn begin_turn(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
-        // The end of a read from the disk wakes the task, which then begins another turn.
+    fn begin_round(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+        // The end of a read from the disk wakes the task, which then begins another round.
         let Some(watches) = self.events.watches() else { return Ok(()) };
         // Each cancellation searches the queue, so the responses must not pile up there.
-        let mut requests = 0..TURN;
+        let mut requests = 0..ROUND;
         while !watches.is_full() {
             if requests.next().is_none() {
                 context.waker().wake_by_ref();
@@ -104,7 +104,7 @@ impl Watches {
         while self.progress.poll_tick(context).is_ready() {
             watches.notify_progress();
         }
-        self.turn = TURN;
+        self.round = ROUND;
         Ok(())
     }
 }
@@ -114,18 +114,18 @@ impl Stream for Watches {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            let is_new_turn = self.turn == 0;
-            if is_new_turn {
-                self.begin_turn(context)?;
+            let is_new_round = self.round == 0;
+            if is_new_round {
+                self.begin_round(context)?;
             }
-            self.turn = self.turn.saturating_sub(1);
+            self.round = self.round.saturating_sub(1);
             match self.events.poll_step(context)? {
                 Poll::Ready(Some(response)) => return Poll::Ready(Some(Ok(response))),
-                Poll::Ready(None) => self.turn = 0,
+                Poll::Ready(None) => self.round = 0,
                 Poll::Pending => {
-                    self.turn = 0;
+                    self.round = 0;
                     // The requests wake the task only after they have returned `Pending`. So poll them before sleeping.
-                    if is_new_turn {
+                    if is_new_round {
                         return Poll::Pending;
                     }
                 }

@@ -193,7 +193,7 @@ fn note(part: Part, operation: &str) -> &'static str {
             "One member. Puts of 4 KiB at a fixed rate, and their latency since they were due."
         }
         _ if operation == IN_GROUPS => {
-            "For one append of 256 B and its answer, both processes together. The groups take turns."
+            "For one append of 256 B and its answer, both processes together. The groups alternate."
         }
         Part::Embed => {
             "For one value, all three nodes together, with logs in memory. \"bare raft\" has all \
@@ -221,7 +221,7 @@ fn note(part: Part, operation: &str) -> &'static str {
         }
         Part::Client => {
             "For one operation, all members together. Latency: at the client. MiB: the peak of \
-             anonymous memory in all turns, and before them during the same number of operations. \
+             anonymous memory in all trials, and before them during the same number of operations. \
              Ceiling: the computed rate at which the leader's busiest serial thread is never idle. \
              A percentile is empty if fewer than 25 operations took longer."
         }

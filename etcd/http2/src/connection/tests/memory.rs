@@ -44,7 +44,7 @@ async fn clients_that_stall_share_a_budget_and_leave_room_for_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_waits_for_its_turn_while_the_budget_is_used_up() {
+async fn a_connection_waits_in_line_while_the_budget_is_used_up() {
     let (server, mut stalled) = (Server::default(), Vec::new());
     for _ in 0..130 {
         let mut client = Client::new(&server);

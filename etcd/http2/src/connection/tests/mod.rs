@@ -3,9 +3,9 @@
 mod chance;
 mod client;
 mod memory;
+mod order;
 mod pressure;
 mod time;
-mod turns;
 
 use super::*;
 use crate::frame::Reason;

@@ -96,7 +96,7 @@ impl V2 {
         let (member, long_lists) = (self.member.clone(), self.long_lists.clone());
         // A waiting request reads the directory again when its turn comes. Otherwise each request that waits could keep its own copy of a directory.
         let kept = Some(event).filter(|event| !event.is_listing());
-        // A new task waits, for the same reason as in `Turns::run`.
+        // A new task waits, for the same reason as in `Permits::run`.
         let mut task = JoinSet::new();
         task.spawn(async move {
             let (event, _turn) = match kept {

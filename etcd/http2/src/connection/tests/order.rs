@@ -2,12 +2,12 @@
 
 use super::client::{Client, MIB, Server, message};
 use crate::Reason;
-use crate::connection::quota::CALLS_PER_TURN_MAX;
+use crate::connection::quota::CALLS_PER_POLL_MAX;
 use std::time::Duration;
 use tokio::time::sleep;
 
 #[tokio::test(start_paused = true)]
-async fn calls_and_streams_leave_each_other_a_turn() {
+async fn calls_and_streams_leave_each_other_a_share() {
     for load in ["/small", "/large", "/list", "/watch"] {
         // The windows are large, so the socket is the bottleneck.
         let mut client = Client::with_buffer(&Server::default(), 64 << 10);
@@ -47,7 +47,7 @@ async fn a_smaller_table_is_confirmed_in_the_next_fields() {
 async fn a_backlog_delays_neither_a_first_call_nor_another_client() {
     let server = Server::default();
     let (mut busy, mut other) = (Client::new(&server), Client::new(&server));
-    for _ in 0..6 * CALLS_PER_TURN_MAX {
+    for _ in 0..6 * CALLS_PER_POLL_MAX {
         busy.call("/wait", message(0));
     }
     busy.call("/first", message(0));
@@ -56,10 +56,10 @@ async fn a_backlog_delays_neither_a_first_call_nor_another_client() {
     other.flush().await;
     busy.settle().await;
     let begun = server.begun.lock().unwrap();
-    assert_eq!(begun.len(), 6 * CALLS_PER_TURN_MAX + 2);
+    assert_eq!(begun.len(), 6 * CALLS_PER_POLL_MAX + 2);
     for path in ["/first", "/small"] {
         let position = begun.iter().position(|it| it == path).unwrap();
-        assert!(position <= 2 * CALLS_PER_TURN_MAX, "{path}: {position}");
+        assert!(position <= 2 * CALLS_PER_POLL_MAX, "{path}: {position}");
     }
 }
 

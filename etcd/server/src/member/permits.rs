@@ -7,26 +7,26 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 /// Limits how much work of one kind runs at a time. Clones share the limit.
 #[derive(Clone, Debug)]
-pub(crate) struct Turns(Arc<Semaphore>);
+pub(crate) struct Permits(Arc<Semaphore>);
 
-impl Turns {
+impl Permits {
     pub(super) fn new(at_a_time: usize) -> Self {
         Self(Arc::new(Semaphore::new(at_a_time)))
     }
 
-    /// Waits for a turn, and then runs the work.
+    /// Waits for a permit, and then runs the work.
     ///
     /// A connection does not poll its calls while its client does not read. If a call waited for the
-    /// turn itself, it could get one and never end it. So a new task waits.
+    /// permit itself, it could get one and never return it. So a new task waits.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let (turns, mut task) = (self.0.clone(), JoinSet::new());
+        let (permits, mut task) = (self.0.clone(), JoinSet::new());
         task.spawn(async {
-            let turn = turns.acquire_owned().await;
+            let permit = permits.acquire_owned().await;
             run_blocking(move || {
-                let _turn = turn;
+                let _permit = permit;
                 work()
             })
             .await
@@ -48,14 +48,14 @@ mod tests {
     use futures_util::FutureExt;
 
     #[tokio::test]
-    async fn a_caller_that_does_not_go_on_keeps_no_turn() {
-        let turns = Turns::new(1);
+    async fn a_caller_that_does_not_go_on_keeps_no_permit() {
+        let permits = Permits::new(1);
         let (end, ended) = std::sync::mpsc::channel::<()>();
-        let mut first = Box::pin(turns.run(move || ended.recv()));
+        let mut first = Box::pin(permits.run(move || ended.recv()));
         assert!((&mut first).now_or_never().is_none());
-        let mut second = Box::pin(turns.run(|| ()));
+        let mut second = Box::pin(permits.run(|| ()));
         assert!((&mut second).now_or_never().is_none());
         drop(end);
-        assert_eq!(turns.run(|| 3).await, Ok(3));
+        assert_eq!(permits.run(|| 3).await, Ok(3));
     }
 }
