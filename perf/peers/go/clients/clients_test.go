@@ -12,28 +12,22 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"raftwire/perf/peers/drivers"
+	. "raftwire/perf/peers/testkit"
 )
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 // start runs an etcd with more objects than a page has.
 func start(t *testing.T) (drivers.ClientLoad, clientv3.KV) {
 	config, anyPort := embed.NewConfig(), []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	config.Dir, config.LogLevel, config.UnsafeNoFsync = t.TempDir(), "fatal", true
 	config.ListenClientUrls, config.ListenPeerUrls, config.EnableGRPCGateway = anyPort, anyPort, false
-	etcd := must(embed.StartEtcd(config))
+	etcd := Must(embed.StartEtcd(config))
 	t.Cleanup(etcd.Close)
 	<-etcd.Server.ReadyNotify()
 	load := drivers.ClientLoad{Members: []string{etcd.Clients[0].Addr().String()},
 		Connections: 2, Clients: 3, ValueBytes: 5, Keys: pageObjects + 1, Prefix: "/pods/"}
-	member := must(dial(t.Context(), load, 1))[0]
+	member := Must(dial(t.Context(), load, 1))[0]
 	for number := range load.Keys {
-		must(member.Put(t.Context(), fmt.Sprint(load.Prefix, number), "value"))
+		Must(member.Put(t.Context(), fmt.Sprint(load.Prefix, number), "value"))
 	}
 	return load, member
 }
@@ -42,11 +36,11 @@ const thirty = `{"duration_ms":60000,"operations":30,"compact_ms":0}`
 
 func TestEachLoadDoesItsOperations(t *testing.T) {
 	load, member := start(t)
-	revision := func() int64 { return must(member.Get(t.Context(), "x")).Header.Revision }
+	revision := func() int64 { return Must(member.Get(t.Context(), "x")).Header.Revision }
 	for operation, writes := range map[string]int64{"put": 30, "list": 0, "kubernetes": 30} {
 		load.Operation = operation
 		before := revision()
-		ran := must(must(Connect(t.Context(), load)).Run([]byte(thirty)))
+		ran := Must(Must(Connect(t.Context(), load)).Run([]byte(thirty)))
 		if written := revision() - before; ran.Ops != 30 || written != writes {
 			t.Errorf("%s: %d operations and %d writes", operation, ran.Ops, written)
 		}
@@ -60,9 +54,9 @@ func TestLostObjectsAreWrongAnswers(t *testing.T) {
 	load, member := start(t)
 	var connected []drivers.Clients
 	for _, load.Operation = range []string{"list", "kubernetes"} {
-		connected = append(connected, must(Connect(t.Context(), load)))
+		connected = append(connected, Must(Connect(t.Context(), load)))
 	}
-	must(member.Delete(t.Context(), load.Prefix, clientv3.WithPrefix()))
+	Must(member.Delete(t.Context(), load.Prefix, clientv3.WithPrefix()))
 	for at, clients := range connected {
 		if _, err := clients.Run([]byte(thirty)); !errors.Is(err, drivers.ErrWrong) {
 			t.Errorf("load %d: %v", at, err)

@@ -24,14 +24,14 @@ func (Codec) NewEncoder(s drivers.Stream, w io.Writer) drivers.Encoder {
 	if s == drivers.MsgAppV2 {
 		return msgAppV2Encoder{newMsgAppV2Encoder(w, new(stats.FollowerStats))}
 	}
-	return &messageStreamEncoder{messageEncoder{w}}
+	return &messageEncoder{w}
 }
 
 func (Codec) NewDecoder(s drivers.Stream, r io.Reader, local, remote uint64) drivers.Decoder {
 	if s == drivers.MsgAppV2 {
 		return msgAppV2Decoder{newMsgAppV2Decoder(r, types.ID(local), types.ID(remote))}
 	}
-	return &messageStreamDecoder{messageDecoder{r}}
+	return &messageDecoder{r}
 }
 
 // UnboundedRecursion is true for gogo/protobuf, which etcd 3.6 uses. google.golang.org/protobuf returns an
@@ -46,36 +46,27 @@ func (e msgAppV2Encoder) Encode(m drivers.Native) error {
 
 type msgAppV2Decoder struct{ dec unsafe.Pointer }
 
-func (d msgAppV2Decoder) Decode() (*drivers.Message, error) {
-	m, err := decodeMsgAppV2(d.dec)
-	if err != nil {
-		return nil, err
-	}
-	return FromRaft(pb.Pointer(m)), nil
-}
+func (d msgAppV2Decoder) Decode() (*drivers.Message, error) { return converted(decodeMsgAppV2(d.dec)) }
 
 func (d msgAppV2Decoder) Skip() error {
 	_, err := decodeMsgAppV2(d.dec)
 	return err
 }
 
-type messageStreamEncoder struct{ enc messageEncoder }
-
-func (e *messageStreamEncoder) Encode(m drivers.Native) error {
-	return encodeMessage(&e.enc, m.(*raftpb.Message))
+func (e *messageEncoder) Encode(m drivers.Native) error {
+	return encodeMessage(e, m.(*raftpb.Message))
 }
 
-type messageStreamDecoder struct{ dec messageDecoder }
+func (d *messageDecoder) Decode() (*drivers.Message, error) { return converted(decodeMessage(d)) }
 
-func (d *messageStreamDecoder) Decode() (*drivers.Message, error) {
-	m, err := decodeMessage(&d.dec)
+func (d *messageDecoder) Skip() error {
+	_, err := decodeMessage(d)
+	return err
+}
+
+func converted(m pb.Message, err error) (*drivers.Message, error) {
 	if err != nil {
 		return nil, err
 	}
 	return FromRaft(pb.Pointer(m)), nil
-}
-
-func (d *messageStreamDecoder) Skip() error {
-	_, err := decodeMessage(&d.dec)
-	return err
 }

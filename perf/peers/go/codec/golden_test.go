@@ -4,6 +4,7 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"raftwire/perf/peers/drivers"
 	"raftwire/perf/peers/pb"
+	. "raftwire/perf/peers/testkit"
 )
 
 // Each version must read the vectors of all versions, as in a rolling upgrade.
@@ -46,18 +48,9 @@ func TestGolden(t *testing.T) {
 
 func load(t *testing.T, file string) []session {
 	t.Helper()
-	dir := os.Getenv("RAFTWIRE_VECTORS")
-	if dir == "" {
-		dir = filepath.FromSlash("../../../../testdata/vectors")
-	}
-	text, err := os.ReadFile(filepath.Join(dir, file))
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := Must(os.ReadFile(filepath.Join("../../../../testdata/vectors", file)))
 	var sessions []session
-	if err := json.Unmarshal(text, &sessions); err != nil {
-		t.Fatal(err)
-	}
+	Check(json.Unmarshal(text, &sessions))
 	if len(sessions) == 0 {
 		t.Fatalf("%s has no session", file)
 	}
@@ -68,13 +61,11 @@ func encode(t *testing.T, s session) {
 	var in, out bytes.Buffer
 	var want []byte
 	for _, f := range s.Frames {
-		in.Write(text(t, f.Message))
+		in.Write(Must(json.Marshal(f.Message)))
 		in.WriteByte('\n')
 		want = append(want, f.Hex...)
 	}
-	if err := drivers.Encode(Codec{}, s.Stream, &in, &out); err != nil {
-		t.Fatal(err)
-	}
+	Check(drivers.Encode(Codec{}, s.Stream, &in, &out))
 	if !bytes.Equal(out.Bytes(), want) {
 		t.Errorf("got  %x\nwant %x", out.Bytes(), want)
 	}
@@ -93,14 +84,11 @@ func decode(t *testing.T, s session) {
 		t.Fatalf("%d frames, not %d", len(got.Frames), len(s.Frames))
 	}
 	for i, f := range s.Frames {
-		want := f.Message
-		if f.Decoded != nil {
-			want = f.Decoded
-		}
+		want := cmp.Or(f.Decoded, f.Message)
 		if got.Frames[i].Kind != f.Kind {
 			t.Errorf("frame %d: kind %s, not %s", i, got.Frames[i].Kind, f.Kind)
 		}
-		if g, w := text(t, got.Frames[i].Message), text(t, want); !bytes.Equal(g, w) {
+		if g, w := Must(json.Marshal(got.Frames[i].Message)), Must(json.Marshal(want)); !bytes.Equal(g, w) {
 			t.Errorf("frame %d\ngot  %s\nwant %s", i, g, w)
 		}
 	}
@@ -109,23 +97,11 @@ func decode(t *testing.T, s session) {
 // replay sends a line as the program's standard input would.
 func replay(t *testing.T, stream drivers.Stream, local, remote uint64, wire []byte) *drivers.Replayed {
 	t.Helper()
-	line, err := json.Marshal(map[string]any{"id": t.Name(), "stream": stream, "local": local,
-		"remote": remote, "hex": hex.EncodeToString(wire)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	line := Must(json.Marshal(map[string]any{"id": t.Name(), "stream": stream, "local": local,
+		"remote": remote, "hex": hex.EncodeToString(wire)}))
 	got, ok := drivers.Replay(Codec{}, line).(*drivers.Replayed)
 	if !ok {
 		t.Fatalf("no answer to %s", line)
 	}
 	return got
-}
-
-func text(t *testing.T, m *drivers.Message) []byte {
-	t.Helper()
-	out, err := json.Marshal(m)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
 }

@@ -11,6 +11,7 @@ import (
 
 	"raftwire/perf/peers/drivers"
 	"raftwire/perf/peers/pb"
+	. "raftwire/perf/peers/testkit"
 )
 
 const (
@@ -65,10 +66,7 @@ func TestHostile(t *testing.T) {
 	})
 	for _, h := range hostile {
 		t.Run(h.name, func(t *testing.T) {
-			wire, err := hex.DecodeString(h.hex)
-			if err != nil {
-				t.Fatal(err)
-			}
+			wire := Must(hex.DecodeString(h.hex))
 			got := replay(t, drivers.Stream(h.stream), 2, 1, wire)
 			if len(got.Frames) != h.frames || got.Consumed != h.consumed || got.End != h.end ||
 				!strings.Contains(got.Error, h.error) {

@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	. "raftwire/perf/peers/testkit"
 )
 
 type cluster struct {
@@ -24,25 +26,20 @@ type cluster struct {
 	seen map[raftpb.MessageType]int
 }
 
+var quiet = &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
+
 func newCluster(t *testing.T) *cluster {
-	quiet := &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
 	c := &cluster{t: t, nodes: map[uint64]*raft.RawNode{}, logs: map[uint64]*raft.MemoryStorage{},
 		seen: map[raftpb.MessageType]int{}}
 	for id := uint64(1); id <= 3; id++ {
 		c.logs[id] = raft.NewMemoryStorage()
 		voters := &raftpb.ConfState{Voters: []uint64{1, 2, 3}, AutoLeave: new(false)}
 		// As after a bootstrap, so that a snapshot has a configuration.
-		if err := c.logs[id].ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			ConfState: voters, Index: new(uint64(1)), Term: new(uint64(1))}}); err != nil {
-			t.Fatal(err)
-		}
-		node, err := raft.NewRawNode(&raft.Config{ID: id, ElectionTick: 10, HeartbeatTick: 1,
+		Check(c.logs[id].ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+			ConfState: voters, Index: new(uint64(1)), Term: new(uint64(1))}}))
+		c.nodes[id] = Must(raft.NewRawNode(&raft.Config{ID: id, ElectionTick: 10, HeartbeatTick: 1,
 			Storage: c.logs[id], MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, PreVote: true,
-			Applied: 1, Logger: quiet})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.nodes[id] = node
+			Applied: 1, Logger: quiet}))
 	}
 	return c
 }
@@ -87,10 +84,7 @@ func (c *cluster) check(m *raftpb.Message) {
 func TestPresenceIsRafts(t *testing.T) {
 	c := newCluster(t)
 	do := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		Check(err)
 		c.settle()
 	}
 	do(c.nodes[1].Campaign())
@@ -109,12 +103,8 @@ func TestPresenceIsRafts(t *testing.T) {
 	c.cut = 3
 	do(c.nodes[2].Propose([]byte("b")))
 	last, _ := c.logs[2].LastIndex()
-	if _, err := c.logs[2].CreateSnapshot(last, nil, []byte("data")); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.logs[2].Compact(last); err != nil {
-		t.Fatal(err)
-	}
+	Must(c.logs[2].CreateSnapshot(last, nil, []byte("data")))
+	Check(c.logs[2].Compact(last))
 	c.cut = 0
 	do(c.nodes[3].Campaign())
 	c.nodes[2].Tick()
@@ -133,26 +123,17 @@ func TestPresenceIsRafts(t *testing.T) {
 }
 
 func TestRejectionOfAnEmptyLogHintsWithZeros(t *testing.T) {
-	quiet := &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
 	storage := raft.NewMemoryStorage()
-	node, err := raft.NewRawNode(&raft.Config{ID: 2, ElectionTick: 10, HeartbeatTick: 1,
-		Storage: storage, MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, Logger: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Step(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(1)),
-		To: new(uint64(2)), Term: new(uint64(3)), LogTerm: new(uint64(3)), Index: new(uint64(9))}); err != nil {
-		t.Fatal(err)
-	}
+	node := Must(raft.NewRawNode(&raft.Config{ID: 2, ElectionTick: 10, HeartbeatTick: 1,
+		Storage: storage, MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, Logger: quiet}))
+	Check(node.Step(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(1)),
+		To: new(uint64(2)), Term: new(uint64(3)), LogTerm: new(uint64(3)), Index: new(uint64(9))}))
 	sent := node.Ready().Messages
 	if len(sent) != 1 {
 		t.Fatalf("%d messages", len(sent))
 	}
 	for _, m := range []*raftpb.Message{sent[0], ToRaft(FromRaft(sent[0]))} {
-		wire, err := proto.Marshal(m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		wire := Must(proto.Marshal(m))
 		if got := hex.EncodeToString(wire); got != "080410011802200328003009"+"50015800" {
 			t.Errorf("%s", got)
 		}

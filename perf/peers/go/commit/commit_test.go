@@ -4,7 +4,6 @@ package commit
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 
 	"raftwire/perf/peers/drivers"
+	. "raftwire/perf/peers/testkit"
 	"raftwire/perf/peers/walfile"
 )
 
@@ -29,17 +29,14 @@ type members struct {
 
 // alone is a member without a cluster.
 type alone struct {
+	// CommitMember is nil. The test calls only the methods below.
+	drivers.CommitMember
 	state *drivers.State
 	puts  uint64
 }
 
-func (a *alone) URL() string                              { return "" }
-func (a *alone) Found([]drivers.Voter) error              { return nil }
-func (a *alone) Campaign(context.Context) (uint64, error) { return 2, nil }
-func (a *alone) Applied() uint64                          { return a.puts }
-func (a *alone) Fsyncs() (wal, snap uint64, err error)    { return 0, 0, nil }
-func (a *alone) SnapshotsSent() uint64                    { return 0 }
-func (a *alone) Stop() error                              { return nil }
+func (a *alone) URL() string                 { return "" }
+func (a *alone) Found([]drivers.Voter) error { return nil }
 
 func (a *alone) Propose(_ context.Context, key, value []byte) error {
 	a.puts++
@@ -194,40 +191,18 @@ func (m *members) equal(t *testing.T, keys float64) {
 }
 
 func (m *members) files(member int, dir, pattern string) []string {
-	m.t.Helper()
-	names, err := filepath.Glob(filepath.Join(m.dirs[member], "member", dir, pattern))
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	return names
-}
-
-func (m *members) ask(member int, line string) (answer map[string]any) {
-	m.t.Helper()
-	text, err := json.Marshal(m.all[member].Answer([]byte(line)))
-	if err == nil {
-		err = json.Unmarshal(text, &answer)
-	}
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	return answer
+	return Must(filepath.Glob(filepath.Join(m.dirs[member], "member", dir, pattern)))
 }
 
 func (m *members) ok(member int, format string, args ...any) map[string]any {
 	m.t.Helper()
-	line := fmt.Sprintf(format, args...)
-	answer := m.ask(member, line)
-	if answer["error"] != nil {
-		m.t.Fatalf("member %d was asked %s and answered %v", member+1, line, answer)
-	}
-	return answer
+	return OK(m.t, m.all[member], format, args...)
 }
 
 func (m *members) refused(member int, line, why string) {
 	m.t.Helper()
-	answer := m.ask(member, line)
-	if text, _ := answer["error"].(string); !strings.Contains(text, why) {
-		m.t.Errorf("member %d was asked %s and answered %v", member+1, line, answer)
+	answer := Ask(m.all[member], "%s", line)
+	if !strings.HasPrefix(answer, `{"error":`) || !strings.Contains(answer, why) {
+		m.t.Errorf("member %d was asked %s and answered %s", member+1, line, answer)
 	}
 }

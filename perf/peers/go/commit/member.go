@@ -21,7 +21,6 @@ import (
 	"go.etcd.io/etcd/pkg/v3/schedule"
 	"go.etcd.io/etcd/pkg/v3/wait"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
-	stats "go.etcd.io/etcd/server/v3/etcdserver/api/v2stats"
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -47,7 +46,7 @@ type member struct {
 	streams  drivers.PeerStreams
 	peers    []types.ID
 	listener net.Listener
-	server   *drivers.Server
+	server   *transport.Server
 	rafthttp *rafthttp.Transport
 	raft     raft.Node
 	log      *raft.MemoryStorage
@@ -122,28 +121,15 @@ func (m *member) Found(voters []drivers.Voter) error {
 	if !self {
 		return fmt.Errorf("member %d is not among the voters", m.config.ID)
 	}
-	urls, err := types.NewURLs([]string{m.URL()})
-	if err != nil {
+	var err error
+	if m.rafthttp, err = transport.New(m.logger, m.config.ID, m.config.Cluster, m.URL()); err != nil {
 		return err
 	}
-	id := types.ID(m.config.ID)
-	critical := make(chan error, 1)
-	m.rafthttp = &rafthttp.Transport{
-		Logger:      m.logger,
-		DialTimeout: transport.DialTimeout,
-		ID:          id,
-		URLs:        urls,
-		ClusterID:   types.ID(m.config.Cluster),
-		Raft:        m,
-		Snapshotter: m.storage.snapshotter,
-		ServerStats: stats.NewServerStats("raftwire", id.String()),
-		LeaderStats: stats.NewLeaderStats(m.logger, id.String()),
-		ErrorC:      critical,
-	}
+	m.rafthttp.Raft, m.rafthttp.Snapshotter = m, m.storage.snapshotter
 	if err := m.rafthttp.Start(); err != nil {
 		return err
 	}
-	go func() { m.must("go on, as rafthttp says", <-critical) }()
+	go func() { m.must("go on, as rafthttp says", <-m.rafthttp.ErrorC) }()
 	m.scheduler = schedule.NewFIFOScheduler(m.logger)
 	m.raft = raft.StartNode(&raft.Config{
 		ID:              m.config.ID,

@@ -5,7 +5,7 @@ package drivers
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -69,10 +69,7 @@ type pass struct {
 
 func bench(c Codec, line []byte) (*Measured, error) {
 	cmd := benchCommand{Entries: 64, Bytes: 1024, DurationMS: 200, Seed: 1, Term: 5, Index: 1_000_000}
-	if err := json.Unmarshal(line, &cmd); err != nil {
-		return nil, err
-	}
-	if err := cmd.check(); err != nil {
+	if err := parse(line, &cmd); err != nil {
 		return nil, err
 	}
 	sync, messages := cmd.load()
@@ -119,11 +116,7 @@ func (cmd *benchCommand) check() error {
 // load returns the MsgApp that sets the stream's index, and the messages of a pass. The entries of a message have
 // different data. All messages share it.
 func (cmd *benchCommand) load() (*Message, []*Message) {
-	random := splitmix(cmd.Seed)
-	payloads := make([]Bytes, cmd.Entries)
-	for i := range payloads {
-		payloads[i] = random.bytes(cmd.Bytes)
-	}
+	payloads := randomPayloads(cmd.Seed, cmd.Entries, cmd.Bytes)
 	count := passBytes / (cmd.Entries*(cmd.Bytes+24) + 17)
 	count = min(max(count, passMessagesMin), passMessagesMax)
 
@@ -234,7 +227,7 @@ func decodePass(c Codec, stream []byte, want []*Message) (pass, error) {
 func measure(p pass, duration time.Duration) (*Measured, error) {
 	m := new(Measured)
 	// Warm up.
-	if _, err := p.timed(duration / 10); err != nil {
+	if _, _, err := p.timed(duration / 10); err != nil {
 		return nil, err
 	}
 	if err := p.count(m); err != nil {
@@ -243,37 +236,31 @@ func measure(p pass, duration time.Duration) (*Measured, error) {
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	t, err := p.timed(duration)
+	messages, elapsed, err := p.timed(duration)
 	if err != nil {
 		return nil, err
 	}
 	runtime.ReadMemStats(&after)
-	m.Messages = t.messages
-	m.NsPerMessage = float64(t.elapsed.Nanoseconds()) / float64(t.messages)
+	m.Messages = messages
+	m.NsPerMessage = float64(elapsed.Nanoseconds()) / float64(messages)
 	m.GCCycles = after.NumGC - before.NumGC
 	return m, nil
 }
 
-type timed struct {
-	messages uint64
-	elapsed  time.Duration
-}
-
 // timed runs whole passes. It does not count the time between them.
-func (p *pass) timed(duration time.Duration) (timed, error) {
-	var t timed
-	for t.elapsed < duration || t.messages == 0 {
+func (p *pass) timed(duration time.Duration) (messages uint64, elapsed time.Duration, err error) {
+	for elapsed < duration || messages == 0 {
 		if err := p.reset(); err != nil {
-			return t, err
+			return 0, 0, err
 		}
 		start := time.Now()
 		if err := p.run(); err != nil {
-			return t, err
+			return 0, 0, err
 		}
-		t.elapsed += time.Since(start)
-		t.messages += uint64(p.messages)
+		elapsed += time.Since(start)
+		messages += uint64(p.messages)
 	}
-	return t, nil
+	return messages, elapsed, nil
 }
 
 // count counts allocations. It does not measure time, because reading the statistics stops the world.
@@ -314,11 +301,17 @@ func (s *splitmix) next() uint64 {
 func (s *splitmix) bytes(n int) Bytes {
 	out := make(Bytes, 0, n+8)
 	for len(out) < n {
-		w := s.next()
-		for range 8 {
-			out = append(out, byte(w))
-			w >>= 8
-		}
+		out = binary.LittleEndian.AppendUint64(out, s.next())
 	}
 	return out[:n:n]
+}
+
+// randomPayloads returns the data of the entries of a message.
+func randomPayloads(seed uint64, entries, bytes int) []Bytes {
+	random := splitmix(seed)
+	payloads := make([]Bytes, entries)
+	for i := range payloads {
+		payloads[i] = random.bytes(bytes)
+	}
+	return payloads
 }

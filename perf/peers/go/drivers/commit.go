@@ -11,16 +11,20 @@ import (
 	"time"
 )
 
-// CommitConfig configures a member.
+// CommitConfig configures a member. It is the body of start.
 type CommitConfig struct {
-	ID, Cluster uint64
+	ID uint64 `json:"id"`
+	// Cluster is ClusterHex as a number.
+	Cluster    uint64 `json:"-"`
+	ClusterHex string `json:"cluster"`
 	// Dir is for the member's data, in etcd's layout.
-	Dir string
+	Dir string `json:"dir"`
 	// A snapshot is taken when more than SnapshotEntries were applied since the last one. CatchUpEntries
 	// stay in memory then.
-	SnapshotEntries, CatchUpEntries uint64
+	SnapshotEntries uint64 `json:"snapshot_entries"`
+	CatchUpEntries  uint64 `json:"catch_up_entries"`
 	// SnapshotState puts the state into the snapshots on disk. etcd has its state in a database instead.
-	SnapshotState bool
+	SnapshotState bool `json:"snapshot_state"`
 }
 
 // Voter is a member of a new cluster.
@@ -99,22 +103,15 @@ func (c *Commit) do(op string, line []byte) (any, error) {
 	}
 }
 
-func (c *Commit) start(line []byte) (any, error) {
+func (c *Commit) start(line []byte) (_ any, err error) {
 	if c.member != nil {
 		return nil, errors.New("already started")
 	}
-	cmd := struct {
-		ID              uint64 `json:"id"`
-		Cluster         string `json:"cluster"`
-		Dir             string `json:"dir"`
-		SnapshotEntries uint64 `json:"snapshot_entries"`
-		CatchUpEntries  uint64 `json:"catch_up_entries"`
-		SnapshotState   bool   `json:"snapshot_state"`
-	}{SnapshotEntries: 10_000, CatchUpEntries: 5000}
+	cmd := CommitConfig{SnapshotEntries: 10_000, CatchUpEntries: 5000}
 	if err := json.Unmarshal(line, &cmd); err != nil {
 		return nil, err
 	}
-	cluster, err := strconv.ParseUint(cmd.Cluster, 16, 64)
+	cmd.Cluster, err = strconv.ParseUint(cmd.ClusterHex, 16, 64)
 	switch {
 	case err != nil:
 		return nil, err
@@ -125,10 +122,7 @@ func (c *Commit) start(line []byte) (any, error) {
 	case cmd.SnapshotEntries == 0:
 		return nil, errors.New("snapshot_entries is a number other than 0")
 	}
-	c.member, err = c.startMember(CommitConfig{ID: cmd.ID, Cluster: cluster, Dir: cmd.Dir,
-		SnapshotEntries: cmd.SnapshotEntries, CatchUpEntries: cmd.CatchUpEntries,
-		SnapshotState: cmd.SnapshotState})
-	if err != nil {
+	if c.member, err = c.startMember(cmd); err != nil {
 		return nil, err
 	}
 	return startedAt(c.member.URL()), nil
@@ -144,26 +138,16 @@ func (c *Commit) connect(line []byte) error {
 	if err := json.Unmarshal(line, &cmd); err != nil {
 		return err
 	}
-	if err := c.member.Found(cmd.Members); err != nil {
-		return err
-	}
-	c.founded = true
-	return nil
-}
-
-// Campaigned is the answer to campaign.
-type Campaigned struct {
-	Term uint64 `json:"term"`
+	err := c.member.Found(cmd.Members)
+	c.founded = err == nil
+	return err
 }
 
 func (c *Commit) campaign() (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), campaignTimeout)
 	defer cancel()
 	term, err := c.member.Campaign(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return Campaigned{term}, nil
+	return map[string]uint64{"term": term}, err
 }
 
 // CommitUsage is the answer to usage, since the process began.
@@ -176,12 +160,8 @@ type CommitUsage struct {
 	Applied       uint64 `json:"applied"`
 }
 
-func (c *Commit) usage() (any, error) {
-	used, err := CurrentUsage()
-	if err != nil {
-		return nil, err
-	}
-	answer := CommitUsage{RunUsage: used, Applied: c.member.Applied(), SnapshotsSent: c.member.SnapshotsSent()}
+func (c *Commit) usage() (_ any, err error) {
+	answer := CommitUsage{RunUsage: CurrentUsage(), Applied: c.member.Applied(), SnapshotsSent: c.member.SnapshotsSent()}
 	answer.Fsyncs, answer.SnapFsyncs, err = c.member.Fsyncs()
 	return answer, err
 }

@@ -4,6 +4,7 @@ package drivers
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -28,10 +29,7 @@ func Encode(c Codec, stream Stream, r io.Reader, w io.Writer) error {
 		}
 		return nil
 	})
-	if flushed := out.Flush(); err == nil {
-		err = flushed
-	}
-	return err
+	return cmp.Or(err, out.Flush())
 }
 
 func parseMessage(line []byte) (*Message, error) {

@@ -3,6 +3,7 @@
 package drivers
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -61,13 +62,9 @@ func (e *End) Arrived(a Arrival) (record bool) {
 		// The message belongs to a load that has ended.
 		return false
 	case e.follower != nil:
-		if err := e.follower.take(a, e.link); err != nil {
-			e.fail(err)
-		}
+		e.fail(e.follower.take(a, e.link))
 	case e.leader != nil:
-		if err := e.leader.take(a, e.link); err != nil {
-			e.fail(err)
-		}
+		e.fail(e.leader.take(a, e.link))
 	default:
 		return true
 	}
@@ -78,9 +75,7 @@ func (e *End) Arrived(a Arrival) (record bool) {
 func (e *End) Record(m *Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if err := e.received.add(m); err != nil {
-		e.fail(err)
-	}
+	e.fail(e.received.add(m))
 }
 
 // Unreachable counts a message that rafthttp did not send.
@@ -93,12 +88,8 @@ func (e *End) Critical(err error) {
 	e.fail(err)
 }
 
-// fail keeps the first error. The caller holds mu.
-func (e *End) fail(err error) {
-	if e.failure == nil {
-		e.failure = err
-	}
-}
+// fail keeps the first error that is not nil. The caller holds mu.
+func (e *End) fail(err error) { e.failure = cmp.Or(e.failure, err) }
 
 // Logged handles a line of rafthttp's log. Only the log tells when a stream connects or is lost, and when a received
 // message is dropped.

@@ -22,9 +22,18 @@ const (
 	classMessage Class = "message"
 )
 
-func (c Class) check() error {
-	if c != classMsgApp && c != classMessage {
-		return fmt.Errorf("unknown stream: %q", c)
+// streamCommand is the body of exchange, sent and received.
+type streamCommand struct {
+	Stream Class  `json:"stream"`
+	From   uint64 `json:"from"`
+	Count  uint64 `json:"count"`
+	Seed   uint64 `json:"seed"`
+	Each   bool   `json:"each"`
+}
+
+func (cmd *streamCommand) check() error {
+	if cmd.Stream != classMsgApp && cmd.Stream != classMessage {
+		return fmt.Errorf("unknown stream: %q", cmd.Stream)
 	}
 	return nil
 }
@@ -33,16 +42,8 @@ func (c Class) check() error {
 const exchangeMax = 4096
 
 func (e *End) exchange(line []byte) error {
-	var cmd struct {
-		Stream Class  `json:"stream"`
-		From   uint64 `json:"from"`
-		Count  uint64 `json:"count"`
-		Seed   uint64 `json:"seed"`
-	}
-	if err := json.Unmarshal(line, &cmd); err != nil {
-		return err
-	}
-	if err := cmd.Stream.check(); err != nil {
+	var cmd streamCommand
+	if err := parse(line, &cmd); err != nil {
 		return err
 	}
 	if cmd.Count > exchangeMax {
@@ -79,14 +80,8 @@ type Digested struct {
 }
 
 func (e *End) digested(line []byte, d *digests) (*Digested, error) {
-	var cmd struct {
-		Stream Class `json:"stream"`
-		Each   bool  `json:"each"`
-	}
-	if err := json.Unmarshal(line, &cmd); err != nil {
-		return nil, err
-	}
-	if err := cmd.Stream.check(); err != nil {
+	var cmd streamCommand
+	if err := parse(line, &cmd); err != nil {
 		return nil, err
 	}
 	e.mu.Lock()

@@ -71,10 +71,8 @@ func Load(args []string, w io.Writer, connect func(endpoints []string) (Put, err
 	}
 	wait.Wait()
 	seconds := time.Since(start).Seconds()
-	select {
-	case err := <-failed:
-		return err
-	default:
+	if len(failed) > 0 {
+		return <-failed
 	}
 	slices.Sort(took)
 	us := func(percent int) float64 {

@@ -1,9 +1,6 @@
 package drivers
 
-import (
-	"fmt"
-	"os"
-)
+import "os"
 
 const memberUsage = `usage: member COMMAND
 
@@ -15,25 +12,13 @@ const memberUsage = `usage: member COMMAND
 
 // MemberMain runs the member program.
 func MemberMain(etcd func(args []string), connect func(endpoints []string) (Put, error)) {
-	if len(os.Args) < 2 {
-		fmt.Fprint(os.Stderr, memberUsage)
-		os.Exit(2)
-	}
-	var err error
-	switch os.Args[1] {
-	case "version":
-		err = PrintVersion(os.Stdout)
+	switch Command("member") {
 	case "etcd":
 		os.Args = append([]string{"etcd"}, os.Args[2:]...)
 		etcd(os.Args)
 	case "load":
-		err = Load(os.Args[2:], os.Stdout, connect)
+		ExitOnError("member", Load(os.Args[2:], os.Stdout, connect))
 	default:
-		fmt.Fprint(os.Stderr, memberUsage)
-		os.Exit(2)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "member:", err)
-		os.Exit(1)
+		exitWithUsage(memberUsage)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -84,27 +85,13 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 	if b == nil {
 		return []byte("null"), nil
 	}
-	out := make([]byte, 0, 2+2*len(b))
-	out = append(out, '"')
-	out = hex.AppendEncode(out, b)
-	return append(out, '"'), nil
+	return fmt.Appendf(nil, `"%x"`, []byte(b)), nil
 }
 
-func (b *Bytes) UnmarshalJSON(text []byte) error {
-	var s *string
-	if err := json.Unmarshal(text, &s); err != nil {
-		return err
-	}
-	if s == nil {
-		*b = nil
-		return nil
-	}
-	raw, err := hex.DecodeString(*s)
-	if err != nil {
-		return err
-	}
-	*b = append(make(Bytes, 0, len(raw)), raw...)
-	return nil
+// UnmarshalText is not called for null, so that stays nil.
+func (b *Bytes) UnmarshalText(text []byte) (err error) {
+	*b, err = hex.AppendDecode(Bytes{}, text)
+	return err
 }
 
 type (
@@ -171,11 +158,9 @@ func unmarshalEnum(v *int32, text []byte, names []string) error {
 	if err := json.Unmarshal(text, &name); err != nil {
 		return err
 	}
-	for i, n := range names {
-		if n == name {
-			*v = int32(i)
-			return nil
-		}
+	if i := slices.Index(names, name); i >= 0 {
+		*v = int32(i)
+		return nil
 	}
 	return fmt.Errorf("unknown enum name %q", name)
 }

@@ -5,6 +5,8 @@ package drivers
 import (
 	"encoding/json"
 	"testing"
+
+	. "raftwire/perf/peers/testkit"
 )
 
 func TestMessageKeepsItsJSON(t *testing.T) {
@@ -14,21 +16,12 @@ func TestMessageKeepsItsJSON(t *testing.T) {
 		`"snapshot":{"data":"00ff","metadata":{"conf_state":{"voters":[1],"learners":[],` +
 		`"voters_outgoing":[2],"learners_next":[],"auto_leave":true},"index":6,"term":7}},` +
 		`"reject":true,"rejectHint":8,"context":"63"}`
-	m, err := parseMessage([]byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := json.Marshal(m)
-	if err != nil {
-		t.Fatal(err)
-	}
+	m := Must(parseMessage([]byte(text)))
+	got := Must(json.Marshal(m))
 	if string(got) != text {
 		t.Errorf("got  %s\nwant %s", got, text)
 	}
-	framed, err := parseMessage([]byte(`{"kind":"message","message":` + text + `}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	framed := Must(parseMessage([]byte(`{"kind":"message","message":` + text + `}`)))
 	if framed.Index != 4 {
 		t.Errorf("a message in a frame was read as %+v", framed)
 	}

@@ -4,7 +4,6 @@ package drivers
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -82,10 +81,7 @@ type proposing struct {
 
 func runProposers(line []byte, put propose) (any, error) {
 	cmd := proposeCommand{Proposers: 1, ValueBytes: 256, Keys: 10_000, DurationMS: 1000, Seed: 1}
-	if err := json.Unmarshal(line, &cmd); err != nil {
-		return nil, err
-	}
-	if err := cmd.check(); err != nil {
+	if err := parse(line, &cmd); err != nil {
 		return nil, err
 	}
 	proposers := make([]Operation, cmd.Proposers)
@@ -100,28 +96,22 @@ func runProposers(line []byte, put propose) (any, error) {
 		}
 	}
 	p := proposing{length: time.Duration(cmd.DurationMS) * time.Millisecond}
-	answer, err := p.run(proposers, cmd.Rate)
-	if err != nil {
-		return nil, err
-	}
-	return answer, nil
+	return p.run(proposers, cmd.Rate)
 }
 
 // run repeats each operation on a goroutine of its own.
 func (p *proposing) run(operations []Operation, rate uint64) (answer Proposed, err error) {
 	if rate > 0 {
-		if p.schedule, err = newSchedule(rate); err != nil {
+		p.schedule = &schedule{rate: rate}
+		if p.schedule.alarm, err = newAlarm(); err != nil {
 			return answer, err
 		}
-		defer p.schedule.close()
+		defer p.schedule.alarm.close()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), p.length+drainTimeout)
 	defer cancel()
 	p.cancel = cancel
-	before, err := CurrentUsage()
-	if err != nil {
-		return answer, err
-	}
+	before := CurrentUsage()
 	p.began = time.Now()
 	var all sync.WaitGroup
 	for _, operation := range operations {
@@ -129,12 +119,7 @@ func (p *proposing) run(operations []Operation, rate uint64) (answer Proposed, e
 	}
 	all.Wait()
 	took := time.Since(p.began)
-	after, err := CurrentUsage()
-	if err != nil {
-		return answer, err
-	}
-	answer = Proposed{Seconds: took.Seconds(), MaxNS: p.latencies.max.Load(),
-		Usage: after.Since(before)}
+	answer = Proposed{Usage: CurrentUsage().Since(before), Seconds: took.Seconds(), MaxNS: p.latencies.max.Load()}
 	answer.Ops, answer.Histogram = p.latencies.histogram()
 	return answer, p.failure
 }
@@ -207,11 +192,6 @@ type schedule struct {
 	alarm *alarm
 }
 
-func newSchedule(rate uint64) (*schedule, error) {
-	a, err := newAlarm()
-	return &schedule{rate: rate, alarm: a}, err
-}
-
 func (s *schedule) next(began time.Time, length time.Duration) (due time.Time, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,5 +204,3 @@ func (s *schedule) next(began time.Time, length time.Duration) (due time.Time, o
 	due = began.Add(after)
 	return due, true, s.alarm.wait(time.Until(due))
 }
-
-func (s *schedule) close() { s.alarm.close() }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	. "raftwire/perf/peers/testkit"
 )
 
 // puts replaces a member.
@@ -32,19 +34,14 @@ func (p *puts) propose(_ context.Context, key, value []byte) error {
 	return nil
 }
 
-func load(t *testing.T, p *puts, format string, args ...any) Proposed {
-	t.Helper()
+func load(p *puts, format string, args ...any) Proposed {
 	p.state = NewState()
-	answer, err := runProposers(fmt.Appendf(nil, format, args...), p.propose)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return answer.(Proposed)
+	return Must(runProposers(fmt.Appendf(nil, format, args...), p.propose)).(Proposed)
 }
 
 func TestClosedLoopCountsEveryPut(t *testing.T) {
 	p := &puts{takes: time.Millisecond}
-	got := load(t, p, `{"proposers":4,"value_bytes":20,"keys":3,"duration_ms":100}`)
+	got := load(p, `{"proposers":4,"value_bytes":20,"keys":3,"duration_ms":100}`)
 	var counted uint64
 	least := uint64(math.MaxUint64)
 	for _, bucket := range got.Histogram {
@@ -71,12 +68,12 @@ func TestClosedLoopCountsEveryPut(t *testing.T) {
 func TestOpenLoopCountsFromWhenAPutIsDue(t *testing.T) {
 	// Each put takes 10 ms, and one is due every 5 ms.
 	p := &puts{takes: 10 * time.Millisecond}
-	got := load(t, p, `{"proposers":1,"rate":200,"duration_ms":100}`)
+	got := load(p, `{"proposers":1,"rate":200,"duration_ms":100}`)
 	if got.Ops != 20 || got.MaxNS < 100_000_000 || got.Seconds < 0.195 {
 		t.Errorf("%+v", got)
 	}
 	p = &puts{}
-	got = load(t, p, `{"proposers":2,"rate":200,"duration_ms":100}`)
+	got = load(p, `{"proposers":2,"rate":200,"duration_ms":100}`)
 	if got.Ops != 20 || p.count != 20 || got.Seconds < 0.094 {
 		t.Errorf("%+v", got)
 	}
@@ -86,7 +83,7 @@ func TestSeedDecidesWhatOneProposerPuts(t *testing.T) {
 	hash := func(seed int) uint64 {
 		p := &puts{}
 		// With a rate, the number of puts is the same each time.
-		load(t, p, `{"proposers":1,"rate":10000,"duration_ms":20,"keys":100,"seed":%d}`, seed)
+		load(p, `{"proposers":1,"rate":10000,"duration_ms":20,"keys":100,"seed":%d}`, seed)
 		if p.count != 200 {
 			t.Fatalf("%d puts", p.count)
 		}

@@ -3,6 +3,7 @@
 package drivers
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ func Replay(c Codec, text []byte) any {
 		return failure{fmt.Sprintf("unknown stream: %q", line.Stream)}
 	}
 	answer := &Replayed{ID: line.ID, Frames: []ReplayedFrame{}}
-	in := &countingReader{data: line.Hex}
+	in := bytes.NewReader(line.Hex)
 	dec := c.NewDecoder(line.Stream, in, line.Local, line.Remote)
 	for {
 		rest := line.Hex[answer.Consumed:]
@@ -71,7 +72,8 @@ func Replay(c Codec, text []byte) any {
 			return answer
 		}
 		answer.Frames = append(answer.Frames, ReplayedFrame{frameKind(line.Stream, rest), m})
-		answer.Consumed = in.offset
+		// etcd's decoders read no more than they need.
+		answer.Consumed = len(line.Hex) - in.Len()
 	}
 }
 
@@ -97,19 +99,4 @@ func frameKind(stream Stream, frame []byte) string {
 		return "message"
 	}
 	return frameKinds[frame[0]]
-}
-
-// countingReader counts the bytes that the decoder has read. etcd's decoders read no more than they need.
-type countingReader struct {
-	data   []byte
-	offset int
-}
-
-func (r *countingReader) Read(p []byte) (int, error) {
-	if r.offset == len(r.data) {
-		return 0, io.EOF
-	}
-	n := copy(p, r.data[r.offset:])
-	r.offset += n
-	return n, nil
 }

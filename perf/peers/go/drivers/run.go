@@ -4,7 +4,6 @@
 package drivers
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime"
@@ -98,25 +97,16 @@ func (cmd *runCommand) check() error {
 		return errors.New("messages or duration_ms is missing")
 	case cmd.Answers == "round_trip" && cmd.Window != 1:
 		return errors.New("a round trip is a window of 1")
+	case cmd.Answers != "every" && cmd.Answers != "sparse" && cmd.Answers != "round_trip":
+		return fmt.Errorf("unknown answers: %q", cmd.Answers)
 	}
-	_, err := cmd.every()
-	return err
-}
-
-// every returns how many messages each answer is for.
-func (cmd *runCommand) every() (uint64, error) {
-	switch cmd.Answers {
-	case "every", "round_trip":
-		return 1, nil
-	case "sparse":
-		return max(cmd.Window/4, 1), nil
-	}
-	return 0, fmt.Errorf("unknown answers: %q", cmd.Answers)
+	return nil
 }
 
 // leader keeps the window full. It sends from within rafthttp's call with an answer, which saves waking another
 // goroutine.
 type leader struct {
+	// Each answer is for every messages.
 	entries, window, every uint64
 	sent, answered         uint64
 	// unordered is true if answers may overtake each other. They are only counted then.
@@ -137,10 +127,7 @@ type leader struct {
 func (e *End) run(line []byte) (*Ran, error) {
 	cmd := runCommand{Entries: 1, Bytes: 64, Window: 1024, Answers: "every", DurationMS: 2000,
 		WarmupMS: 200, Seed: 1}
-	if err := json.Unmarshal(line, &cmd); err != nil {
-		return nil, err
-	}
-	if err := cmd.check(); err != nil {
+	if err := parse(line, &cmd); err != nil {
 		return nil, err
 	}
 	if missing := e.streams.missing(reads, writes); len(missing) > 0 && !e.posts {
@@ -154,9 +141,7 @@ func (e *End) run(line []byte) (*Ran, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.leader = nil
-	if err != nil {
-		e.fail(err)
-	}
+	e.fail(err)
 	// The first failure explains later ones.
 	if e.failure != nil {
 		return nil, e.failure
@@ -166,17 +151,12 @@ func (e *End) run(line []byte) (*Ran, error) {
 
 // lead prepares a load.
 func (e *End) lead(cmd *runCommand) (*leader, error) {
-	random := splitmix(cmd.Seed)
-	payloads := make([]Bytes, cmd.Entries)
-	for i := range payloads {
-		payloads[i] = random.bytes(cmd.Bytes)
-	}
-	every, err := cmd.every()
-	if err != nil {
-		return nil, err
-	}
-	l := &leader{entries: uint64(cmd.Entries), window: cmd.Window, every: every, unordered: e.posts,
+	payloads := randomPayloads(cmd.Seed, cmd.Entries, cmd.Bytes)
+	l := &leader{entries: uint64(cmd.Entries), window: cmd.Window, every: 1, unordered: e.posts,
 		drained: make(chan struct{})}
+	if cmd.Answers == "sparse" {
+		l.every = max(cmd.Window/4, 1)
+	}
 	if cmd.Answers == "round_trip" {
 		// A round trip takes longer than 10 µs.
 		l.timed = true
@@ -221,22 +201,17 @@ func (e *End) measure(cmd *runCommand, l *leader) (*Ran, error) {
 		return nil, err
 	}
 
-	before, err := CurrentUsage()
-	if err != nil {
-		return nil, err
-	}
+	var done chan struct{}
+	limit := time.Duration(cmd.DurationMS) * time.Millisecond
+	before := CurrentUsage()
 	e.mu.Lock()
 	l.measuring, l.base, l.since = true, l.answered, time.Now()
 	if cmd.Messages > 0 {
 		l.last = l.base + cmd.Messages
+		done, limit = l.drained, durationMSMax*time.Millisecond
 	}
 	e.mu.Unlock()
-	if cmd.Messages > 0 {
-		err = watch(l.drained, durationMSMax*time.Millisecond)
-	} else {
-		err = watch(nil, time.Duration(cmd.DurationMS)*time.Millisecond)
-	}
-	if err != nil {
+	if err := watch(done, limit); err != nil {
 		return nil, err
 	}
 	e.mu.Lock()
@@ -245,11 +220,7 @@ func (e *End) measure(cmd *runCommand, l *leader) (*Ran, error) {
 	}
 	ran := &Ran{Messages: l.last - l.base, Seconds: l.until.Sub(l.since).Seconds()}
 	e.mu.Unlock()
-	after, err := CurrentUsage()
-	if err != nil {
-		return nil, err
-	}
-	ran.Usage = after.Since(before)
+	ran.Usage = CurrentUsage().Since(before)
 	if err := watch(l.drained, stallTimeout); err != nil {
 		return nil, err
 	}
@@ -340,14 +311,6 @@ func (l *leader) fill(link Link) {
 func (l *leader) finish(now time.Time) {
 	l.measuring, l.stopping = false, true
 	l.last, l.until = l.answered, now
-}
-
-// CurrentUsage returns what this process has used since it started.
-func CurrentUsage() (RunUsage, error) {
-	var memory runtime.MemStats
-	runtime.ReadMemStats(&memory)
-	cpu, err := cpuUS()
-	return RunUsage{cpu, memory.Mallocs, memory.TotalAlloc}, err
 }
 
 func (u RunUsage) Since(before RunUsage) RunUsage {

@@ -25,9 +25,7 @@ func (s *State) Put(key, value []byte) {
 		*slot = value
 		return
 	}
-	slot := new([]byte)
-	*slot = value
-	s.values[string(key)] = slot
+	s.values[string(key)] = new(value)
 	s.bytes += len(key) + len(value)
 }
 

@@ -1,6 +1,10 @@
 package drivers
 
-import "testing"
+import (
+	"testing"
+
+	. "raftwire/perf/peers/testkit"
+)
 
 func TestHashIsOverPairsInTheOrderOfKeys(t *testing.T) {
 	// FNV-1a of nothing, and of "aXYbZ".
@@ -31,9 +35,7 @@ func TestSnapshotRestores(t *testing.T) {
 	}
 	restored := NewState()
 	restored.Put([]byte("gone"), nil)
-	if err := restored.Restore(data); err != nil {
-		t.Fatal(err)
-	}
+	Check(restored.Restore(data))
 	if restored.Hash() != s.Hash() || restored.Len() != 3 || restored.bytes != s.bytes {
 		t.Errorf("%d keys of %d bytes", restored.Len(), restored.bytes)
 	}

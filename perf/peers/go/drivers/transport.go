@@ -12,13 +12,17 @@ import (
 	"time"
 )
 
-// Config names the members of a link.
+// Config names the members of a link. It is the body of start.
 type Config struct {
-	ID, Peer, Cluster uint64
-	// Snapshots is the folder for received databases.
-	Snapshots string
+	ID   uint64 `json:"id"`
+	Peer uint64 `json:"peer"`
+	// Cluster is ClusterHex as a number.
+	Cluster    uint64 `json:"-"`
+	ClusterHex string `json:"cluster"`
+	// Snapshots is the folder for received databases. It is optional.
+	Snapshots string `json:"snapshots"`
 	// TLS is nil for a link without it.
-	TLS *TLS
+	TLS *TLS `json:"tls"`
 }
 
 // TLS names the files of a member.
@@ -107,29 +111,20 @@ func (t *Transport) do(op string, line []byte) (any, error) {
 	return nil, fmt.Errorf("no such op: %q", op)
 }
 
-func (t *Transport) start(line []byte) (any, error) {
+func (t *Transport) start(line []byte) (_ any, err error) {
 	if t.end != nil {
 		return nil, errors.New("already started")
 	}
-	var cmd struct {
-		ID      uint64 `json:"id"`
-		Peer    uint64 `json:"peer"`
-		Cluster string `json:"cluster"`
-		// Snapshots is optional.
-		Snapshots string `json:"snapshots"`
-		TLS       *TLS   `json:"tls"`
-	}
-	if err := json.Unmarshal(line, &cmd); err != nil {
+	var config Config
+	if err := json.Unmarshal(line, &config); err != nil {
 		return nil, err
 	}
-	cluster, err := strconv.ParseUint(cmd.Cluster, 16, 64)
-	if err != nil {
+	if config.Cluster, err = strconv.ParseUint(config.ClusterHex, 16, 64); err != nil {
 		return nil, err
 	}
-	if cmd.ID == 0 || cmd.Peer == 0 || cmd.ID == cmd.Peer {
+	if config.ID == 0 || config.Peer == 0 || config.ID == config.Peer {
 		return nil, errors.New("id and peer are two different numbers other than 0")
 	}
-	config := Config{ID: cmd.ID, Peer: cmd.Peer, Cluster: cluster, Snapshots: cmd.Snapshots, TLS: cmd.TLS}
 	end := newEnd(config)
 	if end.link, err = t.listen(config, end); err != nil {
 		return nil, err

@@ -6,10 +6,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
+
+	. "raftwire/perf/peers/testkit"
 )
 
 func TestDigestIsOverLinesOfJSON(t *testing.T) {
@@ -37,9 +38,7 @@ func TestDigestIsOverLinesOfJSON(t *testing.T) {
 		{Type: MsgHeartbeat}, {Type: MsgProp, Entries: List[Entry]{{}}}, {Type: MsgTimeoutNow}, {Type: MsgApp},
 	} {
 		m.From, m.To, m.Term = 1, 2, 5
-		if err := d.add(m); err != nil {
-			t.Fatal(err)
-		}
+		Check(d.add(m))
 	}
 	apps := of(line("MsgApp", `{"type":"EntryNormal","term":4,"index":9,"data":"61"},`+
 		`{"type":"EntryNormal","term":0,"index":0,"data":""}`), line("MsgApp", ""))
@@ -64,6 +63,8 @@ func TestDigestIsOverLinesOfJSON(t *testing.T) {
 
 // queues is a link to an end in the same process.
 type queues struct {
+	// Link is nil. A load calls only the methods below.
+	Link
 	own, peer *End
 	rings     Rings
 	out       chan Arrival
@@ -71,15 +72,7 @@ type queues struct {
 	spoil func(*Arrival) bool
 }
 
-func (q *queues) URL() string                { return "" }
-func (q *queues) Connect(string, bool) error { return nil }
-func (q *queues) Prepare(r Rings)            { q.rings = r }
-func (q *queues) Send(*Message)              {}
-func (q *queues) SendSnapshot(*Message, *os.File, int64) <-chan bool {
-	return nil
-}
-func (q *queues) Drop() {}
-func (q *queues) Stop() {}
+func (q *queues) Prepare(r Rings) { q.rings = r }
 
 func (q *queues) SendApp(n uint64) {
 	entries := len(q.rings.Payloads)
@@ -104,7 +97,7 @@ func (q *queues) deliver() {
 	}
 }
 
-// newQueues returns both ends, with all streams connected.
+// newQueues returns both ends, with all streams connected. The second answers every message.
 func newQueues() (leads, follows *queues) {
 	a, b := newEnd(Config{ID: 1, Peer: 2}), newEnd(Config{ID: 2, Peer: 1})
 	leads = &queues{own: a, peer: b, out: make(chan Arrival, windowMax)}
@@ -117,6 +110,7 @@ func newQueues() (leads, follows *queues) {
 		}
 		go q.deliver()
 	}
+	Check(b.follow([]byte(`{"every":1}`)))
 	return leads, follows
 }
 
@@ -126,9 +120,7 @@ func TestLoads(t *testing.T) {
 		every, window int
 		answers       string
 	}{{1, 1, "round_trip"}, {1, 1, "sparse"}, {1, 100, "every"}, {25, 100, "sparse"}, {2, 11, "sparse"}} {
-		if err := follows.own.follow(fmt.Appendf(nil, `{"every":%d}`, load.every)); err != nil {
-			t.Fatal(err)
-		}
+		Check(follows.own.follow(fmt.Appendf(nil, `{"every":%d}`, load.every)))
 		before := follows.own.messages
 		got, err := leads.own.run(fmt.Appendf(nil,
 			`{"entries":3,"bytes":10,"window":%d,"answers":%q,"messages":1000,"warmup_ms":1}`, load.window, load.answers))
@@ -145,10 +137,7 @@ func TestLoads(t *testing.T) {
 }
 
 func TestLoadOfDuration(t *testing.T) {
-	leads, follows := newQueues()
-	if err := follows.own.follow([]byte(`{"every":1}`)); err != nil {
-		t.Fatal(err)
-	}
+	leads, _ := newQueues()
 	got, err := leads.own.run([]byte(`{"window":16,"duration_ms":30,"warmup_ms":5}`))
 	if err != nil || got.Messages == 0 || got.Seconds < 0.03 || got.RTT != nil {
 		t.Errorf("%+v, %v", got, err)
@@ -169,9 +158,6 @@ func TestWhatGoesWrongIsFound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			leads, follows := newQueues()
-			if err := follows.own.follow([]byte(`{"every":1}`)); err != nil {
-				t.Fatal(err)
-			}
 			leads.spoil = spoil
 			go leads.own.run([]byte(run))
 			for end := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
@@ -195,9 +181,6 @@ func TestWhatGoesWrongIsFound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			leads, follows := newQueues()
-			if err := follows.own.follow([]byte(`{"every":1}`)); err != nil {
-				t.Fatal(err)
-			}
 			follows.spoil = spoil
 			if got, err := leads.own.run([]byte(run)); err == nil || !strings.Contains(err.Error(), "and then {") {
 				t.Errorf("%+v, %v", got, err)
@@ -205,10 +188,7 @@ func TestWhatGoesWrongIsFound(t *testing.T) {
 		})
 	}
 	t.Run("dropped", func(t *testing.T) {
-		leads, follows := newQueues()
-		if err := follows.own.follow([]byte(`{"every":1}`)); err != nil {
-			t.Fatal(err)
-		}
+		leads, _ := newQueues()
 		leads.spoil = at(50, func(*Arrival) bool { leads.own.Unreachable(); return false })
 		if got, err := leads.own.run([]byte(run)); err == nil || err.Error() != "rafthttp dropped 1 messages" {
 			t.Errorf("%+v, %v", got, err)

@@ -2,7 +2,10 @@
 
 package drivers
 
-import "syscall"
+import (
+	"runtime"
+	"syscall"
+)
 
 // Usage is the answer to usage.
 type Usage struct {
@@ -14,10 +17,7 @@ type Usage struct {
 
 // usage returns an error if the last load failed.
 func (e *End) usage() (*Usage, error) {
-	used, err := CurrentUsage()
-	if err != nil {
-		return nil, err
-	}
+	used := CurrentUsage()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.failure != nil {
@@ -27,10 +27,14 @@ func (e *End) usage() (*Usage, error) {
 		ReceivedPayloadBytes: e.payload}, nil
 }
 
-func cpuUS() (int64, error) {
+// CurrentUsage returns what this process has used since it started.
+func CurrentUsage() RunUsage {
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
 	var used syscall.Rusage
+	// This call fails only for invalid arguments.
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
-		return 0, err
+		panic(err)
 	}
-	return (used.Utime.Nano() + used.Stime.Nano()) / 1e3, nil
+	return RunUsage{(used.Utime.Nano() + used.Stime.Nano()) / 1e3, memory.Mallocs, memory.TotalAlloc}
 }

@@ -3,9 +3,7 @@
 package drivers
 
 import (
-	"encoding/json"
 	"errors"
-	"io"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -16,14 +14,6 @@ type Version struct {
 	Etcd string `json:"etcd"`
 	Raft string `json:"raft"`
 	Go   string `json:"go"`
-}
-
-func PrintVersion(w io.Writer) error {
-	v, err := version()
-	if err != nil {
-		return err
-	}
-	return json.NewEncoder(w).Encode(v)
 }
 
 func version() (Version, error) {

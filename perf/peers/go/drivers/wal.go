@@ -70,29 +70,14 @@ The default for snapshots is DIR/../snap.
 
 // WALMain runs the wal program.
 func WALMain(files WALFiles) {
-	if len(os.Args) < 2 || len(os.Args) < 3 && os.Args[1] != "version" {
-		fmt.Fprint(os.Stderr, walUsage)
-		os.Exit(2)
+	command := Command("wal")
+	if len(os.Args) < 3 {
+		exitWithUsage(walUsage)
 	}
-	if os.Args[1] == "version" {
-		if err := PrintVersion(os.Stdout); err != nil {
-			fmt.Fprintln(os.Stderr, "wal:", err)
-			os.Exit(1)
-		}
-		return
-	}
-	answer := WALCommand(files, os.Args[1], os.Args[2], os.Args[3:])
-	if err := json.NewEncoder(os.Stdout).Encode(answer); err != nil {
-		fmt.Fprintln(os.Stderr, "wal:", err)
+	answer := WALCommand(files, command, os.Args[2], os.Args[3:])
+	ExitOnError("wal", json.NewEncoder(os.Stdout).Encode(answer))
+	if _, failed := answer.(WALFailure); failed || answer == (Repaired{Repaired: false}) {
 		os.Exit(1)
-	}
-	switch answer := answer.(type) {
-	case WALFailure:
-		os.Exit(1)
-	case Repaired:
-		if !answer.Repaired {
-			os.Exit(1)
-		}
 	}
 }
 
@@ -205,11 +190,7 @@ func described(c *WALContent, err error) (any, error) {
 	}
 	h := sha256.New()
 	for _, e := range c.Entries {
-		var prefix []byte
-		for _, n := range []uint64{e.Term, e.Index, uint64(e.Type), uint64(len(e.Data))} {
-			prefix = binary.BigEndian.AppendUint64(prefix, n)
-		}
-		h.Write(prefix)
+		binary.Write(h, binary.BigEndian, []uint64{e.Term, e.Index, uint64(e.Type), uint64(len(e.Data))})
 		h.Write(e.Data)
 	}
 	d.SHA256 = hex.EncodeToString(h.Sum(nil))

@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/snap"
-	stats "go.etcd.io/etcd/server/v3/etcdserver/api/v2stats"
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
@@ -24,7 +23,7 @@ type link struct {
 	peer     types.ID
 	url      string
 	listener net.Listener
-	server   *drivers.Server
+	server   *Server
 	rafthttp *rafthttp.Transport
 	rings
 }
@@ -42,28 +41,13 @@ func Listen(config drivers.Config, end *drivers.End) (drivers.Link, error) {
 	}
 	l := &link{end: end, peer: types.ID(config.Peer), listener: listener,
 		url: scheme(info) + "://" + listener.Addr().String()}
-	urls, err := types.NewURLs([]string{l.url})
-	if err != nil {
+	logger := zap.New(Watcher(end.Logged))
+	if l.rafthttp, err = New(logger, config.ID, config.Cluster, l.url); err != nil {
 		return nil, err
 	}
-	logger := zap.New(Watcher(end.Logged))
-	id := types.ID(config.ID)
-	critical := make(chan error, 1)
-	l.rafthttp = &rafthttp.Transport{
-		Logger:      logger,
-		DialTimeout: DialTimeout,
-		TLSInfo:     info,
-		ID:          id,
-		URLs:        urls,
-		ClusterID:   types.ID(config.Cluster),
-		Raft:        raftEnd{end},
-		ServerStats: stats.NewServerStats("raftwire", id.String()),
-		LeaderStats: stats.NewLeaderStats(logger, id.String()),
-		ErrorC:      critical,
-		Snapshotter: snap.New(logger, config.Snapshots),
-	}
+	l.rafthttp.TLSInfo, l.rafthttp.Raft, l.rafthttp.Snapshotter = info, raftEnd{end}, snap.New(logger, config.Snapshots)
 	go func() {
-		for err := range critical {
+		for err := range l.rafthttp.ErrorC {
 			end.Critical(err)
 		}
 	}()

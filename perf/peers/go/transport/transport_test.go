@@ -4,8 +4,6 @@ package transport
 
 import (
 	"bytes"
-	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +11,7 @@ import (
 	"time"
 
 	"raftwire/perf/peers/drivers"
+	. "raftwire/perf/peers/testkit"
 )
 
 type ends struct {
@@ -59,9 +58,7 @@ func (e *ends) snapshot(folder string) {
 	e.t.Helper()
 	sent := []byte(strings.Repeat("database", 100_000))
 	path := filepath.Join(folder, "sent")
-	if err := os.WriteFile(path, sent, 0o600); err != nil {
-		e.t.Fatal(err)
-	}
+	Check(os.WriteFile(path, sent, 0o600))
 	e.ok(0, `{"op":"snapshot","path":%q,"index":16}`, path)
 	got, err := os.ReadFile(filepath.Join(folder, "0000000000000010.snap.db"))
 	if err != nil || !bytes.Equal(got, sent) {
@@ -75,7 +72,7 @@ func (e *ends) connect() {
 	done := make(chan string)
 	for i := range e.all {
 		go func() {
-			done <- e.ask(i, `{"op":"connect","url":%q}`, e.urls[1-i])
+			done <- Ask(e.all[i], `{"op":"connect","url":%q}`, e.urls[1-i])
 		}()
 	}
 	for range e.all {
@@ -107,7 +104,7 @@ func (e *ends) loads(t *testing.T) {
 			t.Errorf("%+v took %v", load, got["rtt_us"])
 		}
 	}
-	if got := e.ask(0, `{"op":"exchange","stream":"msgapp","count":4097}`); !strings.Contains(got, "limited to 4096") {
+	if got := Ask(e.all[0], `{"op":"exchange","stream":"msgapp","count":4097}`); !strings.Contains(got, "limited to 4096") {
 		t.Error(got)
 	}
 }
@@ -115,30 +112,17 @@ func (e *ends) loads(t *testing.T) {
 func (e *ends) exchange(stream string, from, first, count int) {
 	e.t.Helper()
 	e.ok(from, `{"op":"exchange","stream":%q,"seed":7,"from":%d,"count":%d}`, stream, first, count)
-	sent := e.ask(from, `{"op":"sent","stream":%q}`, stream)
+	sent := Ask(e.all[from], `{"op":"sent","stream":%q}`, stream)
 	var got string
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if got = e.ask(1-from, `{"op":"received","stream":%q}`, stream); got == sent {
+		if got = Ask(e.all[1-from], `{"op":"received","stream":%q}`, stream); got == sent {
 			return
 		}
 	}
 	e.t.Fatalf("%s was sent, and received %s", sent, got)
 }
 
-func (e *ends) ask(end int, format string, args ...any) string {
-	answer, err := json.Marshal(e.all[end].Answer(fmt.Appendf(nil, format, args...)))
-	if err != nil {
-		return err.Error()
-	}
-	return string(answer)
-}
-
 func (e *ends) ok(end int, format string, args ...any) map[string]any {
 	e.t.Helper()
-	text := e.ask(end, format, args...)
-	var answer map[string]any
-	if err := json.Unmarshal([]byte(text), &answer); err != nil || answer["error"] != nil {
-		e.t.Fatalf("end %d was asked "+format+" and answered %s", append(append([]any{end}, args...), text)...)
-	}
-	return answer
+	return OK(e.t, e.all[end], format, args...)
 }

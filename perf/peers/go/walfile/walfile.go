@@ -21,6 +21,8 @@ import (
 // Files implements drivers.WALFiles.
 type Files struct{}
 
+var logger = zap.NewNop()
+
 func (Files) Read(walDir, snapDir string) (*drivers.WALContent, error) {
 	// Reading to the end closes the files, and no others are open.
 	content, _, err := read(walDir, snapDir, wal.OpenForRead)
@@ -40,9 +42,10 @@ type open func(*zap.Logger, string, pb.WALSnapshot) (*wal.WAL, error)
 // read does what a member does when it starts. It finds the newest snapshot file that has a record in the log,
 // and reads the log from there.
 func read(walDir, snapDir string, open open) (*drivers.WALContent, *wal.WAL, error) {
-	logger := zap.NewNop()
-	at, err := start(logger, walDir, snapDir)
-	if err != nil {
+	at := pb.Pass(&walpb.Snapshot{})
+	if newest, err := newestSnapshot(walDir, snapDir); err == nil {
+		at = pb.Record(newest)
+	} else if !errors.Is(err, snap.ErrNoSnapshot) {
 		return nil, nil, err
 	}
 	verified, err := wal.Verify(logger, walDir, at)
@@ -77,20 +80,9 @@ func hardState(s *raftpb.HardState) drivers.HardState {
 	return drivers.HardState{Term: pb.Value(s.Term), Vote: pb.Value(s.Vote), Commit: pb.Value(s.Commit)}
 }
 
-func start(logger *zap.Logger, walDir, snapDir string) (pb.WALSnapshot, error) {
-	newest, err := newestSnapshot(logger, walDir, snapDir)
-	if errors.Is(err, snap.ErrNoSnapshot) {
-		return pb.Pass(&walpb.Snapshot{}), nil
-	}
-	if err != nil {
-		return pb.Pass(&walpb.Snapshot{}), err
-	}
-	return pb.Record(newest), nil
-}
-
 // newestSnapshot skips files without a record in the log. A member that is killed between the two writes
 // leaves such a file.
-func newestSnapshot(logger *zap.Logger, walDir, snapDir string) (*raftpb.Snapshot, error) {
+func newestSnapshot(walDir, snapDir string) (*raftpb.Snapshot, error) {
 	records, err := wal.ValidSnapshotEntries(logger, walDir)
 	if err != nil {
 		return nil, fmt.Errorf("snapshot records: %w", err)
@@ -105,10 +97,10 @@ func newestSnapshot(logger *zap.Logger, walDir, snapDir string) (*raftpb.Snapsho
 	return newest, nil
 }
 
-func (Files) Repair(walDir string) bool { return wal.Repair(zap.NewNop(), walDir) }
+func (Files) Repair(walDir string) bool { return wal.Repair(logger, walDir) }
 
 func (Files) NewestSnapshot(walDir, snapDir string) (*drivers.Snapshot, error) {
-	newest, err := newestSnapshot(zap.NewNop(), walDir, snapDir)
+	newest, err := newestSnapshot(walDir, snapDir)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +109,6 @@ func (Files) NewestSnapshot(walDir, snapDir string) (*drivers.Snapshot, error) {
 
 func (Files) Create(walDir, snapDir string, segmentBytes int64, member, cluster uint64) (drivers.WALWriter, error) {
 	wal.SegmentSizeBytes = segmentBytes
-	logger := zap.NewNop()
 	metadata, err := pb.Marshal(&etcdserverpb.Metadata{NodeID: pb.Pass(&member), ClusterID: pb.Pass(&cluster)})
 	if err != nil {
 		return nil, err

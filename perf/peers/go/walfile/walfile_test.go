@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"raftwire/perf/peers/drivers"
+	. "raftwire/perf/peers/testkit"
 )
 
 // memory is a log in memory.
@@ -105,18 +106,16 @@ func written(t *testing.T, args []string, torn bool) (overwritten int) {
 	if torn {
 		args = append(slices.Clone(args), "--torn")
 	}
-	equal := func(command string) {
+	equal := func(command string, args ...string) {
 		t.Helper()
-		if got := drivers.WALCommand(Files{}, command, wal, nil); !reflect.DeepEqual(got, want) {
+		if got := drivers.WALCommand(Files{}, command, wal, args); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, not %+v", command, got, want)
 		}
 	}
-	if got := drivers.WALCommand(Files{}, "write", wal, args); !reflect.DeepEqual(got, want) {
-		t.Errorf("write: %+v, not %+v", got, want)
-	}
-	before := content(t, wal)
+	equal("write", args...)
+	before := content(wal)
 	equal("read")
-	if !reflect.DeepEqual(before, content(t, wal)) {
+	if !reflect.DeepEqual(before, content(wal)) {
 		t.Error("read changed a segment")
 	}
 	if torn {
@@ -159,11 +158,9 @@ func failures(t *testing.T) {
 	}
 	fails("error", "write", wal)
 	// Repair cannot mend a wrong byte in the middle of the log.
-	for name, text := range content(t, wal) {
+	for name, text := range content(wal) {
 		text[600] ^= 1
-		if err := os.WriteFile(name, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		Check(os.WriteFile(name, text, 0o600))
 	}
 	fails("error", "read", wal)
 	fails("error", "open", wal)
@@ -173,17 +170,10 @@ func failures(t *testing.T) {
 }
 
 // content returns the content of each segment.
-func content(t *testing.T, wal string) map[string][]byte {
-	t.Helper()
-	names, err := filepath.Glob(filepath.Join(wal, "*.wal"))
-	if err != nil {
-		t.Fatal(err)
-	}
+func content(wal string) map[string][]byte {
 	all := map[string][]byte{}
-	for _, name := range names {
-		if all[name], err = os.ReadFile(name); err != nil {
-			t.Fatal(err)
-		}
+	for _, name := range Must(filepath.Glob(filepath.Join(wal, "*.wal"))) {
+		all[name] = Must(os.ReadFile(name))
 	}
 	return all
 }

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -51,7 +52,8 @@ func main() {
 }
 
 func run(command, path string) (any, error) {
-	db, err := open(path)
+	db, err := bolt.Open(path, 0600,
+		&bolt.Options{NoFreelistSync: !*freeList, FreelistType: bolt.FreelistMapType, PageSize: *pageBytes})
 	if err != nil {
 		return nil, err
 	}
@@ -73,12 +75,6 @@ func run(command, path string) (any, error) {
 	return nil, errors.New("unknown command " + command)
 }
 
-func open(path string) (*bolt.DB, error) {
-	return bolt.Open(path, 0600, &bolt.Options{
-		NoFreelistSync: !*freeList, FreelistType: bolt.FreelistMapType, PageSize: *pageBytes,
-	})
-}
-
 // check returns the content of the buckets at the top level.
 func check(db *bolt.DB) (map[string]Bucket, error) {
 	buckets := map[string]Bucket{}
@@ -86,9 +82,7 @@ func check(db *bolt.DB) (map[string]Bucket, error) {
 		// All errors must be received.
 		var first error
 		for err := range tx.Check() {
-			if first == nil {
-				first = err
-			}
+			first = cmp.Or(first, err)
 		}
 		if first != nil {
 			return first

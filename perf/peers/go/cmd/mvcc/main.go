@@ -10,7 +10,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"time"
@@ -262,29 +261,21 @@ func (s *store) dump(a *answer) error {
 }
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "version" {
-		if err := drivers.PrintVersion(os.Stdout); err != nil {
-			panic(err)
-		}
-		return
-	}
+	// The only command is version.
+	drivers.Command("mvcc")
 	s := &store{}
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
 		var c command
-		if err := in.Decode(&c); errors.Is(err, io.EOF) {
+		err := in.Decode(&c)
+		if errors.Is(err, io.EOF) {
 			break
-		} else if err != nil {
-			fmt.Fprintln(os.Stderr, "mvcc:", err)
-			os.Exit(1)
 		}
+		drivers.ExitOnError("mvcc", err)
 		a, err := s.do(c)
 		if err != nil {
 			a = answer{Error: err.Error()}
 		}
-		if err := out.Encode(a); err != nil {
-			fmt.Fprintln(os.Stderr, "mvcc:", err)
-			os.Exit(1)
-		}
+		drivers.ExitOnError("mvcc", out.Encode(a))
 	}
 }

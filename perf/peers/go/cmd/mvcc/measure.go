@@ -114,12 +114,11 @@ func (s *store) measure(op string, path string, l load) (m *measured, err error)
 			return nil
 		}
 	}
-	before, err := drivers.CurrentUsage()
-	if err = errors.Join(err, run()); err != nil {
+	before := drivers.CurrentUsage()
+	if err = run(); err != nil {
 		return nil, err
 	}
-	after, err := drivers.CurrentUsage()
-	m.Used = after.Since(before)
+	m.Used = drivers.CurrentUsage().Since(before)
 	if m.Bytes == 0 && s.bolt != nil {
 		err = s.bolt.View(func(tx *bolt.Tx) error {
 			return tx.Bucket([]byte("key")).ForEach(func(key, value []byte) error {

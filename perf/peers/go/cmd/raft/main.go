@@ -19,20 +19,19 @@ func main() {
 	}
 	in, out := bufio.NewReaderSize(os.Stdin, 1<<20), bufio.NewWriterSize(os.Stdout, 1<<20)
 	members := map[byte]*member{}
-	var head [4]byte
 	for {
-		if _, err := io.ReadFull(in, head[:]); err == io.EOF {
+		var length uint32
+		if err := binary.Read(in, binary.LittleEndian, &length); err == io.EOF {
 			return
 		} else if err != nil {
 			log.Fatal(err)
 		}
-		request := make([]byte, binary.LittleEndian.Uint32(head[:]))
+		request := make([]byte, length)
 		if _, err := io.ReadFull(in, request); err != nil {
 			log.Fatal(err)
 		}
 		answer := handle(members, request)
-		binary.LittleEndian.PutUint32(head[:], uint32(len(answer)))
-		out.Write(head[:])
+		binary.Write(out, binary.LittleEndian, uint32(len(answer)))
 		out.Write(answer)
 		if in.Buffered() == 0 {
 			if err := out.Flush(); err != nil {

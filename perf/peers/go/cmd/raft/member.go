@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"reflect"
 	"unsafe"
@@ -71,9 +72,7 @@ func newMember(id uint64, args *reader) *member {
 	// The first members begin with a snapshot at index 1.
 	if voters, learners := args.numbers(), args.numbers(); len(voters) > 0 {
 		m.members = &raftpb.ConfState{Voters: voters, Learners: learners}
-		must(m.storage.ApplySnapshot(pb.Pass(&raftpb.Snapshot{Metadata: pb.Pass(&raftpb.SnapshotMetadata{
-			ConfState: pb.Pass(m.members), Index: pb.Optional(uint64(1), true), Term: pb.Optional(uint64(1), true),
-		})})))
+		must(m.storage.ApplySnapshot(m.snapshotAt(1, 1)))
 	}
 	return m
 }
@@ -85,10 +84,12 @@ type storage struct {
 }
 
 func (s storage) Snapshot() (pb.Snapshot, error) {
-	m := s.member
-	return pb.Pass(&raftpb.Snapshot{Metadata: pb.Pass(&raftpb.SnapshotMetadata{
-		ConfState: pb.Pass(m.members), Index: pb.Optional(m.applied.index, true), Term: pb.Optional(m.applied.term, true),
-	})}), nil
+	return s.member.snapshotAt(s.member.applied.index, s.member.applied.term), nil
+}
+
+func (m *member) snapshotAt(index, term uint64) pb.Snapshot {
+	at := &raftpb.SnapshotMetadata{ConfState: pb.Pass(m.members), Index: pb.Pass(&index), Term: pb.Pass(&term)}
+	return pb.Pass(&raftpb.Snapshot{Metadata: pb.Pass(at)})
 }
 
 func must(err error) {
@@ -268,10 +269,9 @@ func (m *member) finishAppend(w *writer) {
 	done := pb.Pointer(m.appends[0])
 	m.appends = m.appends[1:]
 	hard := &raftpb.HardState{Term: done.Term, Vote: done.Vote, Commit: done.Commit}
-	m.store(hard, done.Entries, stored(done.Snapshot))
+	m.store(hard, done.Entries, cmp.Or(done.Snapshot, &raftpb.Snapshot{}))
 	var sent []pb.Message
-	for i := range done.Responses {
-		answer := done.Responses[i]
+	for _, answer := range done.Responses {
 		if pb.Value(pb.Pointer(answer).To) == m.config.ID {
 			_ = m.raft.Step(answer)
 		} else {
@@ -281,13 +281,6 @@ func (m *member) finishAppend(w *writer) {
 	w.number(okResult)
 	writeMessages(w, sent)
 	m.status(w)
-}
-
-func stored(snapshot *raftpb.Snapshot) *raftpb.Snapshot {
-	if snapshot == nil {
-		return &raftpb.Snapshot{}
-	}
-	return snapshot
 }
 
 func (m *member) finishApply(w *writer) {
