@@ -124,7 +124,6 @@ struct Case {
 }
 
 fn cases(corpus: &Path) -> Result<Vec<Case>> {
-    let header = stream_header_bytes();
     let framed = |body: &[u8]| [&(body.len() as u64).to_be_bytes(), body].concat();
     let mut cases = Vec::new();
     for target in ["msgappv2_decode", "message_decode", "raftpb_message", "raftpb_entry"] {
@@ -134,13 +133,10 @@ fn cases(corpus: &Path) -> Result<Vec<Case>> {
         paths.sort();
         for path in paths {
             let input = fs::read(&path)?;
+            let after_header = input.get(stream_header_bytes()..).unwrap_or_default();
             let (stream, bytes) = match target {
-                "msgappv2_decode" => {
-                    (Stream::MsgAppV2, input.get(header..).unwrap_or_default().to_vec())
-                }
-                "message_decode" => {
-                    (Stream::Message, input.get(header..).unwrap_or_default().to_vec())
-                }
+                "msgappv2_decode" => (Stream::MsgAppV2, after_header.to_vec()),
+                "message_decode" => (Stream::Message, after_header.to_vec()),
                 "raftpb_message" => (Stream::Message, framed(&input)),
                 // Put the entry into an AppEntries frame with commit index 0.
                 _ => {
@@ -166,17 +162,16 @@ fn compare(peer: &mut Peer, case: &Case, now: Instant) -> Result<Option<&'static
     let (frames, end) = decode_as_etcd(case.stream, (LOCAL, REMOTE), &case.bytes, now);
     let frames = frames.iter().map(frame).collect::<Result<Vec<_>>>()?;
     let answer = peer.replay(case)?;
+    let (ours, theirs, error) = (frames.len(), answer.frames.len(), &answer.error);
     if !answer.frames.starts_with(&frames) {
         let at = frames.iter().zip(&answer.frames).position(|(ours, theirs)| ours != theirs);
         return Err(match at {
             Some(at) => format!("frame {at}: {:?}, etcd {:?}", frames[at], answer.frames[at]),
-            None => {
-                format!("{} frames, etcd {}: {}", frames.len(), answer.frames.len(), answer.error)
-            }
+            None => format!("{ours} frames, etcd {theirs}: {error}"),
         }
         .into());
     }
-    let agree = frames.len() == answer.frames.len()
+    let agree = ours == theirs
         && match (&end, answer.end) {
             // etcd does not distinguish the end of a stream from the end of a field.
             (Ok(_), End::Eof) => true,
@@ -194,14 +189,7 @@ fn compare(peer: &mut Peer, case: &Case, now: Instant) -> Result<Option<&'static
     }
     let known = end.as_ref().err().and_then(|error| why(&peer.version, error));
     known.map(Some).ok_or_else(|| {
-        let error = &answer.error;
-        format!(
-            "after {} frames {end:?}, etcd after {} {:?} {error}",
-            frames.len(),
-            answer.frames.len(),
-            answer.end
-        )
-        .into()
+        format!("after {ours} frames {end:?}, etcd after {theirs} {:?} {error}", answer.end).into()
     })
 }
 

@@ -33,10 +33,7 @@ impl Seeds {
     fn write(&self, target: &str, name: &str, bytes: &[u8]) -> Result<()> {
         let directory = self.corpus.join(target);
         fs::create_dir_all(&directory)?;
-        let safe = |c: char| {
-            if c.is_ascii_alphanumeric() || c == '-' || c == '.' { c } else { '_' }
-        };
-        let name: String = name.chars().map(safe).collect();
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '.', "_");
         Ok(fs::write(directory.join(format!("seed-{name}")), bytes)?)
     }
 
@@ -62,14 +59,12 @@ impl Seeds {
         }
         self.write("framed", name, &[&header, bytes].concat())
     }
-}
 
-impl Seeds {
-    /// Adds a head or a body behind the two bytes of choices of its target.
-    fn http(&self, what: &str, name: &str, choice: u8, bytes: impl AsRef<[u8]>) -> Result<()> {
+    /// Adds bytes of HTTP behind the two bytes of choices of their target.
+    fn http(&self, target: &str, name: &str, choice: u8, bytes: impl AsRef<[u8]>) -> Result<()> {
         let bytes = bytes.as_ref();
         let choices = [choice, bytes.len() as u8];
-        self.write(&format!("http_{what}"), name, &[&choices, bytes].concat())
+        self.write(target, name, &[&choices, bytes].concat())
     }
 }
 
@@ -85,6 +80,19 @@ fn list(value: &Value) -> Result<&[Value]> {
 
 fn parse(path: &Path) -> Result<Value> {
     Ok(serde_json::from_str(&fs::read_to_string(path)?)?)
+}
+
+/// Puts the length before a body, as in a stream.
+fn framed(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u64).to_be_bytes(), body].concat()
+}
+
+/// Returns an HTTP body with chunks of `size` bytes. `extension` follows the size of each chunk.
+fn chunked(bytes: &[u8], size: usize, extension: &str) -> Vec<u8> {
+    let chunks = bytes.chunks(size).flat_map(|chunk| {
+        [format!("{:x}{extension}\r\n", chunk.len()).as_bytes(), chunk, b"\r\n"].concat()
+    });
+    chunks.chain(*b"0\r\n\r\n").collect()
 }
 
 /// Returns the encoded entries of an AppEntries frame.
@@ -130,6 +138,7 @@ fn sessions(seeds: &Seeds, vectors: &Path) -> Result<()> {
             let options = dialect | if text("stream")? == "message" { 4 } else { 0 };
             seeds.write("craft", &name, &[&[options], lines.as_bytes()].concat())?;
             seeds.stream(text("stream")?, &name, dialect, ids, &bytes)?;
+            received(seeds, &name, dialect, text("stream")? == "message", &bytes)?;
         }
     }
     Ok(())
@@ -162,7 +171,6 @@ fn crowds(seeds: &Seeds) -> Result<()> {
         let len = [body.len() as u8 | 0x80, (body.len() >> 7) as u8];
         [&[number << 3 | 2], &len[..], body].concat()
     };
-    let length = |len: usize| (len as u64).to_be_bytes();
     let conf_state = |ids: &[u8]| field(9, &field(2, &field(1, ids)));
     for (name, body) in [
         ("entries", [0x3a, 0].repeat(COUNT)),
@@ -171,19 +179,17 @@ fn crowds(seeds: &Seeds) -> Result<()> {
         ("packed-voters", conf_state(&field(1, &[1; COUNT]))),
         ("learners", conf_state(&[0x10, 1].repeat(COUNT))),
     ] {
-        seeds.stream("message", name, 1, [0, 0], &[&length(body.len())[..], &body].concat())?;
-        let frame = [&[2], &length(body.len())[..], &body].concat();
-        seeds.stream("msgappv2", name, 1, [0, 0], &frame)?;
+        seeds.stream("message", name, 1, [0, 0], &framed(&body))?;
+        seeds.stream("msgappv2", name, 1, [0, 0], &[vec![2], framed(&body)].concat())?;
     }
-    let entries = [&[1], &length(COUNT)[..], &vec![0; 8 * COUNT], &[0; 8]].concat();
+    let entries = [&[1], &(COUNT as u64).to_be_bytes()[..], &vec![0; 8 * COUNT], &[0; 8]].concat();
     seeds.stream("msgappv2", "empty-entries", 1, [0, 0], &entries)
 }
 
 /// Adds values just beyond a limit. They cover no code of their own.
 fn brinks(seeds: &Seeds) -> Result<()> {
-    let length = |len: usize| (len as u64).to_be_bytes();
-    let framed = |body: &[u8]| [&length(body.len()), body].concat();
-    let app_entries = |entry: &[u8]| [&[1], &length(1)[..], &framed(entry), &[0; 8]].concat();
+    let app_entries =
+        |entry: &[u8]| [&[1], &1_u64.to_be_bytes()[..], &framed(entry), &[0; 8]].concat();
     // A MsgApp at the last possible index, followed by an entry.
     let last = [&[8, 3, 0x20, 1, 0x28, 1, 0x30], &[0xff; 9][..], &[1]].concat();
     let wrap = [&[2], &framed(&last)[..], &app_entries(&[0x10, 1])].concat();
@@ -211,22 +217,23 @@ fn http_brinks(seeds: &Seeds) -> Result<()> {
     for more in [0, 1] {
         let name = |what: &str| format!("{what}-{more}");
         let digits = "f".repeat(16 + more);
-        seeds.http("body", &name("size"), 0, format!("{digits}\r\nhello"))?;
+        seeds.http("http_body", &name("size"), 0, format!("{digits}\r\nhello"))?;
         let extension = "x".repeat(4096 - 2 + more);
-        seeds.http("body", &name("extension"), 0, format!("0;{extension}\r\n\r\n"))?;
+        seeds.http("http_body", &name("extension"), 0, format!("0;{extension}\r\n\r\n"))?;
         let trailer = "x".repeat((16 << 10) - 4 + more);
-        seeds.http("body", &name("trailer"), 0, format!("0\r\na:{trailer}\r\n\r\n"))?;
+        seeds.http("http_body", &name("trailer"), 0, format!("0\r\na:{trailer}\r\n\r\n"))?;
         let length = u64::MAX as u128 + more as u128;
-        let headers = format!("Content-Length: {length}\r\n");
-        seeds.http("request", &name("length"), 0, format!("POST / HTTP/1.1\r\n{headers}\r\n"))?;
-        seeds.http("response", &name("length"), 0, format!("HTTP/1.1 200 \r\n{headers}\r\n"))?;
+        let rest = format!("Content-Length: {length}\r\n\r\n");
+        seeds.http("http_request", &name("length"), 0, format!("POST / HTTP/1.1\r\n{rest}"))?;
+        seeds.http("http_response", &name("length"), 0, format!("HTTP/1.1 200 \r\n{rest}"))?;
         // The second choice of limits: 64 bytes, two headers.
-        for (what, start) in [("request", "GET / HTTP/1.1\r\n"), ("response", "HTTP/1.1 200 \r\n")]
+        for (target, start) in
+            [("http_request", "GET / HTTP/1.1\r\n"), ("http_response", "HTTP/1.1 200 \r\n")]
         {
             let value = "x".repeat(64 - start.len() - "a:\r\n\r\n".len() + more);
-            seeds.http(what, &name("long"), 1, format!("{start}a:{value}\r\n\r\n"))?;
+            seeds.http(target, &name("long"), 1, format!("{start}a:{value}\r\n\r\n"))?;
             let headers = "a:\r\n".repeat(2 + more);
-            seeds.http(what, &name("many"), 1, format!("{start}{headers}\r\n"))?;
+            seeds.http(target, &name("many"), 1, format!("{start}{headers}\r\n"))?;
         }
     }
     Ok(())
@@ -243,16 +250,16 @@ fn transcripts(seeds: &Seeds, vectors: &Path) -> Result<()> {
         let (name, rest) = case.split_once('\n').ok_or("no name")?;
         let (answer, _) = rest.split_once("<<(").ok_or("no end")?;
         let answer = unescaped(answer);
-        seeds.http("response", name, 0, &answer)?;
+        seeds.http("http_response", name, 0, &answer)?;
         if let Some((_, body)) = answer.split_once("\r\n\r\n") {
-            seeds.http("body", name, 0, body)?;
+            seeds.http("http_body", name, 0, body)?;
         }
     }
     for event in client.split("] conn ") {
         if let Some((name, rest)) = event.split_once(":\n")
             && let Some((head, _)) = rest.split_once("\n\n")
         {
-            seeds.http("request", name, 0, unescaped(&format!("{head}\n")))?;
+            seeds.http("http_request", name, 0, unescaped(&format!("{head}\n")))?;
         }
     }
     Ok(())
@@ -262,19 +269,16 @@ fn transcripts(seeds: &Seeds, vectors: &Path) -> Result<()> {
 fn bodies(seeds: &Seeds, captures: &Path) -> Result<()> {
     let capture = fs::read(captures.join("leader-message.bin"))?;
     let head = capture.windows(4).position(|bytes| bytes == b"\r\n\r\n").ok_or("no head")?;
-    seeds.http("body", "leader-message", 0, &capture[head + 4..])?;
+    seeds.http("http_body", "leader-message", 0, &capture[head + 4..])?;
+    let extensions = "5;a=b\r\nhello\r\n0A \t;c=\"d\"\r\n, raftwire\r\n1 \r\n!\r\n0;e\r\n\r\n";
     for (name, framing, body) in [
-        (
-            "extensions",
-            0,
-            "5;a=b\r\nhello\r\n0A \t;c=\"d\"\r\n, raftwire\r\n1 \r\n!\r\n0;e\r\n\r\n",
-        ),
+        ("extensions", 0, extensions),
         ("trailers", 0, "1\r\n!\r\n000\r\nX: y\r\nZ:\r\n\r\nHTTP/1.1"),
         ("none", 0xc0, "hello"),
         ("until-close", 0xc1, "hello"),
         ("length", 0xc2, "\u{4}hello"),
     ] {
-        seeds.http("body", name, framing, body)?;
+        seeds.http("http_body", name, framing, body)?;
     }
     for (name, headers) in [
         ("close", "Connection: keep-alive, close\r\n"),
@@ -284,8 +288,8 @@ fn bodies(seeds: &Seeds, captures: &Path) -> Result<()> {
         ("coding", "Transfer-Encoding: gzip, chunked\r\n"),
         ("folded", "A: b\r\n c\r\n"),
     ] {
-        seeds.http("request", name, 0, format!("POST /raft HTTP/1.1\r\n{headers}\r\n"))?;
-        seeds.http("response", name, 0, format!("HTTP/1.0 200 OK\r\n{headers}\r\n"))?;
+        seeds.http("http_request", name, 0, format!("POST /raft HTTP/1.1\r\n{headers}\r\n"))?;
+        seeds.http("http_response", name, 0, format!("HTTP/1.0 200 OK\r\n{headers}\r\n"))?;
     }
     Ok(())
 }
@@ -296,10 +300,8 @@ fn connections(seeds: &Seeds) -> Result<()> {
         User-Agent: Go-http-client/1.1\r\nX-Etcd-Cluster-Id: cdf818194e3a8c32\r\n\
         X-Min-Cluster-Version: 3.0.0\r\nX-Raft-To: 1\r\nX-Server-From: 2\r\n\
         X-Server-Version: 3.4.23\r\nAccept-Encoding: gzip\r\n\r\n";
-    let seed = |name: &str, choice: u8, bytes: &[u8]| {
-        let choices = [choice, bytes.len() as u8];
-        seeds.write("server_connection", name, &[&choices, bytes].concat())
-    };
+    let seed =
+        |name: &str, choice, bytes: &[u8]| seeds.http("server_connection", name, choice, bytes);
     for (name, from, to) in [
         ("good", "", ""),
         ("message", "msgapp/2", "message/2"),
@@ -339,17 +341,9 @@ fn connections(seeds: &Seeds) -> Result<()> {
         seed(&format!("{name}-first"), 0, format!("{request}{good}").as_bytes())?;
     }
     seed("short", 0, "GET / HTTP/1.1\r\n\r\n".repeat(20).as_bytes())?;
-    let message = |to: u64| {
-        let message_type = MessageType::HEARTBEAT;
-        let message = Message {
-            message_type,
-            from: MemberId(2),
-            to: MemberId(to),
-            term: 1,
-            ..Message::default()
-        };
-        message.encode(Dialect::V3_4)
-    };
+    let (message_type, from) = (MessageType::HEARTBEAT, MemberId(2));
+    let heartbeat = Message { message_type, from, term: 1, ..Message::default() };
+    let message = |to| Message { to: MemberId(to), ..heartbeat.clone() }.encode(Dialect::V3_4);
     let post = |target: &str, framing: &str, body: &[u8]| {
         let lines = good.split_once("\r\n").map_or("", |(_, lines)| lines);
         let lines = lines.replacen("Accept-Encoding: gzip", framing, 1);
@@ -357,12 +351,11 @@ fn connections(seeds: &Seeds) -> Result<()> {
     };
     let sized =
         |target: &str, body: &[u8]| post(target, &format!("Content-Length: {}", body.len()), body);
-    let chunked = |body: &[u8]| {
-        let chunks = body.chunks(7).flat_map(|chunk| {
-            [format!("{:x}\r\n", chunk.len()).as_bytes(), chunk, b"\r\n"].concat()
-        });
-        chunks.chain(*b"0\r\n\r\n").collect::<Vec<u8>>()
+    let in_chunks = |target: &str, body: &[u8]| {
+        post(target, "Transfer-Encoding: chunked", &chunked(body, 7, ""))
     };
+    let expect = post("/raft", "Content-Length: 3\r\nExpect: 100-continue", b"abc");
+    let upgrade = "Connection: Upgrade\r\nUpgrade: h2c\r\nHTTP2-Settings: AA";
     let probe = b"GET /raft/probing HTTP/1.1\r\n\r\n".to_vec();
     for (name, requests) in [
         ("post", vec![sized("/raft", &message(1)), probe.clone()]),
@@ -370,36 +363,17 @@ fn connections(seeds: &Seeds) -> Result<()> {
         ("post-empty", vec![sized("/raft", b""), probe.clone()]),
         ("post-garbage", vec![sized("/raft", b"garbage"), probe.clone()]),
         ("post-elsewhere", vec![sized("/raft", &message(5)), probe.clone()]),
-        (
-            "post-chunked",
-            vec![post("/raft", "Transfer-Encoding: chunked", &chunked(&message(1))), probe.clone()],
-        ),
+        ("post-chunked", vec![in_chunks("/raft", &message(1)), probe.clone()]),
         ("post-short", vec![post("/raft", "Content-Length: 90", &message(1))]),
-        (
-            "post-expect",
-            vec![
-                post("/raft", "Content-Length: 3\r\nExpect: 100-continue", b"abc"),
-                sized("/echo", b"hello"),
-            ],
-        ),
+        ("post-expect", vec![expect, sized("/echo", b"hello")]),
         ("post-stream", vec![sized("/raft", &message(1)), good.as_bytes().to_vec()]),
         ("snapshot", vec![sized("/raft/snapshot", &message(1)), probe.clone()]),
         (
             "echo",
             vec![sized("/echo", b"GET / HTTP/1.1\r\n\r\n"), sized("/echo", b""), probe.clone()],
         ),
-        (
-            "echo-chunked",
-            vec![post("/echo", "Transfer-Encoding: chunked", &chunked(b"hello, raftwire")), probe],
-        ),
-        (
-            "upgrade",
-            vec![post(
-                "/echo",
-                "Connection: Upgrade\r\nUpgrade: h2c\r\nHTTP2-Settings: AA",
-                b"PRI * HTTP/2.0\r\n\r\n",
-            )],
-        ),
+        ("echo-chunked", vec![in_chunks("/echo", b"hello, raftwire"), probe]),
+        ("upgrade", vec![post("/echo", upgrade, b"PRI * HTTP/2.0\r\n\r\n")]),
     ] {
         seed(name, 0, &requests.concat())?;
     }
@@ -438,51 +412,30 @@ fn responses(seeds: &Seeds) -> Result<()> {
         ("chunked", "HTTP/1.1 500 \r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n".to_owned()),
     ] {
         for requests in 0..5 {
-            let choices = [requests, response.len() as u8];
-            let input = [&choices, response.as_bytes()].concat();
-            seeds.write("client_connection", &format!("{name}-{requests}"), &input)?;
+            seeds.http("client_connection", &format!("{name}-{requests}"), requests, &response)?;
         }
     }
     Ok(())
 }
 
-/// Adds streams in bodies of every kind, behind the choices of the target `stream_receive`.
-fn received(seeds: &Seeds, vectors: &Path) -> Result<()> {
-    let chunked = |bytes: &[u8], size: usize, dress: &str| {
-        let mut raw = Vec::new();
-        for chunk in bytes.chunks(size) {
-            raw.extend(format!("{:x}{dress}\r\n", chunk.len()).into_bytes());
-            raw.extend(chunk);
-            raw.extend(b"\r\n");
+/// Adds a stream in bodies of every kind, behind the choices of the target `stream_receive`.
+fn received(seeds: &Seeds, name: &str, dialect: u8, is_message: bool, bytes: &[u8]) -> Result<()> {
+    for (how, framing, body) in [
+        ("whole", 0, chunked(bytes, bytes.len().max(1), "")),
+        ("small", 0, chunked(bytes, 7, "")),
+        ("dressed", 0, chunked(bytes, 40, " ;a=b")),
+        ("behind", 0, [chunked(bytes, 100, ""), b"more".to_vec()].concat()),
+        ("until-close", 0x60 << 1, bytes.to_vec()),
+        ("length", 0x70 << 1, bytes.to_vec()),
+    ] {
+        let mut input = vec![framing | u8::from(is_message)];
+        if how == "length" {
+            input.push((bytes.len() % 0xf0) as u8);
         }
-        raw.extend(b"0\r\n\r\n");
-        raw
-    };
-    let files = ["golden-vectors.json", "golden-vectors-3.6.json", "golden-vectors-3.7.json"];
-    for (dialect, file) in (0..).zip(files) {
-        for session in list(&parse(&vectors.join(file))?)? {
-            let name = session["name"].as_str().ok_or("no name")?;
-            let is_message = session["stream"] == "message";
-            let frames = list(&session["frames"])?.iter().map(|frame| hex(&frame["hex"]));
-            let bytes = frames.collect::<Result<Vec<_>>>()?.concat();
-            for (how, framing, body) in [
-                ("whole", 0, chunked(&bytes, bytes.len().max(1), "")),
-                ("small", 0, chunked(&bytes, 7, "")),
-                ("dressed", 0, chunked(&bytes, 40, " ;a=b")),
-                ("behind", 0, [chunked(&bytes, 100, ""), b"more".to_vec()].concat()),
-                ("until-close", 0x60 << 1, bytes.clone()),
-                ("length", 0x70 << 1, bytes.clone()),
-            ] {
-                let mut input = vec![framing | u8::from(is_message)];
-                if how == "length" {
-                    input.push((bytes.len() % 0xf0) as u8);
-                }
-                // `AsEtcd` mode, no limits, and the sizes of the pieces.
-                input.extend([dialect, 1, 0, bytes.len() as u8]);
-                input.extend(body);
-                seeds.write("stream_receive", &format!("{name}-{dialect}-{how}"), &input)?;
-            }
-        }
+        // `AsEtcd` mode, no limits, and the sizes of the pieces.
+        input.extend([dialect, 1, 0, bytes.len() as u8]);
+        input.extend(body);
+        seeds.write("stream_receive", &format!("{name}-{how}"), &input)?;
     }
     Ok(())
 }
@@ -603,11 +556,8 @@ fn logs(seeds: &Seeds) -> Result<()> {
     ]
     .concat();
     for how in 0..4 {
-        seeds.write(
-            "wal_read",
-            &format!("records-{how}"),
-            &[&[1, how, 0, 60, 9], &records[..]].concat(),
-        )?;
+        let input = [&[1, how, 0, 60, 9], &records[..]].concat();
+        seeds.write("wal_read", &format!("records-{how}"), &input)?;
     }
     let metadata = SnapshotMetadata { conf_state, index: 5, term: 1 };
     let snapshot = Snapshot { data: Some("state".into()), metadata };
@@ -649,9 +599,8 @@ fn groups(seeds: &Seeds) -> Result<()> {
     let bytes = queue.copy_to_bytes(queue.len());
     let header = vec![0; raftwire::fuzzing::stream_header_bytes()];
     seeds.write("groups_decode", "all-kinds", &[&header[..], &bytes].concat())?;
-    let chunked = [format!("{:x}\r\n", bytes.len()).as_bytes(), &bytes, b"\r\n0\r\n\r\n"].concat();
     for stream in [0, 1] {
-        let input = [&[stream, 1, 0xf0, 0, 9], &chunked[..]].concat();
+        let input = [&[stream, 1, 0xf0, 0, 9], &chunked(&bytes, bytes.len(), "")[..]].concat();
         seeds.write("stream_receive", &format!("groups-{stream}"), &input)?;
     }
     Ok(())
@@ -753,11 +702,8 @@ fn member_crowds(seeds: &Seeds) -> Result<()> {
     }
     let above = format!("{{{}: ", "k".repeat(100)).repeat(7);
     let keys: String = (0..500).map(|key| format!("{key:x}: 1,")).collect();
-    seeds.write(
-        "member_config",
-        "many-keys",
-        format!("{above}{{{keys}{}", "}".repeat(8)).as_bytes(),
-    )
+    let text = format!("{above}{{{keys}{}", "}".repeat(8));
+    seeds.write("member_config", "many-keys", text.as_bytes())
 }
 
 fn main() -> Result<()> {
@@ -777,7 +723,6 @@ fn main() -> Result<()> {
     bodies(&seeds, &fuzz.join("../testdata/captures"))?;
     connections(&seeds)?;
     responses(&seeds)?;
-    received(&seeds, &vectors)?;
     logs(&seeds)?;
     databases(&seeds)?;
     http2(&seeds)?;
