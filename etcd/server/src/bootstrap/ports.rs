@@ -94,10 +94,7 @@ pub(super) fn check(
     is_running: bool,
 ) -> Result<Vec<String>, PortsError> {
     let plans = plan(config, resolve)?;
-    let protection = match scratch {
-        Some(scratch) => Protection::with_scratch(config, scratch.to_owned())?,
-        None => Protection::new(config, false)?,
-    };
+    let protection = Protection::new(config, scratch.is_some(), scratch)?;
     for tls in protection.clients.iter().chain(&protection.members) {
         let file = &tls.config().certificate.certificate;
         if let Some(name) = scratch.and_then(|scratch| file.parent()?.strip_prefix(scratch).ok()) {
@@ -178,7 +175,7 @@ impl Open {
 impl Ports {
     /// Reads the certificates, and listens. It may write a certificate into the data directory.
     pub(super) fn open(config: &Config) -> Result<Self, PortsError> {
-        let (plans, protection) = (plan(config, resolve)?, Protection::new(config, true)?);
+        let (plans, protection) = (plan(config, resolve)?, Protection::new(config, true, None)?);
         // The member starts all the same, because the files can be replaced while it runs.
         let dates = Findings::of_dates(&protection).unwrap_or_default();
         for warning in protection.warnings.iter().chain(&dates.faults).chain(&dates.warnings) {

@@ -24,55 +24,44 @@ const ON: &[&str] = &["true"];
 /// Any value, because the setting matters only beside one that stops the start or gets a warning.
 const ANY: &[&str] = &["any value"];
 
-/// Settings that get the same treatment. A name that ends with `?` is that of a switch.
-struct Group {
-    names: &'static str,
-    honoured: &'static [&'static str],
-    instead: &'static str,
-}
-
-const fn group(
-    names: &'static str,
-    honoured: &'static [&'static str],
-    instead: &'static str,
-) -> Group {
-    Group { names, honoured, instead }
-}
+/// Settings that get the same treatment: their names, and [`honoured`](Lacking::honoured) and
+/// [`instead`](Lacking::instead) for each of them. A name that ends with `?` is that of a switch.
+struct Group(&'static str, &'static [&'static str], &'static str);
 
 #[rustfmt::skip]
 const REFUSED: &[Group] = &[
-    group("proxy", &["off"], "is no proxy"),
-    group("experimental-enable-v2v3", &[], "does not keep v2 keys in the v3 store. See --enable-v2"),
+    Group("proxy", &["off"], "is no proxy"),
+    Group("experimental-enable-v2v3", &[], "does not keep v2 keys in the v3 store. See --enable-v2"),
 ];
 
 const OWN_DATABASE: &str = "has a database of its own, which needs no tuning";
 
 #[rustfmt::skip]
 const IGNORED: &[Group] = &[
-    group("backend-bbolt-freelist-type experimental-backend-bbolt-freelist-type", &["map"], OWN_DATABASE),
-    group("experimental-txn-mode-write-with-shared-buffer?", ON, OWN_DATABASE),
-    group("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),
-    group("memory-mlock? experimental-memory-mlock?", OFF, "does not lock its database in memory"),
-    group("unsafe-no-fsync?", OFF, "always waits for the disk"),
-    group("discovery-fallback", ANY, "has no v2 discovery"),
-    group("discovery-proxy", &[], "has no v2 discovery"),
-    group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
+    Group("backend-bbolt-freelist-type experimental-backend-bbolt-freelist-type", &["map"], OWN_DATABASE),
+    Group("experimental-txn-mode-write-with-shared-buffer?", ON, OWN_DATABASE),
+    Group("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),
+    Group("memory-mlock? experimental-memory-mlock?", OFF, "does not lock its database in memory"),
+    Group("unsafe-no-fsync?", OFF, "always waits for the disk"),
+    Group("discovery-fallback", ANY, "has no v2 discovery"),
+    Group("discovery-proxy", &[], "has no v2 discovery"),
+    Group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
         ANY, "is no proxy"),
-    group("v2-deprecation", &[], "keeps all v2 keys, and serves them only with --enable-v2"),
-    group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
-    group("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
-    group("grpc-keepalive-min-time", &["5s", "5000000000"], "answers every ping of a client"),
-    group("initial-election-tick-advance?", ON, "has fixed times for this"),
-    group("experimental-wait-cluster-ready-timeout", &["5s", "5000000000"], "has fixed times for this"),
-    group("logger", &["zap"], "logs in the forms of etcd's logger zap. See --log-format"),
-    group("log-package-levels", &[], "has one level for all lines. See --log-level"),
-    group("enable-pprof?", OFF, "has no profiler"),
-    group("enable-distributed-tracing? experimental-enable-distributed-tracing?", OFF, "has no tracing"),
-    group("distributed-tracing-address distributed-tracing-service-name distributed-tracing-instance-id \
+    Group("v2-deprecation", &[], "keeps all v2 keys, and serves them only with --enable-v2"),
+    Group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
+    Group("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
+    Group("grpc-keepalive-min-time", &["5s", "5000000000"], "answers every ping of a client"),
+    Group("initial-election-tick-advance?", ON, "has fixed times for this"),
+    Group("experimental-wait-cluster-ready-timeout", &["5s", "5000000000"], "has fixed times for this"),
+    Group("logger", &["zap"], "logs in the forms of etcd's logger zap. See --log-format"),
+    Group("log-package-levels", &[], "has one level for all lines. See --log-level"),
+    Group("enable-pprof?", OFF, "has no profiler"),
+    Group("enable-distributed-tracing? experimental-enable-distributed-tracing?", OFF, "has no tracing"),
+    Group("distributed-tracing-address distributed-tracing-service-name distributed-tracing-instance-id \
         distributed-tracing-sampling-rate experimental-distributed-tracing-address \
         experimental-distributed-tracing-service-name experimental-distributed-tracing-instance-id \
         experimental-distributed-tracing-sampling-rate", ANY, "has no tracing"),
-    group("cluster-active-size? cluster-remove-delay? cluster-sync-interval? config? force? max-result-buffer? \
+    Group("cluster-active-size? cluster-remove-delay? cluster-sync-interval? config? force? max-result-buffer? \
         max-retry-attempts? peer-heartbeat-interval? peer-election-timeout? retry-interval? snapshot? v? vv? \
         test.coverprofile? test.outputdir?", &[], "has no use for it, and neither has etcd"),
 ];
@@ -82,7 +71,7 @@ impl Lacking {
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let groups =
             REFUSED.iter().map(|it| (it, true)).chain(IGNORED.iter().map(|it| (it, false)));
-        groups.flat_map(|(&Group { names, honoured, instead }, is_refused)| {
+        groups.flat_map(|(&Group(names, honoured, instead), is_refused)| {
             names.split_whitespace().map(move |word| {
                 let name = word.trim_end_matches('?');
                 Self { name, is_switch: name != word, honoured, is_refused, instead }

@@ -7,7 +7,7 @@ use super::tls::TlsFlags;
 use super::validated::Config;
 use raftwire::tls::{AllowedNames, Certificate, KeyPairFiles, Tls, TlsConfig, TlsError};
 use raftwire::transport::PeerUrl;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 /// The cipher suites that Go knows and rustls does not. They have no forward secrecy, or use CBC or RC4.
@@ -70,19 +70,17 @@ struct Port<'a> {
 impl Protection {
     /// Reads the certificates. With `generates`, it first writes those of `--auto-tls`. Without it, a port
     /// whose certificate is not generated yet has no TLS in the result.
-    pub(crate) fn new(flags: &Config, generates: bool) -> Result<Self, ProtectionError> {
-        Self { generates, ..Self::default() }.read(flags)
-    }
-
-    /// Reads the certificates. Those of `--auto-tls` that are missing are generated in `scratch`.
-    pub(crate) fn with_scratch(flags: &Config, scratch: PathBuf) -> Result<Self, ProtectionError> {
-        Self { generates: true, scratch: Some(scratch), ..Self::default() }.read(flags)
-    }
-
-    fn read(mut self, flags: &Config) -> Result<Self, ProtectionError> {
-        self.clients = self.for_clients(flags)?;
-        self.members = self.for_members(flags)?;
-        Ok(self)
+    ///
+    /// With `scratch`, the missing certificates are generated there instead of in the data directory.
+    pub(crate) fn new(
+        flags: &Config,
+        generates: bool,
+        scratch: Option<&Path>,
+    ) -> Result<Self, ProtectionError> {
+        let mut this = Self { generates, scratch: scratch.map(Path::to_owned), ..Self::default() };
+        this.clients = this.for_clients(flags)?;
+        this.members = this.for_members(flags)?;
+        Ok(this)
     }
 
     /// Returns the folder of a generated certificate.

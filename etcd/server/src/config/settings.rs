@@ -268,4 +268,4 @@ fn parse_values(given: &[Given]) -> Result<Values, clap::Error> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

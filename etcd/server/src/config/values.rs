@@ -34,41 +34,23 @@ pub(crate) struct Values {
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Addresses to accept members at
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2380"
-    )]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2380")]
     pub(crate) listen_peer_urls: Vec<ListenUrl>,
     /// Addresses to accept clients at
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2379"
-    )]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2379")]
     pub(crate) listen_client_urls: Vec<ListenUrl>,
     /// Addresses for the JSON gateway. With them, the addresses of --listen-client-urls have no gateway
     #[arg(long, value_name = "URL,...", value_delimiter = ',')]
     pub(crate) listen_client_http_urls: Vec<ListenUrl>,
     /// Addresses of this member for the other members
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2380"
-    )]
-    #[arg(help_heading = "Cluster")]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2380", help_heading = "Cluster")]
     pub(crate) initial_advertise_peer_urls: Vec<PeerUrl>,
     /// Addresses of this member for clients
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2379"
-    )]
-    #[arg(help_heading = "Cluster")]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2379", help_heading = "Cluster")]
     pub(crate) advertise_client_urls: Vec<String>,
     /// Founding members [default: this member alone]
     #[arg(long, value_name = "NAME=URL,...", value_delimiter = ',', value_parser = founder)]
@@ -97,12 +79,8 @@ pub(crate) struct Values {
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) snapshot_count: u64,
     /// How many applied entries stay in memory for slow members. Up to the default, only 2 MiB stay of those that all members have
-    #[arg(
-        long,
-        alias = "experimental-snapshot-catchup-entries",
-        value_name = "COUNT",
-        default_value_t = 5000
-    )]
+    #[arg(long, alias = "experimental-snapshot-catchup-entries")]
+    #[arg(value_name = "COUNT", default_value_t = 5000)]
     pub(crate) snapshot_catchup_entries: u64,
     /// Maximum size of a request. More than 500 MiB counts as 500 MiB
     #[arg(long, value_name = "BYTES", default_value_t = 3 << 19)]
@@ -203,6 +181,11 @@ pub(crate) mod parsers {
         let advice =
             "write a duration with the units h, m, s or ms, such as 1h30m. It cannot be negative";
         numbers::duration(text).or_else(in_words).ok_or(advice)
+    }
+
+    /// Parses a duration, of which 0 stands for the default.
+    pub(crate) fn duration_or(text: &str, default_ms: u64) -> Result<Duration, &'static str> {
+        duration(text).map(|it| if it.is_zero() { Duration::from_millis(default_ms) } else { it })
     }
 
     /// Parses a level of the log. etcd has three more above `error`, for the lines with which it ends.

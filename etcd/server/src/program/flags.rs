@@ -20,39 +20,23 @@ pub struct Flags {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Addresses to accept members at
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2380"
-    )]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2380")]
     pub listen_peer_urls: Vec<ListenUrl>,
     /// Addresses to accept clients at
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2379"
-    )]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2379")]
     pub listen_client_urls: Vec<ListenUrl>,
     /// More addresses to accept clients at. In etcd they are for HTTP only
     #[arg(long, value_name = "URL,...", value_delimiter = ',')]
     pub listen_client_http_urls: Vec<ListenUrl>,
     /// Addresses of this member for the other members
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2380"
-    )]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2380")]
     pub initial_advertise_peer_urls: Vec<PeerUrl>,
     /// Addresses of this member for clients
-    #[arg(
-        long,
-        value_name = "URL,...",
-        value_delimiter = ',',
-        default_value = "http://localhost:2379"
-    )]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    #[arg(default_value = "http://localhost:2379")]
     pub advertise_client_urls: Vec<String>,
     /// Founding members [default: this member alone]
     #[arg(long, value_name = "NAME=URL,...", value_delimiter = ',', value_parser = founder)]
@@ -73,12 +57,8 @@ pub struct Flags {
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_count: u64,
     /// How many applied entries stay in memory for slow members
-    #[arg(
-        long,
-        alias = "experimental-snapshot-catchup-entries",
-        value_name = "COUNT",
-        default_value_t = 5000
-    )]
+    #[arg(long, alias = "experimental-snapshot-catchup-entries")]
+    #[arg(value_name = "COUNT", default_value_t = 5000)]
     pub snapshot_catchup_entries: u64,
     /// Maximum size of a request. More than 500 MiB counts as 500 MiB
     #[arg(long, value_name = "BYTES", default_value_t = 3 << 19)]

@@ -1,16 +1,11 @@
 //! The file means what it means to etcd.
 
+use crate::config::settings::tests::parse;
 use crate::config::{Config, Settings, Values};
 use base64::Engine;
 use fastrand::Rng;
 use serde_json::{Value, json};
-use std::ffi::OsString;
 use std::path::Path;
-
-fn parse(args: &[&str]) -> Result<Settings, String> {
-    let args = ["raftwire-etcd"].iter().chain(args).map(OsString::from);
-    Settings::read(args, std::iter::empty()).map_err(|error| error.to_string())
-}
 
 fn read(text: &str) -> Result<Settings, String> {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -8,7 +8,7 @@ fn read(args: &[&str], variables: &[(&str, &str)]) -> Result<Settings, String> {
     Settings::read(args, variables).map_err(|error| error.to_string())
 }
 
-fn parse(args: &[&str]) -> Result<Settings, String> {
+pub(in crate::config) fn parse(args: &[&str]) -> Result<Settings, String> {
     read(args, &[])
 }
 

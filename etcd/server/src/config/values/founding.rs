@@ -40,60 +40,44 @@ pub(crate) struct RegistryConfig {
     #[arg(long = "discovery-endpoints", value_name = "URL,...", value_delimiter = ',')]
     pub(crate) endpoints: Vec<String>,
     /// Name of the new cluster at the discovery service
-    #[arg(id = "discovery-token", long = "discovery-token", value_name = "TOKEN")]
+    #[arg(id = "discovery-token", long, value_name = "TOKEN")]
     pub(crate) token: Option<Secret>,
     /// How long connecting to the discovery service may take
-    #[arg(id = "discovery-dial-timeout", long = "discovery-dial-timeout", value_name = "DURATION")]
+    #[arg(id = "discovery-dial-timeout", long, value_name = "DURATION")]
     #[arg(default_value = "2s", value_parser = duration)]
     pub(crate) dial_timeout: Duration,
     /// How long a request to the discovery service may take
-    #[arg(
-        id = "discovery-request-timeout",
-        long = "discovery-request-timeout",
-        value_name = "DURATION"
-    )]
+    #[arg(id = "discovery-request-timeout", long, value_name = "DURATION")]
     #[arg(default_value = "5s", value_parser = duration)]
     pub(crate) request_timeout: Duration,
     /// How long the discovery service may be silent before it gets a ping
-    #[arg(
-        id = "discovery-keepalive-time",
-        long = "discovery-keepalive-time",
-        value_name = "DURATION"
-    )]
+    #[arg(id = "discovery-keepalive-time", long, value_name = "DURATION")]
     #[arg(default_value = "2s", value_parser = duration)]
     pub(crate) keepalive_time: Duration,
     /// How long the discovery service may stay silent after a ping
-    #[arg(
-        id = "discovery-keepalive-timeout",
-        long = "discovery-keepalive-timeout",
-        value_name = "DURATION"
-    )]
+    #[arg(id = "discovery-keepalive-timeout", long, value_name = "DURATION")]
     #[arg(default_value = "6s", value_parser = duration)]
     pub(crate) keepalive_timeout: Duration,
     /// Use no TLS for a discovery service without a scheme, unless another flag asks for it
-    #[arg(
-        id = "discovery-insecure-transport",
-        long = "discovery-insecure-transport",
-        default_value_t = true
-    )]
+    #[arg(id = "discovery-insecure-transport", long, default_value_t = true)]
     pub(crate) insecure_transport: bool,
     /// Accept any certificate of the discovery service
-    #[arg(id = "discovery-insecure-skip-tls-verify", long = "discovery-insecure-skip-tls-verify")]
+    #[arg(id = "discovery-insecure-skip-tls-verify", long)]
     pub(crate) skip_verify: bool,
     /// Certificate of this member for the discovery service
-    #[arg(id = "discovery-cert", long = "discovery-cert", value_name = "FILE")]
+    #[arg(id = "discovery-cert", long, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
     /// Key of that certificate
-    #[arg(id = "discovery-key", long = "discovery-key", value_name = "FILE")]
+    #[arg(id = "discovery-key", long, value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
     /// CAs that sign the certificate of the discovery service [default: those of the system]
-    #[arg(id = "discovery-cacert", long = "discovery-cacert", value_name = "FILE")]
+    #[arg(id = "discovery-cacert", long, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
     /// User at the discovery service
-    #[arg(id = "discovery-user", long = "discovery-user", value_name = "NAME[:PASSWORD]")]
+    #[arg(id = "discovery-user", long, value_name = "NAME[:PASSWORD]")]
     pub(crate) user: Option<Secret>,
     /// Password of that user
-    #[arg(id = "discovery-password", long = "discovery-password", value_name = "PASSWORD")]
+    #[arg(id = "discovery-password", long, value_name = "PASSWORD")]
     pub(crate) password: Option<Secret>,
 }
 

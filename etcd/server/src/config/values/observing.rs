@@ -1,6 +1,6 @@
 //! The settings for metrics and for warnings about slow requests.
 
-use super::parsers::duration;
+use super::parsers::duration_or;
 use clap::Args;
 use std::time::Duration;
 
@@ -17,8 +17,4 @@ pub(crate) struct ObservingConfig {
     #[arg(long, alias = "experimental-warning-unary-request-duration", value_name = "DURATION")]
     #[arg(default_value = "300ms", value_parser = |text: &str| duration_or(text, 300))]
     pub(crate) warning_unary_request_duration: Duration,
-}
-
-fn duration_or(text: &str, default_ms: u64) -> Result<Duration, &'static str> {
-    duration(text).map(|time| if time.is_zero() { Duration::from_millis(default_ms) } else { time })
 }

@@ -2,7 +2,7 @@
 
 pub(crate) mod gates;
 
-use super::parsers::duration;
+use super::parsers::{duration, duration_or};
 use crate::config::shown;
 use clap::{Args, ValueEnum};
 use gates::Gates;
@@ -46,8 +46,8 @@ pub(crate) struct UpkeepConfig {
     #[arg(value_name = "DURATION", default_value = "0s", value_parser = duration)]
     pub(crate) corrupt_check_time: Duration,
     /// How often a leader compares the hashes of the last compactions, with the gate `CompactHashCheck`
-    #[arg(long, alias = "experimental-compact-hash-check-time")]
-    #[arg(value_name = "DURATION", default_value = "1m", value_parser = check_period)]
+    #[arg(long, alias = "experimental-compact-hash-check-time", value_name = "DURATION")]
+    #[arg(default_value = "1m", value_parser = |text: &str| duration_or(text, 60_000))]
     pub(crate) compact_hash_check_time: Duration,
     #[command(flatten)]
     pub(crate) gates: Gates,
@@ -166,11 +166,6 @@ fn amount(text: &str) -> Result<Amount, &'static str> {
     let text = if text.is_empty() { "0" } else { text };
     let amount = text.parse().map(Amount::Number).or_else(|_| duration(text).map(Amount::Time));
     amount.map_err(|_| "write a whole number such as 8, or a duration such as 30m")
-}
-
-/// Parses the period of a check that always has one. 0 is the default of a minute.
-fn check_period(text: &str) -> Result<Duration, &'static str> {
-    duration(text).map(|period| if period.is_zero() { Duration::from_secs(60) } else { period })
 }
 
 /// Reads a variable that holds a number of bytes. Returns `None` if it holds something else.
