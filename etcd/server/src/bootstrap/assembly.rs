@@ -35,11 +35,6 @@ impl Assembly {
         }
     }
 
-    /// Compares the data with that of the other members, if the settings ask for it.
-    pub(super) async fn check_initially(&self) -> Result<(), tasks::InitialCheckError> {
-        tasks::check_initially(&self.member, &self.others).await
-    }
-
     /// Runs what the member does by itself. It never returns.
     pub(crate) async fn run_tasks(self) {
         tasks::run(&self.member, &self.others).await;

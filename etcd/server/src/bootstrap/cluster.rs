@@ -138,7 +138,9 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
     for Founder { id, urls, .. } in &members {
         state::Cluster::announce(*id, names.get(&id.0).unwrap_or(&config.name), urls);
     }
-    let callers = introduce(ports, cluster, &members)?;
+    // Other founders that wait get a list of all founders, until `callers` is dropped.
+    let list: Vec<_> = members.iter().map(|it| MemberJson::new(it.id, &it.urls)).collect();
+    let callers = Callers::answer(ports, cluster, Some(go_json(&list)))?;
     let is_alone = members.len() == 1;
     if callers::are_possible(config) {
         let wait =
@@ -229,12 +231,6 @@ fn check_not_started<'a>(
         true => Err(ClusterError::HasStarted(id)),
         false => Ok(()),
     }
-}
-
-/// Answers other founders that wait, with a list of all founders. Stops when the result is dropped.
-fn introduce(ports: &Ports, cluster: ClusterId, founders: &[Founder]) -> io::Result<Callers> {
-    let members: Vec<_> = founders.iter().map(|it| MemberJson::new(it.id, &it.urls)).collect();
-    Callers::answer(ports, cluster, Some(go_json(&members)))
 }
 
 async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterError> {

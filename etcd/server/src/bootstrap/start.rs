@@ -11,7 +11,7 @@ use crate::config::{Config, ConfigError, Settings};
 use crate::member::Member;
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
-use crate::tasks::{InitialCheckError, publish, publish_again, v2};
+use crate::tasks::{InitialCheckError, check_initially, publish, publish_again, v2};
 use crate::world::{Incident, World};
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -192,10 +192,10 @@ pub(super) fn raise_file_limit() {
 
 /// Publishes the member, and then serves clients. Returns only after an error.
 async fn serve(config: &Config, assembly: &Assembly, ports: &mut Ports) -> Result<(), StartError> {
-    assembly.check_initially().await?;
+    let Assembly { member, others, .. } = assembly;
+    check_initially(member, others).await?;
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());
     let attributes = MemberAttributes { name, client_urls };
-    let Assembly { member, others, .. } = assembly;
     let form = loop {
         match publish(member, others, attributes.clone()).await {
             Ok(form) => break form,

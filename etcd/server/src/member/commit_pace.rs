@@ -43,17 +43,12 @@ impl Default for CommitPace {
 }
 
 impl CommitPace {
-    /// Returns the default limits with one interval for all changes. 0 keeps the default intervals.
-    pub(super) fn every(interval: Duration) -> Self {
-        match interval.is_zero() {
-            true => Self::default(),
-            false => Self { interval, trickle_interval: interval, ..Self::default() },
-        }
-    }
-
     /// Takes the settings of the operator. As in etcd, 0 stands for the default.
     pub(crate) fn of(config: &ServiceConfig) -> Self {
-        let pace = Self::every(config.upkeep.backend_batch_interval);
+        let pace = match config.upkeep.backend_batch_interval {
+            Duration::ZERO => Self::default(),
+            interval => Self { interval, trickle_interval: interval, ..Self::default() },
+        };
         let changes = config.upkeep.backend_batch_limit.try_into().ok().filter(|it| *it > 0);
         let bytes = (config.quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX);
         Self { changes: changes.unwrap_or(pace.changes), bytes: pace.bytes.min(bytes), ..pace }

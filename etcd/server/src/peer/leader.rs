@@ -62,25 +62,15 @@ impl LeaderClient {
             StatusCode::NOT_FOUND => Some(Ok(None)),
             _ => None,
         };
-        self.ask(|| leases::time_to_live(&self.member, request), post(TIME_TO_LIVE, body), parse)
-            .await
+        let forwarded = post(TIME_TO_LIVE, body);
+        let there = || async { parse(self.forward(forwarded.clone()?).await?) };
+        self.here_or_there(|| leases::time_to_live(&self.member, request), there).await
     }
 
     /// Returns the answer of the leader, and waits until there is one.
     ///
-    /// `here` answers if this member leads, and returns [`Error::NotLeader`] otherwise. Then `request` is
-    /// sent to the leader. If `parse` returns `None` for the response, both are tried again.
-    async fn ask<T, F: Future<Output = Result<T, Error>>>(
-        self: &Arc<Self>,
-        here: impl Fn() -> F,
-        request: Option<Request<Bytes>>,
-        parse: impl Fn(Response<Bytes>) -> Option<Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let there = || async { parse(self.forward(request.clone()?).await?) };
-        self.here_or_there(here, there).await
-    }
-
-    /// Tries `here` and then `there`, until one of them has the answer of the leader.
+    /// `here` answers if this member leads, and returns [`Error::NotLeader`] otherwise. Then `there` asks the
+    /// leader. If it returns `None`, both are tried again.
     pub(super) async fn here_or_there<T, F, G>(
         &self,
         here: impl Fn() -> F,

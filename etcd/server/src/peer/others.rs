@@ -33,15 +33,11 @@ impl Others {
         request: http::Result<Request<Bytes>>,
         time_max: Duration,
     ) -> Vec<(MemberId, Option<Response<Bytes>>)> {
-        let (cluster, Ok(request)) = (self.member.cluster(), request) else { return Vec::new() };
-        let ids = cluster.members().into_iter().map(|member| MemberId(member.id));
-        let ask = |id| {
-            let (urls, request) = (cluster.peer_urls(id), &request);
-            async move {
-                (id, timeout(time_max, self.client.ask_any(&urls, request)).await.ok().flatten())
-            }
+        let Ok(request) = &request else { return Vec::new() };
+        let ask = |(id, urls): (MemberId, Vec<_>)| async move {
+            (id, timeout(time_max, self.client.ask_any(&urls, request)).await.ok().flatten())
         };
-        join_all(ids.filter(|id| *id != self.member.id).map(ask)).await
+        join_all(self.member.cluster().others(self.member.id).into_iter().map(ask)).await
     }
 
     /// Returns the list of members that each answering member has. An answer in another form lists nobody.

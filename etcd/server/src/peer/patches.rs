@@ -83,7 +83,7 @@ impl Patches {
 
 impl Others {
     pub(crate) async fn patches(&self) -> Patches {
-        Patches::ask(&self.client, others(self.member.state(), self.member.id)).await
+        Patches::ask(&self.client, self.member.cluster().others(self.member.id)).await
     }
 }
 
@@ -94,19 +94,13 @@ pub(crate) async fn learn_patch(node: &NodeConfig, state: &State, client: &PeerC
     if !version.map_or(node.join, |version| version < ClusterVersion::NEWEST) {
         return;
     }
-    let mut members = others(state, node.id);
+    let mut members = state.cluster().others(node.id);
     let configured = node.members.iter().filter(|it| it.id != node.id);
     members.extend(configured.map(|it| (it.id, it.urls.clone())));
     let patches = Patches::ask(client, members).await;
     if let Some(chosen) = patches.choose(version, state.patch()) {
         patch::follow(&node.dir, state, chosen);
     }
-}
-
-fn others(state: &State, own: MemberId) -> BTreeMap<MemberId, Vec<PeerUrl>> {
-    let cluster = state.cluster();
-    let ids = cluster.members().into_iter().map(|member| MemberId(member.id));
-    ids.filter(|id| *id != own).map(|id| (id, cluster.peer_urls(id))).collect()
 }
 
 #[cfg(test)]

@@ -102,7 +102,8 @@ impl Encoded {
     }
 }
 
-struct Holding<P>(Vec<u8>, P);
+/// The bytes of a long response, with its part of the budget.
+pub(super) struct Holding<P>(pub(super) Vec<u8>, pub(super) P);
 
 impl<P> AsRef<[u8]> for Holding<P> {
     fn as_ref(&self) -> &[u8] {

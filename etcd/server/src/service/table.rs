@@ -7,24 +7,7 @@ use super::encode::{Encoded, Response};
 use super::services::Services;
 use crate::auth::{Caller, Permission};
 use crate::error::Error;
-use crate::messages::{
-    AlarmRequest, AlarmResponse, AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest,
-    AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,
-    AuthRoleListRequest, AuthRoleListResponse, AuthRoleRevokePermissionRequest, AuthStatusRequest,
-    AuthStatusResponse, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
-    AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
-    AuthUserListResponse, AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse,
-    CampaignRequest, CampaignResponse, CompactionRequest, CompactionResponse, DefragmentRequest,
-    DefragmentResponse, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse,
-    HashRequest, HashResponse, HeaderResponse, HealthCheckRequest, HealthCheckResponse,
-    LeaderRequest, LeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
-    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LockRequest,
-    LockResponse, MemberAddRequest, MemberAddResponse, MemberIdRequest, MemberListRequest,
-    MemberUpdateRequest, MembersResponse, MoveLeaderRequest, MoveLeaderResponse, ProclaimRequest,
-    RangeStreamResponse, ResignRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
-    StatusResponse, UnlockRequest, WatchRequest,
-};
+use crate::messages::*;
 use futures_util::future::BoxFuture;
 use raftwire_mvcc::messages::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,

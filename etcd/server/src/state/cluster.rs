@@ -94,6 +94,12 @@ impl Cluster {
         self.members.get(&id.0).map(MemberJson::urls).unwrap_or_default()
     }
 
+    /// Returns all members except `own`, with the addresses at which they accept the others.
+    pub(crate) fn others(&self, own: MemberId) -> BTreeMap<MemberId, Vec<PeerUrl>> {
+        let others = self.members.iter().filter(|(id, _)| **id != own.0);
+        others.map(|(id, member)| (MemberId(*id), member.urls())).collect()
+    }
+
     /// Returns the members as a JSON array, as etcd's members tell each other.
     pub(crate) fn members_json(&self) -> String {
         go_json(&self.members.values().collect::<Vec<_>>()) + "\n"

@@ -48,11 +48,10 @@ pub(super) async fn run(member: &Member) {
         if leadership::has_leader(member) {
             reminder = Reminder::new(period);
         } else if reminder.is_due() {
-            let (cluster, client) = (member.cluster(), PeerClient::of(member));
-            let ids = cluster.members().into_iter().map(|it| MemberId(it.id));
-            let absent = ids.filter(|id| *id != member.id && node.connected_for(*id).is_none());
-            let report = async |id| {
-                let error = why_absent(&cluster.peer_urls(id), &client).await;
+            let (others, client) = (member.cluster().others(member.id), PeerClient::of(member));
+            let absent = others.into_iter().filter(|(id, _)| node.connected_for(*id).is_none());
+            let report = async |(id, urls): (MemberId, Vec<_>)| {
+                let error = why_absent(&urls, &client).await;
                 warn!(member = %id, error, "there is no leader, and a member is missing");
             };
             join_all(absent.map(report)).await;

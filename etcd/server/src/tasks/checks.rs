@@ -3,7 +3,7 @@
 //! The last two raise the alarm CORRUPT, which stops the whole cluster. The log has etcd's texts. Unlike
 //! etcd, no check blames a member that has the data of the majority, if the hashes of a majority can be compared.
 
-use super::tally::{Tally, comparable, has_keys};
+use super::tally::{Tally, answered, comparable, has_keys};
 use crate::config::values::upkeep::gates::Gate;
 use crate::error::Error;
 use crate::member::{Member, alarms, leadership};
@@ -211,10 +211,6 @@ async fn check_compaction(member: &Member, others: &Others, revision: i64) -> Op
 async fn raise(member: &Member, id: MemberId) {
     // If this fails, the next check tries again.
     let _ = alarms::raise(member, id, AlarmType::Corrupt).await;
-}
-
-fn answered(hashes: &[PeerHash]) -> impl Iterator<Item = (MemberId, HashKv)> {
-    hashes.iter().filter_map(|(id, hash)| Some((*id, hash.ok()?)))
 }
 
 fn warn_of_missing(hashes: &[PeerHash]) {

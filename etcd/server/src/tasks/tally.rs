@@ -53,13 +53,16 @@ impl Tally {
     }
 }
 
+pub(super) fn answered(hashes: &[PeerHash]) -> impl Iterator<Item = (MemberId, HashKv)> {
+    hashes.iter().filter_map(|(id, hash)| Some((*id, hash.ok()?)))
+}
+
 /// Returns the hashes that must be the same as `own`.
 pub(super) fn comparable(
     own: HashKv,
     others: &[PeerHash],
 ) -> impl Iterator<Item = (MemberId, HashKv)> {
-    let hashes = others.iter().filter_map(|(id, hash)| Some((*id, hash.ok()?)));
-    hashes.filter(move |(_, other)| other.compact_revision == own.compact_revision)
+    answered(others).filter(move |(_, other)| other.compact_revision == own.compact_revision)
 }
 
 /// Returns whether any key exists. If none does, the hashes of healthy members may differ, because etcd then also

@@ -4,6 +4,7 @@ use super::FoundersError;
 use crate::config::shown;
 use crate::config::values::founding::RegistryConfig;
 use crate::messages::{AuthenticateRequest, AuthenticateResponse};
+use crate::service::PREFIX_BYTES;
 use bytes::{BufMut, Bytes};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
@@ -22,8 +23,6 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
-/// The bytes before a message: whether it is compressed, and its length.
-const PREFIX_BYTES: usize = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The errors of the discovery service after which a repeated call would fail again.

@@ -37,14 +37,9 @@ impl Outputs {
             match output {
                 LogOutput::Stderr => opened.has_stderr = true,
                 LogOutput::Stdout => opened.others.push(Output::Stdout),
-                LogOutput::Journal => {
-                    let path = Path::new(JOURNAL);
-                    let journal = Journal::open(path).map_err(|error| failed(path, &error))?;
-                    opened.others.push(Output::Journal(journal));
-                }
+                LogOutput::Journal => opened.others.push(Output::Journal(open_journal()?)),
                 LogOutput::File(path) => {
-                    let file =
-                        LogFile::open(path, rotation).map_err(|error| failed(path, &error))?;
+                    let file = LogFile::open(path, rotation).map_err(failed(path))?;
                     opened.others.push(Output::File(file));
                 }
             }
@@ -74,20 +69,20 @@ pub(super) fn check(outputs: &[LogOutput], creates_dirs: bool) -> Result<(), Str
     for output in outputs {
         match output {
             LogOutput::Stderr | LogOutput::Stdout => {}
-            LogOutput::Journal => {
-                let path = Path::new(JOURNAL);
-                Journal::open(path).map_err(|error| failed(path, &error))?;
-            }
-            LogOutput::File(path) => {
-                LogFile::check(path, creates_dirs).map_err(|error| failed(path, &error))?;
-            }
+            LogOutput::Journal => drop(open_journal()?),
+            LogOutput::File(path) => LogFile::check(path, creates_dirs).map_err(failed(path))?,
         }
     }
     Ok(())
 }
 
-fn failed(path: &Path, error: &io::Error) -> String {
-    format!("cannot log to {}: {error}. Check --log-outputs", path.display())
+fn open_journal() -> Result<Journal, String> {
+    let path = Path::new(JOURNAL);
+    Journal::open(path).map_err(failed(path))
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> String {
+    move |error| format!("cannot log to {}: {error}. Check --log-outputs", path.display())
 }
 
 /// A client of the journal's native protocol: a datagram has a line `NAME=VALUE` for each field.

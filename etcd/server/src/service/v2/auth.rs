@@ -153,10 +153,7 @@ impl V2 {
     async fn create_user(&self, request: User) -> Result<User, Failure> {
         let name = request.user.clone();
         if request.password.is_empty() {
-            return Err(refusal(
-                400,
-                format_args!("Cannot create user {name} with an empty password"),
-            ));
+            return Err(refusal(400, format!("Cannot create user {name} with an empty password")));
         }
         let user =
             User { password: self.hash(&request.password).await?, ..request }.with_own_role();

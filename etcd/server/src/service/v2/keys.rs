@@ -4,6 +4,7 @@ use super::{Failure, V2};
 use crate::error::Error;
 use crate::member::v2::unix_nanos;
 use crate::member::{Member, Permit};
+use crate::service::encode::Holding;
 use crate::state::v2_request::sets_attributes;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -43,18 +44,6 @@ impl Drop for Watch {
         if self.watcher.has_fallen_behind() {
             warn!("a watcher of the v2 API has fallen behind, so its stream has ended");
         }
-    }
-}
-
-/// The text of a long response, with its part of the budget.
-pub(super) struct Counted {
-    pub(super) json: Vec<u8>,
-    pub(super) _permit: Option<Permit>,
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.json
     }
 }
 
@@ -109,10 +98,10 @@ impl V2 {
             };
             let (budgets, measured, index) = (&member.budgets, event.clone(), event.index());
             let bytes = budgets.long_reads.run(move || measured.json_bytes(usize::MAX)).await?;
-            let _permit =
+            let permit =
                 budgets.range_mib.take(bytes.unwrap_or(usize::MAX).div_ceil(1 << 20)).await;
             let json = budgets.long_reads.run(move || event.to_json()).await?;
-            Ok((Bytes::from_owner(Counted { json, _permit }), index))
+            Ok((Bytes::from_owner(Holding(json, permit)), index))
         });
         task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Error::Stopped.into()))
     }

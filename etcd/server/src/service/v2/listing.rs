@@ -3,10 +3,11 @@
 //! Each user is shown with the permissions of its roles. So a list can be far longer than the store.
 
 use super::auth::{ROLES, Source, USERS};
-use super::keys::{Counted, SHORT_BYTES_MAX};
+use super::keys::SHORT_BYTES_MAX;
 use super::records::{ROOT, User, refusal};
 use super::{Failure, V2};
 use crate::error::Error;
+use crate::service::encode::Holding;
 use crate::state::go_json;
 use bytes::Bytes;
 
@@ -109,6 +110,6 @@ impl V2 {
             self.member.budgets.note_refused_range();
             return Err(Error::TooManyRequests.into());
         }
-        Ok(Bytes::from_owner(Counted { json, _permit: permit }))
+        Ok(Bytes::from_owner(Holding(json, permit)))
     }
 }

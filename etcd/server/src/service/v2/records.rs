@@ -74,16 +74,10 @@ impl User {
     pub(super) fn changed(&self, Self { user, grant, revoke, .. }: &Self) -> Result<Self, Failure> {
         let mut roles = BTreeSet::from_iter(self.roles().to_vec());
         if let Some(role) = grant.iter().find(|role| !roles.insert((*role).clone())) {
-            return Err(refusal(
-                409,
-                format_args!("Granting duplicate role {role} for user {user}"),
-            ));
+            return Err(refusal(409, format!("Granting duplicate role {role} for user {user}")));
         }
         if let Some(role) = revoke.iter().find(|role| !roles.remove(*role)) {
-            return Err(refusal(
-                409,
-                format_args!("Revoking ungranted role {role} for user {user}"),
-            ));
+            return Err(refusal(409, format!("Revoking ungranted role {role} for user {user}")));
         }
         let (password, roles) = (self.password.clone(), Some(Vec::from_iter(roles)));
         Ok(Self { user: self.user.clone(), password, roles, ..Self::default() })
@@ -119,10 +113,7 @@ impl Role {
             if let Some(twice) =
                 of(&request.grant).into_iter().find(|it| !patterns.insert(it.clone()))
             {
-                return Err(refusal(
-                    409,
-                    format_args!("Granting duplicate {kind} permission {twice}"),
-                ));
+                return Err(refusal(409, format!("Granting duplicate {kind} permission {twice}")));
             }
             for pattern in of(&request.revoke) {
                 patterns.remove(&pattern);
