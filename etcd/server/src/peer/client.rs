@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 
 /// The maximum size of a response, as in etcd. The keys of a lease may be many.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
-/// How long connecting may take. After that, another address of the member gets its turn.
+/// How long connecting may take. After that, another address of the member is tried.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long the other host may acknowledge nothing. After that, a new connection gets the request.
 ///

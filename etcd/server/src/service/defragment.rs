@@ -21,18 +21,18 @@ const BLOCKED_POLL: Duration = Duration::from_millis(5);
 const STALL_TIME: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Defragments once the `turn` is free. As in etcd, the work goes on if the client stops waiting after its begin.
-pub(super) async fn run(member: Arc<Member>, turn: Arc<Mutex<()>>) -> Result<(), Error> {
+/// Defragments once it has the `lock`. As in etcd, the work goes on if the client stops waiting after its begin.
+pub(super) async fn run(member: Arc<Member>, lock: Arc<Mutex<()>>) -> Result<(), Error> {
     let work = async move {
         let result = defragment(&member).await;
         result.inspect_err(|error| warn!(%error, "failed to defragment"))
     };
-    // A call is not polled while its client does not read. So a task waits for the turn, and ends with the call.
+    // A call is not polled while its client does not read. So a task waits for the lock, and ends with the call.
     let (work, mut waiting) = (work.in_current_span(), JoinSet::new());
     waiting.spawn(async move {
-        let turn = turn.lock_owned().await;
+        let guard = lock.lock_owned().await;
         let with_turn = async move {
-            let _turn = turn;
+            let _guard = guard;
             work.await
         };
         tokio::spawn(with_turn).await.ok()

@@ -97,7 +97,7 @@ impl Election {
         }))
     }
 
-    /// Puts a key into a queue, and waits for its turn. Returns the answer to the put.
+    /// Puts a key into a queue, and waits until it is the first. Returns the answer to the put.
     ///
     /// Returns the error `expired` if the key is deleted during the wait. After any other error, withdraws the key.
     pub(super) async fn win(
@@ -228,7 +228,7 @@ impl Election {
     }
 }
 
-/// A key in a queue. If the client goes away before its turn, the key is deleted.
+/// A key in a queue. If the client goes away before it is the first, the key is deleted.
 struct Candidate(Option<(Election, Caller, LeaderKey)>);
 
 impl Drop for Candidate {

@@ -45,11 +45,11 @@ impl Events {
             if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {
                 break response;
             }
-            let (turns, stream) = (self.member.budgets.cold_reads.clone(), self.stream.clone());
+            let (permits, stream) = (self.member.budgets.cold_reads.clone(), self.stream.clone());
             let share = self.share.clone();
             self.reading = Some(Box::pin(async move {
                 let _place = share.cold_reads.take(1).await;
-                Ok(turns.run(move || step(&stream)).await??)
+                Ok(permits.run(move || step(&stream)).await??)
             }));
         };
         response.iter_mut().for_each(|response| self.member.complete(&mut response.header));

@@ -306,8 +306,8 @@ impl LongRange {
             return Ok((read(&mut self.reader)?, self));
         }
         // If the store is replaced, the reader goes on with the new one.
-        let turns = self.member.budgets.long_reads.clone();
-        turns.run(move || Ok((read(&mut self.reader)?, self))).await?
+        let permits = self.member.budgets.long_reads.clone();
+        permits.run(move || Ok((read(&mut self.reader)?, self))).await?
     }
 }
 

@@ -100,7 +100,7 @@ impl<'a> Client<'a> {
         Ok(Self { config, endpoints, tls, connection: None })
     }
 
-    /// Calls a method, which must be safe to repeat. After a failure, the next address gets its turn.
+    /// Calls a method, which must be safe to repeat. After a failure, the next address is tried.
     pub(super) async fn call<A: Message + Default>(
         &mut self,
         method: &str,

@@ -83,7 +83,7 @@ impl V2 {
         request: Arc<Request>,
     ) -> Result<(Bytes, u64), Failure> {
         let (member, long_lists) = (self.member.clone(), self.long_lists.clone());
-        // A waiting request reads the directory again when its turn comes. Otherwise each request that waits could keep its own copy of a directory.
+        // A waiting request reads the directory again when it gets a permit. Otherwise each request that waits could keep its own copy of a directory.
         let kept = Some(event).filter(|event| !event.is_listing());
         // A new task waits, for the same reason as in `Permits::run`.
         let mut task = JoinSet::new();
@@ -91,9 +91,9 @@ impl V2 {
             let (event, _turn) = match kept {
                 Some(event) => (event, None),
                 None => {
-                    let turn = long_lists.acquire_owned().await.ok();
+                    let permit = long_lists.acquire_owned().await.ok();
                     let store = member.state().v2.lock();
-                    (store.read_again(&request.path, request.is_recursive, unix_nanos())?, turn)
+                    (store.read_again(&request.path, request.is_recursive, unix_nanos())?, permit)
                 }
             };
             let (budgets, measured, index) = (&member.budgets, event.clone(), event.index());
