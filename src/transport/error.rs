@@ -18,6 +18,7 @@ use std::time::Duration;
 /// | variants | cause | what to do |
 /// |---|---|---|
 /// | `Dial`, `DialTimeout`, `HeadTruncated`, `Io`, `ReadTimeout`, `SlowBody`, `WriteTimeout`, `Closed` | the network, or a peer that is down | Wait. If it lasts, check both. |
+/// | `Dial` and `Io` with the kind [`io::ErrorKind::InvalidData`] | TLS has refused the certificate or the settings of either member | Correct them. The text says which. |
 /// | `UnknownMember`, `Unsupported`, `Status` | a peer that is starting or refuses | Wait. If it lasts, read the peer's log. |
 /// | `NoUrl`, `NeedsTls`, `IncompatibleVersion`, `ClusterMismatch`, `MemberMismatch`, `DialectMismatch`, `ChunkedLimit` | the settings of either member | Correct them. |
 /// | `Head`, `Version`, `ProbeResponse`, `Body`, `UnexpectedBytes`, `InvalidCall` | invalid bytes from the peer or a proxy | Check what listens at the address. |

@@ -105,6 +105,7 @@
 //! # }
 //! ```
 
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod accept;
 mod alarm;
 mod api;

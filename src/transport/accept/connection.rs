@@ -342,6 +342,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let mut receiver = self.messages.take().unwrap_or_else(|| {
             MessageReceiver::new(context.config.codec.clone(), context.pool_for(self.is_peer))
         });
+        #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
         let room = &context.chunked_room[usize::from(self.is_peer)];
         let received = receiver.receive(self.body(&mut request.body), room).await;
         let response = match received {

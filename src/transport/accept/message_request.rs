@@ -44,6 +44,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
                 collect(&mut body, &mut frame, self.bytes_max, room, self.buffer.pool()).await?
             }
         };
+        #[allow(clippy::indexing_slicing, reason = "this function has put the prefix there")]
         frame[..size_of::<u64>()].copy_from_slice(&length.to_be_bytes());
         self.receive_frame(&mut frame, &mut body).await
     }

@@ -9,14 +9,12 @@
 //!
 //! The streams that this member reads are in `receive`, because it dials them.
 
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod body;
 mod connection;
 #[cfg(feature = "tls-no-provider")]
 mod cpu_share;
 #[cfg(feature = "etcd-2")]
 mod etcd_2;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod http_server;
 mod listener;
 mod message_request;

@@ -203,7 +203,9 @@ fn path_of(target: &str) -> &str {
 /// Returns the path and the query of a request target. A proxy may pass on the whole URL.
 pub(super) fn without_host(target: &str) -> &str {
     match target.split_once("://") {
-        Some((_, rest)) if !target.starts_with('/') => rest.find('/').map_or("/", |at| &rest[at..]),
+        Some((_, rest)) if !target.starts_with('/') => {
+            rest.find('/').and_then(|at| rest.get(at..)).unwrap_or("/")
+        }
         _ => target,
     }
 }

@@ -43,6 +43,7 @@ pub(super) fn admit<M>(
     context: &TaskContext<M>,
     origin: Origin,
 ) -> Result<OwnedSemaphorePermit, HttpResponse> {
+    #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
     let permits = context.snapshot_permits[usize::from(origin.is_peer)].clone();
     permits.try_acquire_owned().map_err(|_| {
         // A transfer that is dropped counts as failed.
