@@ -6,8 +6,6 @@
 #[path = "../../etcd/testkit/src/allocator.rs"]
 #[allow(dead_code, reason = "the targets read only the peak")]
 mod allocator;
-#[cfg(feature = "craft")]
-mod craft;
 
 use allocator::CountingAllocator;
 use raftwire::fuzzing::{self, Body, Env};
@@ -20,7 +18,7 @@ static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 const TABLES: &[&[(&str, Body)]] = &[
     fuzzing::TARGETS,
     #[cfg(feature = "craft")]
-    &[("craft", craft::lines)],
+    raftwire_tools::fuzzing::TARGETS,
     #[cfg(feature = "member")]
     raftwire_etcd::fuzzing::TARGETS,
     #[cfg(feature = "serde")]

@@ -6,6 +6,9 @@
 
 pub mod craft;
 mod frame;
+#[cfg(feature = "__fuzzing")]
+#[doc(hidden)]
+pub mod fuzzing;
 mod input;
 pub mod inspect;
 pub mod json;

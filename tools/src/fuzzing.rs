@@ -4,16 +4,18 @@
 //! there must be a stream with one frame for each accepted line, and each frame must carry the
 //! message of its line.
 
-use raftwire::fuzzing::{Env, Stream, carried, decode_as_etcd};
+use crate::craft::{CraftError, Options, craft};
+use crate::json::Line;
+use raftwire::fuzzing::{Body, Env, Stream, carried, decode_as_etcd};
 use raftwire::raftpb::Dialect;
-use raftwire_tools::craft::{CraftError, Options, craft};
-use raftwire_tools::json::Line;
 
-pub(crate) fn lines(input: &[u8], env: &Env) {
+pub const TARGETS: &[(&str, Body)] = &[("craft", lines)];
+
+fn lines(input: &[u8], env: &Env) {
     let (first, text) = input.split_first().unwrap_or((&0, &[]));
     let (stream, decoded_as) = match first & 4 {
-        0 => (raftwire_tools::Stream::MsgAppV2, Stream::MsgAppV2),
-        _ => (raftwire_tools::Stream::Message, Stream::Message),
+        0 => (crate::Stream::MsgAppV2, Stream::MsgAppV2),
+        _ => (crate::Stream::Message, Stream::Message),
     };
     let options = Options {
         stream,
@@ -52,4 +54,13 @@ pub(crate) fn lines(input: &[u8], env: &Env) {
             }
         }
     }
+}
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "the target does not read the time")]
+fn every_committed_input_passes() {
+    let env =
+        Env { now: std::time::Instant::now(), peak_of: |_| unreachable!("no limit for memory") };
+    let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus");
+    raftwire::fuzzing::check_corpus(TARGETS, corpus.as_ref(), &env);
 }
