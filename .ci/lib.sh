@@ -145,9 +145,9 @@ unpack_package() (
         missing "Debian's package $1"
 )
 
-# isolated COMMAND...: runs a command with a network and mounts of its own. Its processes end with it.
+# isolated [OPTION...] COMMAND...: runs a command through `unshare`, with a network of its own. Its processes end with it.
 isolated() {
-    local namespaces=(--net --mount --pid --fork --kill-child --mount-proc)
+    local namespaces=(--net --pid --fork --kill-child)
     [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
     unshare "${namespaces[@]}" "$@"
 }
