@@ -19,13 +19,6 @@ fn rejects_kind_255_after_valid_frames() {
 }
 
 #[test]
-fn rejects_a_count_of_u64_max() {
-    let bytes = [vec![1], be(u64::MAX)].concat();
-    let kind = limit(u64::MAX, COUNT_MAX);
-    assert_rejected(MsgAppV2, &bytes, kind, "AppEntries.count", 1);
-}
-
-#[test]
 fn rejects_counts_and_lengths_above_their_limits() {
     for (stream, before, max, field) in [
         (MsgAppV2, vec![1], COUNT_MAX, "AppEntries.count"),

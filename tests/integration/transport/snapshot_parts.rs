@@ -89,9 +89,13 @@ fn endless() -> SnapshotBody {
     SnapshotBody::until_end(io::repeat(7))
 }
 
-fn slow(sends_parts: bool) -> impl Fn(&mut TransportConfig) {
+fn slow(config: &mut TransportConfig) {
+    config.snapshot_limits.bytes_per_second = Some(1 << 20);
+}
+
+fn slow_with(sends_parts: bool) -> impl Fn(&mut TransportConfig) {
     move |config| {
-        config.snapshot_limits.bytes_per_second = Some(1 << 20);
+        slow(config);
         config.snapshot_limits.sends_parts = sends_parts;
     }
 }
@@ -125,7 +129,7 @@ async fn gives_up_if_no_part_gets_through() {
 
 #[tokio::test]
 async fn a_receiver_that_has_restarted_ends_the_snapshot() {
-    let (one, two, link) = connect(Fault::None, slow(true));
+    let (one, two, link) = connect(Fault::None, slow);
     let sent = send(&one, endless());
     link.begun().await;
     let restarted = Member::of(default_config(2));
@@ -140,7 +144,7 @@ async fn a_receiver_that_has_restarted_ends_the_snapshot() {
 #[tokio::test]
 async fn cancels_one_snapshot_and_not_the_other() {
     for sends_parts in [true, false] {
-        let (one, two, link) = connect(Fault::None, slow(sends_parts));
+        let (one, two, link) = connect(Fault::None, slow_with(sends_parts));
         let canceled = send(&one, endless());
         link.begun().await;
         let other = send(&one, body(database(100_000)));
@@ -162,7 +166,7 @@ async fn cancels_one_snapshot_and_not_the_other() {
 #[tokio::test]
 async fn all_snapshots_share_the_rate_and_need_no_length() {
     for sends_parts in [true, false] {
-        let (one, two, _) = connect(Fault::None, slow(sends_parts));
+        let (one, two, _) = connect(Fault::None, slow_with(sends_parts));
         let start = Instant::now();
         let unknown = |len| SnapshotBody::until_end(io::Cursor::new(database(len)));
         for sent in [send(&one, unknown(300_000)), send(&one, unknown(300_000))] {
@@ -237,7 +241,7 @@ async fn sends_a_file_from_its_position() {
 async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
     for ending in ["remove", "stop the sender", "stop the receiver"] {
         let (one, two, link) = connect(Fault::None, |config| {
-            slow(true)(config);
+            slow(config);
             config.timeouts.resume = ms(100);
         });
         let sent = send(&one, endless());

@@ -1,14 +1,14 @@
 //! Certificates in version 1 of X.509 pass the same checks as others.
 
 use super::case::{Case, Role};
-use super::draft::{Draft, FUTURE, KEYS, PAST, list};
+use super::draft::{BASIC, Draft, FUTURE, KEYS, PAST, list};
 use super::examples::three;
 use raftwire::tls::{AllowedNames, TlsVersion};
 
 #[tokio::test]
 async fn a_client_passes_all_checks_or_is_refused() {
     let [root, middle, _] = three();
-    let (no_ca, forger) = (Draft::leaf("no CA", 7).by(&root), Draft::ca("root", 6));
+    let (no_ca, forger) = (Draft::leaf("no CA", 7).without(BASIC).by(&root), Draft::ca("root", 6));
     let named =
         |name| Draft { version: 1, extensions: Vec::new(), ..Draft::leaf(name, 5) }.by(&root);
     let client = || named("client");

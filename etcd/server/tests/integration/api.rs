@@ -404,16 +404,16 @@ async fn a_learner_serves_only_its_own_state() {
 
     let not_ready = "[+]linearizable_read ok\n[-]non_learner failed: not supported for learner\n\n";
     for (path, status, end) in [
-        ("/livez", 200, "\r\nok\n"),
-        ("/livez?verbose", 200, "\r\n[+]serializable_read ok\nok\n"),
+        ("/livez", 200, "ok\n"),
+        ("/livez?verbose", 200, "[+]serializable_read ok\nok\n"),
         ("/readyz", 503, not_ready),
-        ("/readyz?exclude=wings&exclude=non_learner", 200, "\r\nok\n"),
-        ("/readyz/linearizable_read?verbose=1", 200, "\r\n[+]linearizable_read ok\nok\n"),
+        ("/readyz?exclude=wings&exclude=non_learner", 200, "ok\n"),
+        ("/readyz/linearizable_read?verbose=1", 200, "[+]linearizable_read ok\nok\n"),
         ("/livez/linearizable_read", 404, "404 page not found\n"),
     ] {
         let (found, body) = get(&learner.url, path, "").await;
-        // With the line break before the body, a row can ask for the whole body.
-        assert!(found == status && format!("\r\n{body}").ends_with(end), "{path}: {found} {body}");
+        let is_right = if status == 200 { body == end } else { body.ends_with(end) };
+        assert!(found == status && is_right, "{path}: {found} {body}");
     }
 }
 

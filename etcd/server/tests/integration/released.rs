@@ -75,11 +75,23 @@ fn last_words(member: &Process) -> String {
 }
 
 #[test]
-fn opens_three_members_up_to_format_3() {
-    for sample in ["d55bb19/stopped", "d55bb19/killed", "5643b2e8/killed", "582a4ece/killed"] {
-        println!("opening {sample}");
-        check_three_members(sample);
-    }
+fn opens_three_members_that_were_stopped() {
+    check_three_members("d55bb19/stopped");
+}
+
+#[test]
+fn opens_three_members_that_were_killed() {
+    check_three_members("d55bb19/killed");
+}
+
+#[test]
+fn opens_three_members_in_format_2() {
+    check_three_members("5643b2e8/killed");
+}
+
+#[test]
+fn opens_three_members_in_format_3() {
+    check_three_members("582a4ece/killed");
 }
 
 #[test]

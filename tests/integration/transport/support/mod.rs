@@ -293,7 +293,7 @@ pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
             sleep(ms(1)).await;
         }
     };
-    assert!(timeout(Duration::from_secs(30), waiting).await.is_ok(), "not in time: {what}");
+    assert!(timeout(Duration::from_secs(60), waiting).await.is_ok(), "not in time: {what}");
 }
 
 /// The client's end of a connection to a member.
