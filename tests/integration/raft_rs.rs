@@ -28,19 +28,6 @@ const NODES: u64 = 4;
 const ELECTION_TICKS: usize = 10;
 const HEARTBEAT_TICKS: usize = 3;
 
-/// Transfers a message from the node `sender` to its receiver.
-trait Carrier {
-    fn carry(&mut self, sender: u64, message: &Message) -> Message;
-}
-
-struct PlainProtobuf;
-
-impl Carrier for PlainProtobuf {
-    fn carry(&mut self, _sender: u64, message: &Message) -> Message {
-        Message::parse_from_bytes(&message.write_to_bytes().unwrap()).unwrap()
-    }
-}
-
 /// Passes on what a transport receives.
 struct Deliver(mpsc::Sender<Message>);
 
@@ -88,10 +75,9 @@ impl Sockets {
         block_until("the streams open", || links().all(is_open));
         Self { driver, transports, received }
     }
-}
 
-impl Carrier for Sockets {
-    fn carry(&mut self, sender: u64, message: &Message) -> Message {
+    /// Transfers a message from the node `sender` to its receiver.
+    fn carry(&self, sender: u64, message: &Message) -> Message {
         let transport = &self.transports[sender as usize - 1];
         match message.msg_type {
             MessageType::MsgSnapshot => {
@@ -253,7 +239,8 @@ struct Settings {
 
 struct Cluster {
     nodes: Vec<Node>,
-    carrier: Box<dyn Carrier>,
+    /// Without sockets, messages are only encoded and decoded.
+    sockets: Option<Sockets>,
 }
 
 impl Cluster {
@@ -270,7 +257,10 @@ impl Cluster {
                 waiting.extend(node.drive().into_iter().map(|message| (sender, message)));
             }
             let Some((sender, message)) = waiting.pop_front() else { break };
-            let message = self.carrier.carry(sender, &message);
+            let message = match &self.sockets {
+                Some(sockets) => sockets.carry(sender, &message),
+                None => Message::parse_from_bytes(&message.write_to_bytes().unwrap()).unwrap(),
+            };
             let (receiver, message_type) = (message.to, message.msg_type);
             // A node refuses messages of removed nodes.
             let _ = self.node(receiver).step(message);
@@ -302,14 +292,14 @@ impl Cluster {
 ///
 /// The cluster starts with nodes 1 to 3. Scenarios may add node 4.
 fn run(settings: Settings, scenario: impl Fn(&mut Cluster)) -> Vec<State> {
-    let run = |carrier: Box<dyn Carrier>| {
+    let run = |sockets| {
         let nodes = (1..=NODES).map(|id| Node::new(id, &[1, 2, 3], &settings)).collect();
-        let mut cluster = Cluster { nodes, carrier };
+        let mut cluster = Cluster { nodes, sockets };
         scenario(&mut cluster);
         cluster.nodes.iter().map(Node::state).collect::<Vec<_>>()
     };
-    let expected = run(Box::new(PlainProtobuf));
-    assert_eq!(run(Box::new(Sockets::open())), expected, "over sockets, over plain protobuf");
+    let expected = run(None);
+    assert_eq!(run(Some(Sockets::open())), expected, "over sockets, over plain protobuf");
     expected
 }
 
@@ -399,14 +389,9 @@ fn a_joint_change_replaces_a_member() {
             node_id,
             ..ConfChangeSingle::default()
         };
-        let changes = ConfChangeV2 {
-            changes: vec![
-                change(ConfChangeType::AddNode, 4),
-                change(ConfChangeType::RemoveNode, 3),
-            ]
-            .into(),
-            ..ConfChangeV2::default()
-        };
+        let changes =
+            vec![change(ConfChangeType::AddNode, 4), change(ConfChangeType::RemoveNode, 3)];
+        let changes = ConfChangeV2 { changes: changes.into(), ..ConfChangeV2::default() };
         cluster.node(1).propose_conf_change(b"replace 3".to_vec(), changes).unwrap();
         cluster.settle();
         cluster.propose(1, "new", b"two");

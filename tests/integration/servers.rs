@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread;
@@ -105,7 +105,7 @@ async fn exchange_on(to: SocketAddr, tls: Option<&Tls>, request: &str) -> io::Re
 
 /// A real etcd server with one member.
 struct Etcd {
-    child: Child,
+    _child: process::Killed,
     _data: TempDir,
     _ports: [ReservedPort; 2],
     peers: SocketAddr,
@@ -132,7 +132,8 @@ impl Etcd {
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("{}: {error}", program.display()));
-        let started = Self { child, _data: data, _ports: ports, peers, clients };
+        let started =
+            Self { _child: process::Killed(child), _data: data, _ports: ports, peers, clients };
         let deadline = Instant::now() + Duration::from_secs(60);
         let is_ready =
             || exchange(clients, None, &get("/version")).body.contains(r#"etcdcluster":"3"#);
@@ -160,13 +161,6 @@ impl Etcd {
         let urls = [url];
         let added = self.call("add", &json!({"peerURLs": urls, "isLearner": true}));
         MemberId(added["member"]["ID"].as_str().unwrap().parse().unwrap())
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -354,20 +348,13 @@ fn requests(version: &str, members: &Members) -> Vec<(&'static str, String)> {
     ]
 }
 
+const PANICS: &str = "etcd's handler panics, and the client gets no response";
 const NEWER: &[&str] = &["3.5", "3.6", "3.7"];
 
 /// The requests that we answer differently, from which releases, and why.
 const DIFFERENCES: [(&str, &[&str], &str); 8] = [
-    (
-        "raft with a wrong version",
-        &RELEASES,
-        "etcd's handler panics, and the client gets no response",
-    ),
-    (
-        "stream with a wrong version",
-        &RELEASES,
-        "etcd's handler panics, and the client gets no response",
-    ),
+    ("raft with a wrong version", &RELEASES, PANICS),
+    ("stream with a wrong version", &RELEASES, PANICS),
     ("raft with an empty message", NEWER, "etcd cuts its response off"),
     (
         "raft with an empty message",

@@ -41,6 +41,11 @@ fn reason(end: &Stream) -> String {
     end.as_ref().err().map(ToString::to_string).unwrap_or_default()
 }
 
+/// Sets the serial number that the tests revoke.
+fn revoked(params: &mut CertificateParams) {
+    params.serial_number = Some(SerialNumber::from(66));
+}
+
 fn tls(config: &TlsConfig) -> Tls {
     Tls::new(config.clone()).unwrap()
 }
@@ -86,6 +91,7 @@ async fn refuses_clients_without_a_valid_certificate() {
     let stranger = Authority::new();
     let foreign =
         with(&stranger.issue("client", &[LOCAL]), |it| it.ca = Some(authority.path("ca.crt")));
+    let early = issue(&[], |it| it.not_before = date_time_ymd(4000, 1, 1));
     let another = tls(&authority.issue("another", &[LOCAL]));
     let cases = [
         ("valid", issue(&[LOCAL], |_| {}), LOCAL, ""),
@@ -94,18 +100,8 @@ async fn refuses_clients_without_a_valid_certificate() {
         ("another host name", issue(&["localhost"], |_| {}), "127.0.0.9", "not for 127.0.0.9"),
         ("another address", issue(&["10.0.0.1", "::1"], |_| {}), LOCAL, "not for 127.0.0.1"),
         ("expired", issue(&[], |it| it.not_after = date_time_ymd(2020, 1, 1)), LOCAL, "expired"),
-        (
-            "of tomorrow",
-            issue(&[], |it| it.not_before = date_time_ymd(4000, 1, 1)),
-            LOCAL,
-            "not valid yet",
-        ),
-        (
-            "revoked",
-            issue(&[], |it| it.serial_number = Some(SerialNumber::from(66))),
-            LOCAL,
-            "Revoked",
-        ),
+        ("of tomorrow", early, LOCAL, "not valid yet"),
+        ("revoked", issue(&[], revoked), LOCAL, "Revoked"),
         ("foreign", tls(&foreign), LOCAL, "BadSignature"),
         ("another name", another, LOCAL, "none of the allowed names"),
     ];
@@ -185,11 +181,10 @@ async fn refuses_servers_without_a_valid_certificate() {
     };
     let stranger = Authority::new();
     let foreign = with(&stranger.issue("server", &[LOCAL]), |it| it.ca = None);
-    let revoked = issue(&[LOCAL], |params| params.serial_number = Some(SerialNumber::from(66)));
     let cases = [
         ("valid", issue(&[LOCAL], |_| {}), &client, ""),
         ("another host", issue(&["10.0.0.1"], |_| {}), &client, "not valid for name"),
-        ("revoked", revoked, &client, "Revoked"),
+        ("revoked", issue(&[LOCAL], revoked), &client, "Revoked"),
         ("foreign", tls(&foreign), &client, "BadSignature"),
         ("valid, but there is no CA", issue(&[LOCAL], |_| {}), &without_ca, "there is no CA"),
         ("valid for the CA of servers", issue(&[LOCAL], |_| {}), &system, ""),
@@ -223,8 +218,7 @@ async fn follows_changes_of_the_files() {
     let authority = Authority::new();
     let mut config = authority.issue("member", &[LOCAL]);
     config.crl = Some(authority.revoke(&[]));
-    let revoke = |it: &mut CertificateParams| it.serial_number = Some(SerialNumber::from(66));
-    let client = authority.issue_with("client", &[LOCAL], revoke);
+    let client = authority.issue_with("client", &[LOCAL], revoked);
     let server = tls(&config);
     let accepts = async |client: &TlsConfig| {
         tokio::time::advance(Duration::from_millis(1001)).await;
@@ -322,21 +316,17 @@ async fn limits_versions_and_cipher_suites() {
 fn names_the_invalid_file() {
     let authority = Authority::new();
     let member = authority.issue("member", &[LOCAL]);
-    let other = authority.issue("other", &[LOCAL]);
+    let other_key = authority.issue("other", &[LOCAL]).certificate.key;
     let ca = authority.path("ca.crt");
-    let change =
-        |set: &dyn Fn(&mut TlsConfig)| Tls::new(with(&member, set)).unwrap_err().to_string();
-    for (error, file, what) in [
-        (change(&|config| config.certificate.key = "missing".into()), "missing", "No such file"),
-        (change(&|config| config.certificate.key = ca.clone()), "ca.crt", "private key"),
-        (
-            change(&|config| config.certificate.key = other.certificate.key.clone()),
-            "other.key",
-            "not the key of",
-        ),
-        (change(&|config| config.ca = Some(member.certificate.key.clone())), "member.key", ""),
-        (change(&|config| config.crl = Some(member.certificate.key.clone())), "member.key", ""),
+    let key = &member.certificate.key;
+    for (config, file, what) in [
+        (with(&member, |it| it.certificate.key = "missing".into()), "missing", "No such file"),
+        (with(&member, |it| it.certificate.key = ca), "ca.crt", "private key"),
+        (with(&member, |it| it.certificate.key = other_key), "other.key", "not the key of"),
+        (with(&member, |it| it.ca = Some(key.clone())), "member.key", ""),
+        (with(&member, |it| it.crl = Some(key.clone())), "member.key", ""),
     ] {
+        let error = Tls::new(config).unwrap_err().to_string();
         assert!(error.contains(file) && error.contains(what), "{file}: {error}");
     }
 }

@@ -196,11 +196,9 @@ fn writes_large_payloads_without_a_copy() {
     let mut queue = WriteQueue::new();
     encoder.encode(&app(10, &[]), &mut queue).unwrap();
     encoder.encode(&app(10, &[small.clone(), large.clone(), small.clone()]), &mut queue).unwrap();
-    let mut slices = [IoSlice::new(&[]); 8];
-    let count = queue.chunks_vectored(&mut slices);
-    assert_eq!((count, queue.slices()), (3, 3), "heads and small payloads are one slice");
-    assert_eq!(slices[1].as_ptr(), large.as_ptr());
-    assert_eq!(slices[1].len(), large.len());
+    let slices = slices_of(&queue);
+    assert_eq!((slices.len(), queue.slices()), (3, 3), "heads and small payloads are one slice");
+    assert_eq!(slices[1], (large.as_ptr(), large.len()));
     let copied = queue.copied_bytes();
     assert!(copied >= 2 * small.len() as u64 && copied < 2 * small.len() as u64 + 100);
 }

@@ -68,7 +68,7 @@ fn assert_rejected_with(
     stream: Stream,
     bytes: &[u8],
     kind: DecodeErrorKind,
-    field: &'static str,
+    field: &str,
     offset: u64,
 ) {
     for mode in MODES {
@@ -79,13 +79,7 @@ fn assert_rejected_with(
     }
 }
 
-fn assert_rejected(
-    stream: Stream,
-    bytes: &[u8],
-    kind: DecodeErrorKind,
-    field: &'static str,
-    offset: u64,
-) {
+fn assert_rejected(stream: Stream, bytes: &[u8], kind: DecodeErrorKind, field: &str, offset: u64) {
     assert_rejected_with(CodecConfig::default(), stream, bytes, kind, field, offset);
 }
 

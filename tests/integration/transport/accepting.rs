@@ -46,8 +46,7 @@ async fn replacing_a_connection_drops_its_queued_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_peer_is_disconnected_and_refused() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     let dials = |to: &str| {
         network.dials().iter().filter(|(_, dialed)| *dialed == url(to).to_string()).count()
     };
@@ -65,8 +64,7 @@ async fn a_removed_peer_is_disconnected_and_refused() {
     assert_eq!(two.recorder.events("failed").len(), 2);
     assert_eq!(two.recorder.events("failed: Removed").len(), 2);
     one.transport.remove_peer(MemberId(2));
-    let sent = one.transport.send(&heartbeat(1));
-    assert_eq!(sent, Err(SendError::UnknownPeer));
+    assert_eq!(one.transport.send(&heartbeat(1)), Err(SendError::UnknownPeer));
     // A removed peer can be added again.
     one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
     sleep(Duration::from_secs(2)).await;
@@ -102,8 +100,7 @@ async fn closes_the_oldest_idle_connection_at_the_limit() {
     assert_eq!(member.recorder.events("refused"), ["refused None: too many connections"]);
     // The other connections stay open. Open streams do not count towards the limit.
     for client in &mut held {
-        client.send(UNKNOWN_REQUEST).await;
-        assert_eq!(client.response().await.0, "HTTP/1.1 404 Not Found");
+        assert_eq!(client.exchange(UNKNOWN_REQUEST).await.0, "HTTP/1.1 404 Not Found");
     }
     assert_eq!(stream.read_for(ms(5)).await, (vec![], false));
     // A closed connection makes room for another one.
@@ -137,13 +134,12 @@ async fn unknown_clients_cannot_lock_out_a_peer() {
         let mut peer = member.connect_from(Some(from));
         connect_clients(&mut clients, 300);
         sleep(ms(100)).await;
-        peer.send(&stream_request("message", 2, 1, "HTTP/1.1")).await;
+        peer.send(stream_request("message", 2, 1)).await;
         assert!(peer.head().await.starts_with("HTTP/1.1 200 OK\r\n"), "round {round}");
         clients.drain(..300);
     }
     // A peer at an unknown address gets its stream too, if it sends the request at once.
-    let mut peer = member.connect_from(Some("10.0.0.77"));
-    peer.send(&stream_request("message", 2, 1, "HTTP/1.1")).await;
+    let mut peer = member.ask_from("10.0.0.77", stream_request("message", 2, 1)).await;
     connect_clients(&mut clients, 300);
     assert!(peer.head().await.starts_with("HTTP/1.1 200 OK\r\n"));
 }
@@ -157,8 +153,7 @@ async fn a_member_that_has_moved_waits_until_its_old_connection_times_out() {
     let member = Member::start(1, &network);
     member.transport.add_peer(MemberId(2), &[old]).unwrap();
     let ask = async |from| {
-        let mut client = member.connect_from(Some(from));
-        client.send(&stream_request("message", 2, 1, "HTTP/1.1")).await;
+        let mut client = member.ask_from(from, stream_request("message", 2, 1)).await;
         let head = client.head().await;
         (client, head[..12].to_owned())
     };
@@ -182,8 +177,7 @@ async fn limits_the_connections_from_one_address() {
     settle().await;
     assert_eq!(member.recorder.events("refused None").len(), 300 - 32);
     for client in clients[300 - 32..].iter_mut().chain([&mut other]) {
-        client.send(UNKNOWN_REQUEST).await;
-        assert_eq!(client.response().await.0, "HTTP/1.1 404 Not Found");
+        assert_eq!(client.exchange(UNKNOWN_REQUEST).await.0, "HTTP/1.1 404 Not Found");
     }
 }
 
@@ -199,7 +193,7 @@ async fn closes_a_connection_without_a_request_after_5_seconds() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_request_has_5_seconds() {
     let member = Member::with_peer();
-    let request = stream_request("message", 2, 1, "HTTP/1.1");
+    let request = stream_request("message", 2, 1);
     for (every, is_answered) in [(10, true), (100, false)] {
         let start = Instant::now();
         let mut client = member.connect();
@@ -231,8 +225,8 @@ async fn keeps_connections_alive_for_peers_only() {
         let start = Instant::now();
         let mut client = member.connect_from(from);
         for _ in 0..requests {
-            client.send(UNKNOWN_REQUEST).await;
-            assert_eq!(client.response().await.0, "HTTP/1.1 404 Not Found", "{from:?}");
+            let (line, _) = client.exchange(UNKNOWN_REQUEST).await;
+            assert_eq!(line, "HTTP/1.1 404 Not Found", "{from:?}");
             sleep(ms(wait)).await;
         }
         let open_for = (client.closed().await - start).as_millis();
@@ -259,7 +253,7 @@ async fn yields_to_other_tasks_between_pipelined_requests() {
 async fn opens_a_stream_after_refused_requests() {
     let member = Member::with_peer();
     let mut client = member.connect();
-    let asks = |kind, from, to| stream_request(kind, from, to, "HTTP/1.1");
+    let asks = |kind, from, to| stream_request(kind, from, to);
     let (good, mismatch) = (asks("msgapp", 2, 1), "412 Precondition Failed");
     for (request, status, body) in [
         (asks("msgapp", 3, 1), "404 Not Found", "error sender not found\n"),
@@ -269,15 +263,12 @@ async fn opens_a_stream_after_refused_requests() {
         (good.replace("3.6.0", "2.3.0"), mismatch, "incompatible version\n"),
         (good.replace("3.6.0", "x"), "400 Bad Request", "invalid version\n"),
     ] {
-        client.send(&request).await;
-        let expected = (format!("HTTP/1.1 {status}"), body.to_owned());
-        assert_eq!(client.response().await, expected);
+        assert_eq!(client.exchange(request).await, (format!("HTTP/1.1 {status}"), body.to_owned()));
     }
     // A removed member need not have been a peer.
     member.transport.remove_peer(MemberId(4));
-    client.send(&asks("msgapp", 4, 1)).await;
-    assert_eq!(client.response().await.1, "removed member\n");
-    client.send(&asks("msgapp", 2, 1)).await;
+    assert_eq!(client.exchange(asks("msgapp", 4, 1)).await.1, "removed member\n");
+    client.send(asks("msgapp", 2, 1)).await;
     assert!(client.head().await.starts_with("HTTP/1.1 200 OK\r\n"));
     settle().await;
     member.transport.send(&append(1, &[5])).unwrap();
@@ -289,7 +280,7 @@ async fn opens_a_stream_after_refused_requests() {
 #[tokio::test(start_paused = true)]
 async fn answers_an_invalid_request_and_closes_the_connection() {
     let member = Member::with_peer();
-    let stream = stream_request("msgapp", 2, 1, "HTTP/1.1");
+    let stream = stream_request("msgapp", 2, 1);
     for request in [
         "\x16\x03\x01\x02\0\x01\0\x01\r\n\r\n".to_owned(),
         "GET / HTTP/1.1\r\nHost : a\r\n\r\n".to_owned(),
@@ -313,7 +304,7 @@ async fn a_peer_may_connect_before_it_is_added() {
     member.transport.add_peer(MemberId(2), &[url("10.0.0.2")]).unwrap();
     let mut open = Vec::new();
     for (kind, mut client) in clients {
-        client.send(&stream_request(kind, 2, 1, "HTTP/1.1")).await;
+        client.send(stream_request(kind, 2, 1)).await;
         assert!(client.head().await.starts_with("HTTP/1.1 200 OK\r\n"), "{kind}");
         open.push(client);
     }

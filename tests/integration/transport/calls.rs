@@ -65,8 +65,7 @@ impl Hold {
 
 #[tokio::test(start_paused = true)]
 async fn answers_calls_of_all_sizes_at_once_on_one_connection() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     echo(&two);
     let dials = network.dials().len();
     let edges = [16 << 10, 32 << 10, 1 << 20].into_iter().flat_map(|len| [len - 1, len, len + 1]);
@@ -268,8 +267,7 @@ async fn each_end_of_a_connection_fails_its_calls_and_drops_their_handlers() {
         (|_, [_, two]| stop(two), 0, closed, Some("cannot connect: connection refused")),
     ];
     for (end, within_ms, reason, next_reason) in ends {
-        let network = Network::default();
-        let [one, two] = pair(&network).await;
+        let (network, [one, two]) = network_and_pair().await;
         let hold = Hold::on(&two);
         echo(&two);
         let held = call(&one, "hold", body(1));
@@ -345,18 +343,14 @@ async fn explains_why_a_peer_takes_no_calls() {
             "the peer uses another dialect, or differs in has_groups",
         ),
     ] {
-        let one = Member::start(1, &network);
-        network.set(&url("two"), endpoint);
-        one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+        let (one, _network) = with_remote(endpoint, default_config(1));
         assert_eq!(failure(call(&one, "echo", body(1))).await, (reason.to_owned(), false));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn callers_that_retry_dial_a_dead_peer_ten_times_a_second() {
-    let network = Network::default();
-    let one = Member::start(1, &network);
-    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    let (one, network) = with_remote(Endpoint::Refuses, default_config(1));
     let start = Instant::now();
     for _ in 0..11 {
         tokio::join!(failure(call(&one, "echo", body(1))), failure(call(&one, "echo", body(1))));

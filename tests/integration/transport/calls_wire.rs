@@ -107,8 +107,8 @@ async fn the_callee_refuses_an_invalid_head() {
         ("16777216", "-1", "400"),
         ("To: 1", "To: 3", "412"),
     ] {
-        let mut client = member.ask(REQUEST.replace(valid, invalid)).await;
-        assert!(client.response().await.0.contains(status), "{invalid}");
+        let (line, _) = member.connect().exchange(REQUEST.replace(valid, invalid)).await;
+        assert!(line.contains(status), "{invalid}");
     }
 }
 

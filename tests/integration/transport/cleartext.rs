@@ -58,10 +58,8 @@ async fn does_not_dial_an_announced_url_without_tls() {
     let (accepted, client) =
         tokio::join!(tls.accept(Box::new(far) as BoxSocket, None), tls.connect(near, "127.0.0.1"));
     member.transport.accept(Box::new(accepted.unwrap()), None).unwrap();
-    let request = stream_request(MSGAPP, 9, 1, "HTTP/1.1")
-        .replace("X-Raft-To", "X-PeerURLs: http://nine:2380\r\nX-Raft-To");
     let mut client = client.unwrap();
-    client.write_all(request.as_bytes()).await.unwrap();
+    client.write_all(announcing(9, "http://nine:2380").as_bytes()).await.unwrap();
     read_head(&mut client).await;
     member.send_and_settle(&[control(MessageType::HEARTBEAT_RESP, 1, 9, 0)]).await;
     assert_eq!(member.recorder.events("http://nine:2380 without TLS").len(), 1);

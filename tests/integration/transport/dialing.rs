@@ -190,8 +190,7 @@ async fn waiting_for_a_response_times_out_after_5_seconds() {
 #[tokio::test(start_paused = true)]
 async fn reconnects_after_the_read_timeout() {
     for offset in (0..1700).step_by(170) {
-        let network = Network::default();
-        let [one, two] = pair(&network).await;
+        let (network, [one, two]) = network_and_pair().await;
         sleep(ms(1000 + offset)).await;
         let start = Instant::now();
         network.blackhole();
@@ -215,8 +214,7 @@ async fn reconnects_after_the_read_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn reconnects_at_once_after_a_reset() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     sleep(Duration::from_secs(3)).await;
     network.cut();
     settle().await;
@@ -231,8 +229,7 @@ async fn reconnects_at_once_after_a_reset() {
 
 #[tokio::test(start_paused = true)]
 async fn an_address_update_affects_the_next_dial_only() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     network.set(&url("moved"), Endpoint::Member(two.transport.clone()));
     one.transport.update_peer(MemberId(2), &[url("moved")]).unwrap();
     sleep(Duration::from_secs(3)).await;

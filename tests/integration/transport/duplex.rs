@@ -37,7 +37,7 @@ async fn open_duplex() -> (Member, Client) {
 }
 
 async fn upgrade(mut client: Client) -> Client {
-    let request = stream_request(MSGAPP, 2, 1, "HTTP/1.1");
+    let request = stream_request(MSGAPP, 2, 1);
     client.send(&request.replacen("\r\n", UPGRADE, 1)).await;
     let head = client.head().await;
     assert!(head.starts_with(&format!("HTTP/1.1 101 Switching Protocols{UPGRADE}")), "{head}");
@@ -158,8 +158,8 @@ async fn strangers_do_not_stop_the_answers_of_a_follower_behind_nat() {
     let member = Member::with_peer_and(|it| (it.is_duplex, it.pool) = (true, pool(16 << 20)));
     let mut strangers = Vec::new();
     for number in 0..40 {
-        let mut client = member.connect_from(Some(&format!("10.1.0.{number}")));
-        client.send(&post_head("Content-Length: 4194304")).await;
+        let head = post_head("Content-Length: 4194304");
+        let mut client = member.ask_from(&format!("10.1.0.{number}"), head).await;
         // The start of a field with 4 MB of data.
         client.0.write_all(b"\x3a\xf0\xff\xff\x01\x22\xe0\xff\xff\x01").await.unwrap();
         strangers.push(client);

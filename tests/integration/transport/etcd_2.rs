@@ -7,7 +7,7 @@ use raftwire_testkit::process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, Stdio};
+use std::process::{ChildStdin, Stdio};
 
 fn accept_etcd_2(config: &mut TransportConfig) {
     config.version_min = Version::new(2, 0, 0);
@@ -99,17 +99,16 @@ async fn the_stream_is_offered_only_by_members_that_accept_etcd_2() {
         let member = Member::with_peer_and(|config| {
             config.version_min = Version::new(version_min, 0, 0);
         });
-        let mut client = member.connect();
         let ids = "X-Etcd-Cluster-ID: 7\r\nX-Raft-To: 1\r\n";
-        client.send(&format!("GET /raft/stream/{from} HTTP/1.1\r\n{ids}{headers}\r\n")).await;
-        let response = client.response().await;
+        let request = format!("GET /raft/stream/{from} HTTP/1.1\r\n{ids}{headers}\r\n");
+        let response = member.connect().exchange(request).await;
         assert_eq!(response, (format!("HTTP/1.1 {status}"), text.to_owned()), "{headers}");
     }
 }
 
 /// Member 1: one end of the rafthttp of a real etcd 2.
 struct Etcd {
-    process: Child,
+    _process: process::Killed,
     input: ChildStdin,
     received: Arc<Mutex<Vec<Message>>>,
     url: PeerUrl,
@@ -135,7 +134,8 @@ impl Etcd {
                 inbox.lock().unwrap().push(Message::decode(&bytes).unwrap());
             }
         });
-        Self { input: process.stdin.take().unwrap(), process, received, url }
+        let input = process.stdin.take().unwrap();
+        Self { _process: process::Killed(process), input, received, url }
     }
 
     fn tell(&mut self, command: &Value) {
@@ -153,25 +153,14 @@ impl Etcd {
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// Removes the snapshot, which etcd 2 writes with empty data in each message.
 fn without_snapshot(message: Message) -> Message {
     Message { snapshot: None, ..message }
 }
 
-async fn receives(who: &str, mut take: impl FnMut() -> Vec<Message>, expected: &[Message]) {
-    let mut received = Vec::new();
-    wait_until(who, || {
-        received.extend(take().into_iter().map(without_snapshot));
-        received.len() >= expected.len()
-    })
-    .await;
+async fn receives(who: &str, take: impl FnMut() -> Vec<Message>, expected: &[Message]) {
+    let received = gather(&format!("messages at {who}"), expected.len(), take).await;
+    let received: Vec<_> = received.into_iter().map(without_snapshot).collect();
     assert!(received == expected, "{who} received {received:?}");
 }
 

@@ -4,19 +4,19 @@ use super::support::line::Line;
 use super::support::*;
 use raftwire::raftpb::Wire;
 
-/// Both streams are open in both directions.
-async fn open([one, two]: &[Member; 2]) {
+/// Starts two members on a line, and waits until both streams are open in both directions.
+async fn open(rate: Option<usize>, set: fn(&mut TransportConfig)) -> (Arc<Line>, [Member; 2]) {
+    let (line, [one, two]) = Line::between_members(rate, set);
     sleep(ms(1000)).await;
-    assert_open(one, two);
+    assert_open(&one, &two);
+    (line, [one, two])
 }
 
 /// A large append and a large proposal take 17 s. Heartbeats and votes wait for the turns of other connections
 /// only, which is 16 ms each.
 #[tokio::test(start_paused = true)]
 async fn small_messages_are_on_time_while_8_mib_pass_a_line_of_1_mb_per_second() {
-    let (_line, members) = Line::between_members(Some(1_000_000), |_| {});
-    open(&members).await;
-    let [one, two] = &members;
+    let (_line, [one, two]) = open(Some(1_000_000), |_| {}).await;
     let start = Instant::now();
     let delays = Arc::new(Mutex::new(Vec::new()));
     let large = Arc::new(Mutex::new(Vec::new()));
@@ -51,8 +51,7 @@ async fn small_messages_are_on_time_while_8_mib_pass_a_line_of_1_mb_per_second()
 #[tokio::test(start_paused = true)]
 async fn a_black_hole_is_noticed_within_5_s_by_both_members() {
     for offset in (0..1700).step_by(340) {
-        let (line, members) = Line::between_members(None, |_| {});
-        open(&members).await;
+        let (line, members) = open(None, |_| {}).await;
         sleep(ms(offset)).await;
         let start = Instant::now();
         line.lose_from(1, true);
@@ -76,10 +75,7 @@ async fn a_black_hole_is_noticed_within_5_s_by_both_members() {
 #[tokio::test(start_paused = true)]
 async fn a_one_way_loss_costs_a_bounded_queue() {
     const QUEUE_BYTES: usize = 1 << 20;
-    let (line, members) =
-        Line::between_members(None, |config| config.queue.bytes_max = QUEUE_BYTES);
-    open(&members).await;
-    let [one, two] = &members;
+    let (line, [one, two]) = open(None, |config| config.queue.bytes_max = QUEUE_BYTES).await;
     line.lose_from(1, true);
     let mut accepted = 0;
     for index in 0..500 {
@@ -112,7 +108,7 @@ async fn a_reset_at_every_byte_of_a_request_leaves_nothing_behind() {
     let heartbeat = control(MessageType::HEARTBEAT, 2, 1, 7);
     let probe = b"GET /raft/probing HTTP/1.1\r\nHost: a\r\n\r\n".to_vec();
     let other = b"POST /version HTTP/1.1\r\nContent-Length: 5\r\n\r\nhello".to_vec();
-    let stream = stream_request(MESSAGE, 2, 1, "HTTP/1.1").into_bytes();
+    let stream = stream_request(MESSAGE, 2, 1).into_bytes();
     for request in [probe, other, post(&heartbeat), stream] {
         for len in 0..=request.len() {
             let script = Script::of("", []).then_always(AcceptAll);

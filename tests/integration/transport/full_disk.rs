@@ -1,6 +1,6 @@
 //! A member that cannot write a file.
 
-use super::snapshots::{body, outcome};
+use super::snapshots::{body, transfer};
 use super::support::*;
 use raftwire::transport::{MessageHandler, SnapshotReader};
 use raftwire_testkit::process;
@@ -46,17 +46,13 @@ async fn a_snapshot_that_does_not_fit_leaves_the_old_file_and_is_reported() {
         assert!(output.status.success() && stdout.contains(" 1 passed;"), "{stdout}");
         return;
     }
-    let network = Network::default();
-    let one = Member::start(1, &network);
     let disk = Arc::new(Disk(tempfile::tempdir().unwrap()));
     let two = Transport::new(default_config(2)).unwrap();
     two.start(disk.clone(), &Handle::current()).unwrap();
-    network.set(&url("two"), Endpoint::Member(two));
-    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    let (_network, one) = dialing(Endpoint::Member(two));
     let old = vec![1; 300_000];
     for (database, expected) in [(old.clone(), "written"), (vec![2; 3_000_000], "lost")] {
-        one.transport.send_snapshot(&snapshot(9, 10), body(database)).unwrap();
-        assert_eq!(outcome(&one).await, expected);
+        assert_eq!(transfer(&one, body(database)).await, expected);
         assert!(files(disk.0.path()) == [("db".to_owned(), old.clone())]);
     }
     let errors = one.recorder.events("post to 2 failed: Status(500");

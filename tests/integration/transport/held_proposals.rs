@@ -49,8 +49,7 @@ async fn drops_and_reports_proposals_above_the_limits() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_proposals_that_wait_when_the_stream_ends() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     two.recorder.pause_proposals();
     one.send_and_settle(&[proposal(5), proposal(6)]).await;
     network.cut();

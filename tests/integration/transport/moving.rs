@@ -77,17 +77,14 @@ async fn a_peer_that_has_moved_back_gets_its_streams() {
 async fn a_process_that_announces_nothing_in_responses_keeps_its_streams() {
     let network = Network::default();
     let one = member_at(1, "one", &network);
-    let response =
-        "HTTP/1.1 200 OK\r\nX-Server-Version: 3.6.0\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let response = STREAM_HEAD.replace("X-Etcd-Cluster-Id: 7\r\n", "");
     for host in ["two", "proxy"] {
-        network.set(&url(host), Endpoint::Responds(response.into(), None));
+        network.set(&url(host), responds(&response));
         one.transport.set_peer(TWO, &[url(host)]).unwrap();
         settle().await;
     }
     assert!(one.peer(2).streams.iter().all(|stream| stream.is_incoming_open));
-    let request = stream_request(MSGAPP, 2, 1, "HTTP/1.1")
-        .replace("X-Raft-To", "X-PeerURLs: http://two:2380\r\nX-Raft-To");
-    let mut client = one.ask(&request).await;
+    let mut client = one.ask(announcing(2, "http://two:2380")).await;
     let head = client.head().await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
 }

@@ -12,8 +12,7 @@ fn probes(network: &Network) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn measures_the_round_trip_on_one_connection() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     let dials = network.dials().len();
     assert_eq!(one.peer(2).probes, ProbeStats::default());
     sleep(ms(4000)).await;
@@ -45,8 +44,7 @@ async fn reports_an_unhealthy_peer_and_a_different_clock_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_probe_moves_to_the_next_address() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     network.set(&url("two"), Endpoint::Silent);
     network.set(&url("xtwo"), Endpoint::Member(two.transport.clone()));
     one.transport.update_peer(MemberId(2), &[url("two"), url("xtwo")]).unwrap();
@@ -88,8 +86,7 @@ async fn a_peer_stays_active_while_any_stream_is_open() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_peer_becomes_inactive_within_the_read_timeout() {
-    let network = Network::default();
-    let [one, _two] = pair(&network).await;
+    let (network, [one, _two]) = network_and_pair().await;
     assert!(one.peer(2).is_active());
     network.blackhole();
     for name in ["one", "two"] {

@@ -37,8 +37,7 @@ fn messages(indexes: std::ops::Range<u64>) -> Vec<Message> {
 
 #[tokio::test]
 async fn each_posted_message_arrives_unchanged_or_is_reported() {
-    let (members, proxies) = pair_through_proxies(true, |_| {}).await;
-    let [one, two] = &members;
+    let ([one, two], proxies) = pair_through_proxies(true, |_| {}).await;
     let (mut sent, mut received) = (Vec::new(), Vec::new());
     for round in 0..30 {
         // Meanwhile the members notice that their connections were cut.

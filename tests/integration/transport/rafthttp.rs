@@ -27,10 +27,7 @@ pub(super) async fn posting(
     endpoint: Endpoint,
     set: impl FnOnce(&mut TransportConfig),
 ) -> (Member, Network) {
-    let network = Network::default();
-    network.set(&url("two"), endpoint);
-    let one = Member::with(1, &network, set);
-    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    let (one, network) = with_remote(endpoint, config_with(1, set));
     settle().await;
     (one, network)
 }
@@ -58,8 +55,7 @@ async fn send_message() {
 
 #[tokio::test(start_paused = true)]
 async fn send_message_when_stream_is_broken() {
-    let network = Network::default();
-    let [one, two] = pair(&network).await;
+    let (network, [one, two]) = network_and_pair().await;
     network.cut();
     let start = Instant::now();
     while two.recorder.messages().is_empty() {
@@ -111,8 +107,7 @@ async fn a_member_may_forward_a_message_of_a_removed_one() {
             "POST /raft HTTP/1.1\r\nHost: a\r\nX-Etcd-Cluster-Id: 7\r\nX-Server-Version: 3.6.0\r\n";
         let body = "\x08\x02\x10\x01\x18\x09";
         let request = format!("{head}X-Server-From: {sender}\r\nContent-Length: 6\r\n\r\n{body}");
-        let mut client = one.ask(request).await;
-        assert_eq!(client.response().await.0, format!("HTTP/1.1 {status}"));
+        assert_eq!(one.connect().exchange(request).await.0, format!("HTTP/1.1 {status}"));
     }
     assert_eq!(one.recorder.messages(), []);
 }
@@ -132,7 +127,7 @@ async fn answers_posted_messages_as_etcd_does() {
             "POST /raft HTTP/1.1\r\nHost: a\r\nX-Etcd-Cluster-Id: {cluster}\r\nX-Server-Version: 3.4.23\r\n\
              X-Min-Cluster-Version: 3.0.0\r\nContent-Length: {length}\r\n\r\n{body}"
         );
-        client.send(&request).await;
+        client.send(request).await;
         assert_eq!(without_date(&client.reply().await), captured(name), "{name}");
     }
     assert_eq!(one.recorder.messages().len(), 1);
@@ -142,7 +137,7 @@ async fn answers_posted_messages_as_etcd_does() {
 async fn serve_raft_stream_prefix() {
     for kind in [MSGAPP, MESSAGE] {
         let one = Member::with_peer();
-        let mut client = one.ask(stream_request(kind, 2, 1, "HTTP/1.1")).await;
+        let mut client = one.ask(stream_request(kind, 2, 1)).await;
         assert!(client.head().await.contains("\r\nX-Server-Version: 3.6.0\r\n"));
         settle().await;
         assert_eq!(one.recorder.events("opened"), [format!("{kind} to 2 opened")]);
@@ -153,7 +148,7 @@ async fn serve_raft_stream_prefix() {
 async fn serve_raft_stream_prefix_bad() {
     let one = Member::with_peer();
     one.transport.remove_peer(MemberId(9));
-    let good = stream_request(MESSAGE, 2, 1, "HTTP/1.1");
+    let good = stream_request(MESSAGE, 2, 1);
     for (old, new, status) in [
         ("GET", "PUT", 405),
         ("GET", "POST", 405),
@@ -165,8 +160,7 @@ async fn serve_raft_stream_prefix_bad() {
         ("Cluster-Id: 7", "Cluster-Id: 8", 412),
         ("Raft-To: 1", "Raft-To: 5", 412),
     ] {
-        let mut client = one.ask(good.replace(old, new)).await;
-        let (line, _) = client.response().await;
+        let (line, _) = one.connect().exchange(good.replace(old, new)).await;
         assert!(line.contains(&status.to_string()), "{new}: {line}");
     }
 }
@@ -303,9 +297,7 @@ async fn stop_blocked_pipeline() {
     for endpoint in [Endpoint::Silent, Endpoint::NeverConnects] {
         let (one, _network) = posting(endpoint, |_| {}).await;
         one.send_and_settle(&(0..40).map(heartbeat).collect::<Vec<_>>()).await;
-        let start = Instant::now();
-        one.transport.stop().await;
-        assert!(start.elapsed() <= ms(1001));
+        one.stop_within(ms(1001)).await;
         assert_eq!(one.recorder.losses(), [(MessageClass::Heartbeat, 40)]);
     }
 }
@@ -315,9 +307,7 @@ async fn stream_reader_stop_on_dial() {
     for endpoint in [Endpoint::Silent, Endpoint::NeverConnects] {
         let (_network, one) = dialing(endpoint);
         settle().await;
-        let start = Instant::now();
-        one.transport.stop().await;
-        assert!(start.elapsed() <= ms(1));
+        one.stop_within(ms(1)).await;
     }
 }
 
@@ -334,8 +324,7 @@ async fn transport_send() {
 /// This is also `TransportRemove`, `TransportRemoveIsIdempotent` and `TransportUpdate`.
 #[tokio::test(start_paused = true)]
 async fn transport_add() {
-    let network = Network::default();
-    let [one, _two] = pair(&network).await;
+    let (network, [one, _two]) = network_and_pair().await;
     let transport = &one.transport;
     transport.add_peer(MemberId(2), &[url("ignored")]).unwrap();
     transport.update_peer(MemberId(2), &[url("new")]).unwrap();

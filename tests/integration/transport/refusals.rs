@@ -81,8 +81,7 @@ async fn refuses_peers_below_the_minimum_version_in_both_directions() {
         settle().await;
         let failed = one.recorder.events("failed: IncompatibleVersion").len();
         assert_eq!(failed, if is_accepted { 0 } else { 2 }, "dialed, {version_min:?}");
-        let mut client = one.ask(stream_request("message", 2, 1, "HTTP/1.1")).await;
-        let (line, _) = client.response().await;
+        let (line, _) = one.connect().exchange(stream_request("message", 2, 1)).await;
         let expected = if is_accepted { "200 OK" } else { "412 Precondition Failed" };
         assert_eq!(line, format!("HTTP/1.1 {expected}"), "{version_min:?}");
     }

@@ -18,10 +18,7 @@ fn heartbeat_of(from: u64, to: u64) -> Message {
 
 /// Sends the request of member `from` for a stream, with these addresses. Returns the status.
 async fn request_stream(member: &Member, from: u64, urls: &str) -> String {
-    let request = stream_request(MSGAPP, from, 1, "HTTP/1.1");
-    let mut client =
-        member.ask(request.replace("X-Raft-To", &format!("X-PeerURLs: {urls}\r\nX-Raft-To"))).await;
-    client.response().await.0
+    member.connect().exchange(announcing(from, urls)).await.0
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,8 +65,7 @@ fn start_opens_the_lanes_unless_the_runtime_has_ended() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_a_message_that_is_lost_before_its_writer_runs() {
-    let one = Member::start(1, &Network::default());
-    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    let (one, _network) = with_remote(Endpoint::Refuses, default_config(1));
     one.send_all(&[heartbeat(0)]);
     one.transport.remove_peer(MemberId(2));
     settle().await;

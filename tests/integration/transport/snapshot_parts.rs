@@ -152,12 +152,8 @@ async fn cancels_one_snapshot_and_not_the_other() {
         assert!(matches!(*canceled.outcome().await.unwrap_err(), ConnectionError::Canceled));
         other.outcome().await.unwrap();
         assert_eq!(one.recorder.snapshots(), ["lost", "written"]);
-        let mut databases = Vec::new();
-        wait_until("the receiver", || {
-            databases.extend(two.recorder.databases());
-            databases.len() == 2
-        })
-        .await;
+        let mut databases = gather("databases", 2, || two.recorder.databases()).await;
+        assert_eq!(databases.len(), 2);
         databases.retain(Result::is_ok);
         assert!(databases == [Ok(database(100_000))] && two.recorder.messages().len() == 1);
     }
@@ -277,11 +273,8 @@ async fn the_sender_learns_why_the_receiver_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_know_parts_gets_one_request() {
-    let network = Network::default();
-    let response = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
-    network.set(&url("two"), Endpoint::Responds(response.to_vec(), None));
-    let one = Member::start(1, &network);
-    one.transport.add_remote(TWO, &[url("two")]).unwrap();
+    let (one, network) =
+        with_remote(responds(response("404 Not Found", "", "")), default_config(1));
     send(&one, SnapshotBody::empty()).outcome().await.unwrap_err();
     let lines: Vec<_> = network.requests().into_iter().map(|(_, line)| line).collect();
     assert_eq!(lines, ["POST /raftwire/snapshot/open HTTP/1.1", "POST /raft/snapshot HTTP/1.1"]);

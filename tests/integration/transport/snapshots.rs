@@ -51,6 +51,12 @@ pub(crate) async fn outcome(member: &Member) -> &'static str {
     outcomes[0]
 }
 
+/// Sends a small snapshot with this body to member 2, and waits for the outcome.
+pub(crate) async fn transfer(member: &Member, body: SnapshotBody) -> &'static str {
+    member.transport.send_snapshot(&snapshot(9, 10), body).unwrap();
+    outcome(member).await
+}
+
 #[tokio::test(start_paused = true)]
 async fn sends_the_message_and_the_whole_database() {
     let [one, two] = pair(&Network::default()).await;
@@ -104,8 +110,7 @@ async fn the_peer_discards_an_incomplete_database() {
     for (left, then, reason) in cases {
         let reader = Failing { left, then };
         let body = SnapshotBody::new(reader, announced as u64);
-        one.transport.send_snapshot(&snapshot(9, 10), body).unwrap();
-        assert_eq!(outcome(&one).await, "lost", "{reason} after {left}");
+        assert_eq!(transfer(&one, body).await, "lost", "{reason} after {left}");
         let errors = one.recorder.events("post to 2 failed: Snapshot");
         assert!(errors.last().unwrap().contains(reason), "{errors:?}");
         let mut databases = Vec::new();
@@ -220,6 +225,18 @@ fn request(body: &[u8]) -> Vec<u8> {
     [head, &body[..], LAST_CHUNK].concat()
 }
 
+fn small_request() -> Vec<u8> {
+    request(&frame(&to_one(snapshot(9, 10))))
+}
+
+/// Sends [`small_request`] without its last chunk.
+async fn begin_snapshot(member: &Member, from: Option<&str>) -> Client {
+    let mut client = member.connect_from(from);
+    client.send(small_request().strip_suffix(LAST_CHUNK).unwrap()).await;
+    yield_times(100).await;
+    client
+}
+
 fn to_one(message: Message) -> Message {
     Message { from: MemberId(2), to: MemberId(1), ..message }
 }
@@ -239,7 +256,7 @@ async fn answers_as_etcd_does() {
         ("snapshot too long", b"\0\0\0\0\0\x10\0\x01"),
     ] {
         let expected = captured(name);
-        client.0.write_all(&request(body)).await.unwrap();
+        client.send(request(body)).await;
         assert_eq!(without_date(&client.reply().await), expected, "{name}");
     }
     assert!(member.recorder.databases() == vec![Ok(database(100)); 2]);
@@ -258,8 +275,7 @@ async fn refuses_snapshots_that_raft_cannot_process() {
         (elsewhere, 500, "process raft message (cannot process message to mismatch member)"),
         (without, 400, "decode raft message (the message has no snapshot)"),
     ] {
-        let mut client = member.ask(request(&frame(&message))).await;
-        let (line, body) = client.response().await;
+        let (line, body) = member.connect().exchange(request(&frame(&message))).await;
         assert!(line.starts_with(&format!("HTTP/1.1 {status} ")), "{line}");
         assert_eq!(body, format!("failed to {text}\n"));
     }
@@ -272,8 +288,7 @@ async fn refuses_snapshots_that_raft_cannot_process() {
 async fn an_early_refusal_ends_the_request() {
     let two = Member::with(2, &Network::default(), |config| config.cluster = ClusterId(8));
     let (_network, one) = dialing(Endpoint::Member(two.transport.clone()));
-    one.transport.send_snapshot(&snapshot(9, 10), body(database(20 * PIECE))).unwrap();
-    assert_eq!(outcome(&one).await, "lost");
+    assert_eq!(transfer(&one, body(database(20 * PIECE))).await, "lost");
     assert_eq!(one.recorder.events("post to 2"), ["post to 2 failed: ClusterMismatch"]);
 }
 
@@ -283,12 +298,10 @@ async fn refuses_a_database_above_the_limit_and_tells_the_sender() {
         config.snapshot_limits.database_bytes_max = PIECE as u64;
     };
     let [one, two] = pair_with(&Network::default(), limit).await;
-    one.transport.send_snapshot(&snapshot(9, 10), body(database(PIECE))).unwrap();
-    assert_eq!(outcome(&one).await, "written");
+    assert_eq!(transfer(&one, body(database(PIECE))).await, "written");
     assert!(two.recorder.databases() == [Ok(database(PIECE))]);
     for len in [PIECE + 1, 20 * PIECE] {
-        one.transport.send_snapshot(&snapshot(9, 10), body(database(len))).unwrap();
-        assert_eq!(outcome(&one).await, "lost", "{len} bytes");
+        assert_eq!(transfer(&one, body(database(len))).await, "lost", "{len} bytes");
         assert_eq!(two.recorder.databases(), [Err(ErrorKind::FileTooLarge)]);
     }
     let text = format!(
@@ -302,29 +315,20 @@ async fn refuses_a_database_above_the_limit_and_tells_the_sender() {
 #[tokio::test(start_paused = true)]
 async fn receives_a_limited_number_at_once() {
     let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
-    let request = request(&frame(&to_one(snapshot(9, 10))));
-    let (start, end) = request.split_at(request.len() - 5);
-    let mut first = member.ask(start).await;
-    yield_times(100).await;
-    let mut second = member.ask(&request).await;
+    let mut first = begin_snapshot(&member, None).await;
+    let mut second = member.ask(small_request()).await;
     assert_eq!(second.response().await.1, "too many snapshots\n");
-    first.0.write_all(end).await.unwrap();
-    assert_eq!(first.response().await.0, "HTTP/1.1 204 No Content");
-    let mut third = member.ask(&request).await;
-    assert_eq!(third.response().await.0, "HTTP/1.1 204 No Content");
+    assert_eq!(first.exchange(LAST_CHUNK).await.0, "HTTP/1.1 204 No Content");
+    assert_eq!(member.connect().exchange(small_request()).await.0, "HTTP/1.1 204 No Content");
 }
 
 #[tokio::test(start_paused = true)]
 async fn newer_connections_do_not_end_a_snapshot() {
     let member = receiver(|config| config.connections_max = 2);
-    let request = request(&frame(&to_one(snapshot(9, 10))));
-    let (start, end) = request.split_at(request.len() - 5);
-    let mut sender = member.ask(start).await;
-    yield_times(100).await;
+    let mut sender = begin_snapshot(&member, None).await;
     let newer: Vec<_> = (0..10).map(|_| member.connect()).collect();
     spin_until("evictions", || member.recorder.events("too many connections").len() == 8).await;
-    sender.0.write_all(end).await.unwrap();
-    assert_eq!(sender.response().await.0, "HTTP/1.1 204 No Content");
+    assert_eq!(sender.exchange(LAST_CHUNK).await.0, "HTTP/1.1 204 No Content");
     // Afterwards the connection is the oldest one without a stream.
     drop(newer);
     settle().await;
@@ -345,20 +349,15 @@ async fn a_slow_client_loses_the_place_of_its_snapshot() {
         let _ = slow.0.write_all(&[*byte]).await;
     }
     assert!(slow.response().await.1.contains("less than 64 KiB received in 5s"));
-    let mut next = member.ask(&request).await;
-    assert_eq!(next.response().await.0, "HTTP/1.1 204 No Content");
+    assert_eq!(member.connect().exchange(&request).await.0, "HTTP/1.1 204 No Content");
 }
 
 #[tokio::test(start_paused = true)]
 async fn strangers_do_not_take_the_places_of_peers() {
     let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
     member.transport.add_peer(MemberId(3), &[url("10.0.0.3")]).unwrap();
-    let request = request(&frame(&to_one(snapshot(9, 10))));
-    let mut stranger = member.connect_from(Some("10.1.0.1"));
-    stranger.0.write_all(&request[..request.len() - 5]).await.unwrap();
-    yield_times(100).await;
-    let mut peer = member.connect_from(Some("10.0.0.3"));
-    peer.0.write_all(&request).await.unwrap();
+    let _stranger = begin_snapshot(&member, Some("10.1.0.1")).await;
+    let mut peer = member.ask_from("10.0.0.3", small_request()).await;
     assert_eq!(peer.response().await.0, "HTTP/1.1 204 No Content");
 }
 
@@ -366,13 +365,11 @@ async fn strangers_do_not_take_the_places_of_peers() {
 async fn a_removed_peer_loses_the_place_of_its_snapshot() {
     let member = receiver(|config| config.snapshot_limits.receiving_max = 1);
     member.add_undialed_peer(3);
-    let request = request(&frame(&to_one(snapshot(9, 10))));
-    let mut removed = member.ask(&request[..request.len() - 5]).await;
-    yield_times(100).await;
+    let mut removed = begin_snapshot(&member, None).await;
     member.transport.remove_peer(MemberId(2));
     removed.closed().await;
-    let text = String::from_utf8_lossy(&request).replace("X-Server-From: 2", "X-Server-From: 3");
-    let mut next = member.ask(text).await;
+    let text = String::from_utf8_lossy(&small_request()).into_owned();
+    let mut next = member.ask(text.replace("X-Server-From: 2", "X-Server-From: 3")).await;
     // The message names the removed member.
     assert!(next.response().await.1.contains("removed member"));
 }
@@ -397,12 +394,8 @@ async fn sends_a_file_over_tcp() {
             let body = SnapshotBody::file(file.try_clone().unwrap()).unwrap();
             file.set_len((len as i64 + 7 + changed_len) as u64).unwrap();
             one.transport.send_snapshot(&snapshot(9, 10), body).unwrap();
-            let (mut outcomes, mut databases) = (Vec::new(), Vec::new());
-            while outcomes.is_empty() || databases.is_empty() {
-                sleep(ms(1)).await;
-                outcomes.extend(one.recorder.snapshots());
-                databases.extend(two.recorder.databases());
-            }
+            let outcomes = gather("outcomes", 1, || one.recorder.snapshots()).await;
+            let databases = gather("databases", 1, || two.recorder.databases()).await;
             let case = format!("{len} bytes, then {changed_len} more");
             assert_eq!(outcomes, [if is_whole { "written" } else { "lost" }], "{case}");
             // The end of the connection may reach the receiver as a reset.
@@ -418,12 +411,9 @@ async fn sends_a_file_over_tcp() {
 /// A new member may need a snapshot before it is a peer.
 #[tokio::test(start_paused = true)]
 async fn a_remote_receives_snapshots() {
-    let network = Network::default();
-    let [one, two] = [1, 2].map(|id| Member::start(id, &network));
-    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
-    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
-    one.transport.send_snapshot(&snapshot(9, 10), body(database(100))).unwrap();
-    assert_eq!(outcome(&one).await, "written");
+    let two = Member::start(2, &Network::default());
+    let (one, _network) = with_remote(Endpoint::Member(two.transport.clone()), default_config(1));
+    assert_eq!(transfer(&one, body(database(100))).await, "written");
     assert!(two.recorder.databases() == [Ok(database(100))]);
 }
 
@@ -434,8 +424,7 @@ async fn an_accepted_snapshot_makes_the_peer_active() {
     let (_network, one) = dialing(Endpoint::Member(two.transport.clone()));
     sleep(ms(2000)).await;
     assert_eq!(one.peer(2).disconnections, 0);
-    one.transport.send_snapshot(&snapshot(9, 10), body(database(100))).unwrap();
-    assert_eq!(outcome(&one).await, "written");
+    assert_eq!(transfer(&one, body(database(100))).await, "written");
     // The next refusal makes it inactive again.
     sleep(ms(2000)).await;
     assert_eq!(one.peer(2).disconnections, 1);

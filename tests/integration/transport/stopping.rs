@@ -64,8 +64,7 @@ async fn a_stopped_transport_refuses_all_calls() {
     assert!(matches!(one.transport.add_peer(MemberId(3), &[]), Err(TransportError::Stopped)));
     let (socket, _far) = tokio::io::duplex(10);
     assert!(matches!(one.transport.accept(Box::new(socket), None), Err(TransportError::Stopped)));
-    let sent = one.transport.send(&heartbeat(1));
-    assert_eq!(sent, Err(SendError::Stopped));
+    assert_eq!(one.transport.send(&heartbeat(1)), Err(SendError::Stopped));
     assert_eq!(one.transport.send(&append(1, &[1])), Err(SendError::Stopped));
     let started = one.transport.start(one.recorder.clone(), &Handle::current());
     assert!(matches!(started, Err(TransportError::Stopped)));
@@ -163,7 +162,7 @@ async fn a_stream_requested_during_a_stop_reports_both_events_or_none() {
     // The socket accepts only a part of the response head.
     let (mut client, far) = tokio::io::duplex(10);
     member.transport.accept(Box::new(far), None).unwrap();
-    client.write_all(stream_request("message", 2, 1, "HTTP/1.1").as_bytes()).await.unwrap();
+    client.write_all(stream_request("message", 2, 1).as_bytes()).await.unwrap();
     settle().await;
     let ((), head) = tokio::join!(member.transport.stop(), read_head(&mut client));
     settle().await;
@@ -177,7 +176,7 @@ async fn a_stop_timeout_of_zero_still_reports_lost_messages() {
     let (member, url) = Member::listening(config_with(1, |it| it.timeouts.stop = Duration::ZERO));
     member.add_undialed_peer(2);
     let mut client = tokio::net::TcpStream::connect(address_of(&url)).await.unwrap();
-    client.write_all(stream_request("msgapp", 2, 1, "HTTP/1.1").as_bytes()).await.unwrap();
+    client.write_all(stream_request("msgapp", 2, 1).as_bytes()).await.unwrap();
     assert!(read_head(&mut client).await.starts_with("HTTP/1.1 200 OK\r\n"));
     wait_until("the stream", || member.peer(2).streams[0].is_outgoing_open).await;
     // More than the system's socket buffers hold.
@@ -220,7 +219,7 @@ async fn every_message_is_written_or_reported_as_lost() {
             match random(10) {
                 0 => {
                     let kind = ["msgapp", "message"][random(2) as usize];
-                    clients.push(member.ask(stream_request(kind, 2, 1, "HTTP/1.1")).await);
+                    clients.push(member.ask(stream_request(kind, 2, 1)).await);
                 }
                 1 if !clients.is_empty() => {
                     clients.swap_remove(random(clients.len() as u64) as usize);
@@ -304,11 +303,9 @@ async fn stop_takes_a_second_at_most_whatever_the_sockets_do() {
     let mut clients = [(); 3].map(|()| one.connect());
     clients[0].send(UNKNOWN_REQUEST).await;
     clients[1].send("GET /raft").await;
-    clients[2].send(&post_head("Content-Length: 100")).await;
+    clients[2].send(post_head("Content-Length: 100")).await;
     settle().await;
-    let start = Instant::now();
-    one.transport.stop().await;
-    assert!(start.elapsed() <= ms(1001), "{:?}", start.elapsed());
+    one.stop_within(ms(1001)).await;
     let lost: usize = one.recorder.losses().iter().map(|(_, messages)| messages).sum();
     assert_eq!(lost, 6);
 }

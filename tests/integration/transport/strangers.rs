@@ -122,8 +122,7 @@ async fn unfinished_messages_of_strangers_do_not_stop_peers() {
     let with_length = |length| post_head(&format!("Content-Length: {length}"));
     let mut strangers = Vec::new();
     for number in 0..40 {
-        let mut client = member.connect_from(Some(&format!("10.1.0.{number}")));
-        client.send(&with_length(4 << 20)).await;
+        let mut client = member.ask_from(&format!("10.1.0.{number}"), with_length(4 << 20)).await;
         // The start of a field with 4 MB of data.
         let body = [&b"\x3a\xf0\xff\xff\x01\x22\xe0\xff\xff\x01"[..], &[7; 1 << 20]].concat();
         let _ = timeout(ms(10), client.0.write_all(&body)).await;
@@ -131,8 +130,7 @@ async fn unfinished_messages_of_strangers_do_not_stop_peers() {
     }
     let message = proposal(4 << 20);
     let body = Message { from: MemberId(3), to: MemberId(1), ..message }.encode(Dialect::V3_6);
-    let mut peer = member.connect_from(Some("10.0.0.3"));
-    peer.send(&with_length(body.len())).await;
+    let mut peer = member.ask_from("10.0.0.3", with_length(body.len())).await;
     peer.0.write_all(&body).await.unwrap();
     assert_eq!(peer.head().await.lines().next(), Some("HTTP/1.1 204 No Content"));
     assert_eq!(member.recorder.messages().len(), 1);

@@ -71,8 +71,7 @@ async fn heartbeats_flow_while_snapshots_are_sent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_sent_right_before_a_stop_arrive() {
     for round in 0..30 {
-        let (members, _) = pair_over_tcp(|config| config.timeouts.stop = ms(30_000)).await;
-        let [one, two] = &members;
+        let ([one, two], _) = pair_over_tcp(|config| config.timeouts.stop = ms(30_000)).await;
         let bytes = [0, 1000, 1 << 20][round % 3];
         let sent: Vec<_> = (0..10).map(|index| append(index, &[bytes])).collect();
         let votes: Vec<_> = (0..10).map(|index| control(MessageType::VOTE, 1, 2, index)).collect();
@@ -83,7 +82,7 @@ async fn messages_sent_right_before_a_stop_arrive() {
         one.transport.stop().await;
         assert_eq!(one.recorder.losses(), [], "round {round}");
         let received = two.receive(20).await;
-        let of = |wanted| received.iter().filter(move |message| message.message_type == wanted);
+        let of = |wanted| of_type(&received, wanted).into_iter();
         assert!(of(MessageType::APP).eq(&sent) && of(MessageType::VOTE).eq(&votes));
         // The end of a stream arrives after its last message.
         wait_until("the ends", || two.recorder.events("from 1 ended").len() >= 2).await;
@@ -204,7 +203,7 @@ fn one_yield_is_enough_to_write_before_blocking_the_thread() {
         for kind in ["msgapp", "message"] {
             let mut socket = std::net::TcpStream::connect(address_of(&url)).unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-            let request = stream_request(kind, peer, 1, "HTTP/1.1");
+            let request = stream_request(kind, peer, 1);
             socket.write_all(request.as_bytes()).unwrap();
             assert!(read_until(&mut socket, "\r\n\r\n").starts_with("HTTP/1.1 200 OK\r\n"));
             sockets.push(socket);
@@ -262,7 +261,7 @@ async fn works_on_a_multi_threaded_runtime() {
     for member in &members {
         let received = member.receive(2 * MESSAGES as usize).await;
         for message_type in [MessageType::APP, MessageType::HEARTBEAT] {
-            let of = received.iter().filter(|message| message.message_type == message_type);
+            let of = of_type(&received, message_type).into_iter();
             assert!(of.map(|message| message.index).eq(1..=MESSAGES));
         }
     }

@@ -9,8 +9,7 @@ async fn writes_a_single_message_in_one_call() {
     let mut written = Vec::new();
     for message in &sent {
         script.push(plain(AcceptAll));
-        member.transport.send(message).unwrap();
-        settle().await;
+        member.send_and_settle(std::slice::from_ref(message)).await;
         let bytes = script.written();
         let call = Call { slices: None, offered: bytes.len(), taken: bytes.len() };
         assert_eq!(script.calls(), [call]);
@@ -56,8 +55,7 @@ async fn writes_payloads_of_4_kib_without_a_copy() {
 #[tokio::test(start_paused = true)]
 async fn uses_plain_writes_if_the_socket_has_no_vectored_ones() {
     let member = Member::with_peer();
-    let script = script(MSGAPP, [plain(AcceptAll)]).not_vectored();
-    member.attach(MSGAPP, &script).await;
+    let script = member.attach(MSGAPP, script(MSGAPP, [plain(AcceptAll)]).not_vectored()).await;
     let sent = appends(&[4096, 10, 5000]);
     member.send_and_settle(&sent).await;
     assert_eq!(decode_batches(MSGAPP, &script.written()), [sent]);
@@ -95,7 +93,7 @@ async fn continues_a_partial_write() {
             let steps = [any(Accept(first))];
             let script = script(MSGAPP, steps).then_always(AcceptAll);
             let script = if vectored { script } else { script.not_vectored() };
-            member.attach(MSGAPP, &script).await;
+            let script = member.attach(MSGAPP, script).await;
             member.send_and_settle(&sent).await;
             assert!(script.written() == expected, "cut at {first}, vectored: {vectored}");
             script.check();
@@ -103,8 +101,7 @@ async fn continues_a_partial_write() {
     }
     for does in [Accept(1), Accept(2), Accept(3), Accept(4095), AcceptAllBut(1), AcceptAllBut(4100)]
     {
-        let script = script(MSGAPP, []).then_always(does);
-        member.attach(MSGAPP, &script).await;
+        let script = member.attach(MSGAPP, script(MSGAPP, []).then_always(does)).await;
         member.send_and_settle(&sent).await;
         assert!(script.written() == expected, "{does:?} at a time");
         script.check();
@@ -118,12 +115,10 @@ async fn messages_sent_during_a_write_form_the_next_chunk() {
     let sent = appends(&[5000, 2, 3, 4]);
     member.send_and_settle(&sent[..1]).await;
     for message in &sent[1..] {
-        member.transport.send(message).unwrap();
-        settle().await;
+        member.send_and_settle(std::slice::from_ref(message)).await;
     }
     assert_eq!(member.queue(MSGAPP).messages, 4);
-    script.release();
-    settle().await;
+    script.release().await;
     let expected = [sent[..1].to_vec(), sent[1..].to_vec()];
     assert_eq!(decode_batches(MSGAPP, &script.written()), expected);
     assert_eq!(script.calls().len(), 3);
@@ -164,13 +159,11 @@ async fn passes_at_most_1024_slices_to_a_call() {
 async fn a_refused_message_does_not_affect_the_stream() {
     // The refused payload is copied or referred to. It is the first message of its batch, or the second.
     for (refused_len, before) in [(1001, 0), (1001, 1), (5000, 0), (5000, 1)] {
-        let limits = |config: &mut TransportConfig| {
+        let member = Member::with_peer_and(|config| {
             config.codec.limits.entry_bytes_max = 1000;
             config.codec.limits.message_bytes_max = 1000;
-        };
-        let member = Member::with_peer_and(limits);
-        let script = script(MSGAPP, []);
-        member.attach(MSGAPP, &script).await;
+        });
+        let script = member.attach(MSGAPP, script(MSGAPP, [])).await;
         let sent = appends(&[20, 30, 40]);
         // The first refused frame would be a MsgApp, the others AppEntries.
         let mut refusals = Vec::new();
@@ -202,18 +195,14 @@ async fn a_refused_message_does_not_affect_the_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_message_does_not_cause_an_empty_chunk() {
-    let limit = |config: &mut TransportConfig| config.codec.limits.message_bytes_max = 1000;
-    let member = Member::with_peer_and(limit);
-    let script = script(MESSAGE, [any(Block), any(AcceptAll)]);
+    let member = Member::with_peer_and(|config| config.codec.limits.message_bytes_max = 1000);
     let start = Instant::now();
-    member.attach(MESSAGE, &script).await;
+    let script = member.attach(MESSAGE, script(MESSAGE, [any(Block), any(AcceptAll)])).await;
     let sent = control(MessageType::VOTE, 1, 2, 1);
-    member.transport.send(&sent).unwrap();
-    settle().await;
+    member.send_and_settle(std::slice::from_ref(&sent)).await;
     // The refused message would start a new batch.
     assert!(matches!(member.transport.send(&proposal(1001)), Err(SendError::Encode(_))));
-    script.release();
-    settle().await;
+    script.release().await;
     assert_eq!(decode_batches(MESSAGE, &script.written()), [[sent]]);
     // An empty batch would also suppress heartbeats.
     assert!(matches!(member.transport.send(&proposal(1001)), Err(SendError::Encode(_))));
@@ -227,7 +216,8 @@ async fn a_refused_message_does_not_cause_an_empty_chunk() {
 #[tokio::test(start_paused = true)]
 async fn writes_no_chunks_for_http_1_0() {
     let member = Member::with_peer();
-    let script = Script::of(&stream_request(MSGAPP, 2, 1, "HTTP/1.0"), [plain(AcceptAll)]);
+    let request = stream_request(MSGAPP, 2, 1).replace("HTTP/1.1", "HTTP/1.0");
+    let script = Script::of(&request, [plain(AcceptAll)]);
     member.transport.accept(script.socket(), None).unwrap();
     settle().await;
     assert!(script.head().starts_with("HTTP/1.0 200 OK\r\n"), "{}", script.head());
@@ -249,8 +239,7 @@ async fn answers_to_messages_received_together_form_one_batch() {
     let boxed = near.into_iter().map(|socket| Box::new(socket) as BoxSocket).collect();
     let member = Member::on_sockets(default_config(1), boxed);
     member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
-    let script = script(MESSAGE, [plain(AcceptAll)]);
-    member.attach(MESSAGE, &script).await;
+    let script = member.attach(MESSAGE, script(MESSAGE, [plain(AcceptAll)])).await;
     let transport = member.transport.clone();
     member.recorder.on_message(move |heartbeat| {
         let index = heartbeat.index;

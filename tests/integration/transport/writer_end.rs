@@ -16,8 +16,7 @@ async fn a_failed_write_reports_all_lost_messages() {
             member.send_all(&[heartbeat(2), proposal(10), proposal(5000)]);
             member.transport.send(&control(MessageType::PRE_VOTE, 1, 2, 2)).unwrap();
             assert_eq!(member.queue(MESSAGE).messages, 7);
-            script.release();
-            settle().await;
+            script.release().await;
             assert_eq!(member.recorder.events("ended"), [format!("message to 2 ended: {error}")]);
             let drops = [
                 (MessageClass::Heartbeat, 3),
@@ -43,8 +42,7 @@ async fn bytes_or_a_close_from_the_peer_end_the_stream() {
     script1.receive(b"GET");
     settle().await;
     assert_eq!(member.recorder.events("ended"), ["msgapp to 2 ended: UnexpectedBytes"]);
-    let script2 = script(MSGAPP, []);
-    member.attach(MSGAPP, &script2).await;
+    let script2 = member.attach(MSGAPP, script(MSGAPP, [])).await;
     script2.end_input(Ok(()));
     settle().await;
     assert_eq!(member.recorder.events("ended")[1..], ["msgapp to 2 ended: Closed"]);
@@ -55,9 +53,8 @@ async fn bytes_or_a_close_from_the_peer_end_the_stream() {
 #[tokio::test(start_paused = true)]
 async fn stop_ends_the_http_body() {
     let member = Member::with_peer();
-    let scripts = [MSGAPP, MESSAGE].map(|kind| script(kind, [plain(AcceptAll)]));
-    member.attach(MSGAPP, &scripts[0]).await;
-    member.attach(MESSAGE, &scripts[1]).await;
+    let attach = |kind| member.attach(kind, script(kind, [plain(AcceptAll)]));
+    let scripts = [attach(MSGAPP).await, attach(MESSAGE).await];
     let start = Instant::now();
     member.transport.stop().await;
     assert!(start.elapsed() < ms(50), "{:?}", start.elapsed());
@@ -92,7 +89,7 @@ async fn stop_writes_all_queued_messages() {
     sleep(ms(500)).await;
     assert!(stopping.iter().all(|stopping| !stopping.is_finished()));
     assert_eq!(member.transport.send(&sent[0]), Err(SendError::Stopped));
-    script.release();
+    script.release().await;
     for stopping in stopping {
         stopping.await.unwrap();
     }
@@ -115,8 +112,7 @@ async fn flush_waits_only_for_messages_queued_before() {
         sleep(Duration::from_secs(1)).await;
         assert!(!flushing.is_finished());
         member.send_all(&appends(&[10]));
-        script.release();
-        settle().await;
+        script.release().await;
         assert!(flushing.is_finished());
         assert_eq!(member.queue(MSGAPP).messages, usize::from(is_written));
     }
@@ -129,9 +125,7 @@ async fn stop_does_not_wait_for_a_blocked_socket() {
         let sent = appends(&[100, 100, 100]);
         member.send_and_settle(&sent[..1]).await;
         member.send_all(&sent[1..]);
-        let start = Instant::now();
-        member.transport.stop().await;
-        assert!(start.elapsed() <= Duration::from_secs(1), "{:?}", start.elapsed());
+        member.stop_within(Duration::from_secs(1)).await;
         assert!(script.is_dropped());
         assert_eq!(member.recorder.losses(), [(MessageClass::Append, 3)]);
         assert_eq!(member.recorder.events("ended"), ["msgapp to 2 ended: Stopped"]);
@@ -149,9 +143,8 @@ async fn does_not_end_the_http_body_inside_a_chunk() {
             let sent = appends(&[100]);
             member.send_and_settle(&sent).await;
             let whole = script1.written();
-            let script2 = script(MSGAPP, []).then_always(AcceptAll);
             if is_replaced {
-                member.attach(MSGAPP, &script2).await;
+                member.attach(MSGAPP, script(MSGAPP, []).then_always(AcceptAll)).await;
             } else {
                 member.transport.stop().await;
             }

@@ -6,8 +6,7 @@ use super::support::*;
 async fn small_messages_overtake_proposals() {
     let (member, script) = writer_then(MESSAGE, [any(Block)], AcceptAll).await;
     let first = heartbeat(0);
-    member.transport.send(&first).unwrap();
-    settle().await;
+    member.send_and_settle(std::slice::from_ref(&first)).await;
     let proposals = [proposal(4 << 20), proposal(3 << 20)];
     let types = [
         MessageType::HEARTBEAT,
@@ -20,8 +19,7 @@ async fn small_messages_overtake_proposals() {
         (1..).zip(types).map(|(index, kind)| control(kind, 1, 2, index)).collect();
     member.send_all(&proposals);
     member.send_all(&controls);
-    script.release();
-    settle().await;
+    script.release().await;
     let [one, two] = proposals.clone();
     let expected = [vec![first], controls, vec![one], vec![two]];
     assert!(decode_batches(MESSAGE, &script.written()) == expected);
@@ -34,8 +32,7 @@ async fn small_messages_wait_for_at_most_one_batch() {
     member.send_and_settle(&proposals).await;
     let controls: Vec<_> = (1..=3).map(heartbeat).collect();
     member.send_all(&controls);
-    script.release();
-    settle().await;
+    script.release().await;
     let [one, two] = proposals.clone();
     assert!(decode_batches(MESSAGE, &script.written()) == [vec![one], controls, vec![two]]);
 }
@@ -46,8 +43,7 @@ async fn sends_appends_on_the_message_stream_while_msgapp_is_closed() {
     let sent = appends(&[10, 20, 30, 40]);
     member.send_and_settle(&sent[..2]).await;
     assert_eq!(decode_batches(MESSAGE, &on_message.written()), [&sent[..2]]);
-    let on_msgapp = script(MSGAPP, [plain(AcceptAll)]);
-    member.attach(MSGAPP, &on_msgapp).await;
+    let on_msgapp = member.attach(MSGAPP, script(MSGAPP, [plain(AcceptAll)])).await;
     member.send_and_settle(&sent[2..]).await;
     assert_eq!(decode_batches(MSGAPP, &on_msgapp.written()), [&sent[2..]]);
     on_message.finish();
@@ -56,9 +52,8 @@ async fn sends_appends_on_the_message_stream_while_msgapp_is_closed() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_a_batch_once_it_is_written_completely() {
-    let member = Member::with_peer();
-    let script = Arc::new(script(MSGAPP, [any(Accept(7)), any(Block), any(Accept(9))]));
-    member.attach(MSGAPP, &script).await;
+    let (member, script) = writer(MSGAPP, [any(Accept(7)), any(Block), any(Accept(9))]).await;
+    let script = Arc::new(script);
     let taken = Arc::new(Mutex::new(Vec::new()));
     member.recorder.on_traffic({
         let (script, taken) = (script.clone(), taken.clone());
@@ -73,8 +68,7 @@ async fn reports_a_batch_once_it_is_written_completely() {
     assert_eq!(member.recorder.traffic(), [""; 0], "the batch is not written completely");
     script.push(any(AcceptAll));
     script.push(any(AcceptAll));
-    script.release();
-    settle().await;
+    script.release().await;
     assert_eq!(member.recorder.traffic(), ["wrote 3 msgapp to 2", "wrote 2 msgapp to 2"]);
     let written = script.written();
     let first = written.len() - taken.lock().unwrap()[1];

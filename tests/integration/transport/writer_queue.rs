@@ -10,7 +10,7 @@ async fn attach_all(member: &Member, peers: &[u64]) -> Vec<(u64, &'static str, S
             member.transport.add_peer(MemberId(peer), &[]).unwrap();
         }
         for kind in [MSGAPP, MESSAGE] {
-            let script = Script::of(&stream_request(kind, peer, 1, "HTTP/1.1"), []);
+            let script = Script::of(&stream_request(kind, peer, 1), []);
             member.transport.accept(script.socket(), None).unwrap();
             settle().await;
             assert!(script.head().starts_with("HTTP/1.1 200 OK\r\n"), "{}", script.head());
@@ -85,8 +85,7 @@ async fn a_queue_holds_4096_messages() {
     member.send_and_settle(&sent[..100]).await;
     assert_eq!(member.send_errors(&sent[100..]), [SendError::QueueFull; 904]);
     assert_eq!(member.queue(MSGAPP).messages, 4096);
-    script.release();
-    settle().await;
+    script.release().await;
     assert_eq!(decode_batches(MSGAPP, &script.written()).concat(), sent[..4096]);
     assert_eq!(member.queue(MSGAPP), QueueLevel::default());
 }
@@ -110,8 +109,7 @@ async fn a_queue_holds_64_mib() {
 #[tokio::test(start_paused = true)]
 async fn refuses_a_message_that_exceeds_the_byte_limit() {
     let member = Member::with_peer_and(|config| config.queue.bytes_max = 64 << 10);
-    let script = script(MSGAPP, []).then_always(Block);
-    member.attach(MSGAPP, &script).await;
+    let _script = member.attach(MSGAPP, script(MSGAPP, []).then_always(Block)).await;
     let errors = member.send_errors(&appends(&[40_000, 40_000, 10_000]));
     assert_eq!(errors, [SendError::QueueFull]);
     assert!(member.queue(MSGAPP).bytes <= 64 << 10, "{:?}", member.queue(MSGAPP));
@@ -120,12 +118,10 @@ async fn refuses_a_message_that_exceeds_the_byte_limit() {
 #[tokio::test(start_paused = true)]
 async fn accepts_an_oversized_message_if_the_queue_is_empty() {
     let member = Member::with_peer_and(|config| config.queue.bytes_max = 64 << 10);
-    let script = script(MSGAPP, [any(Block)]).then_always(AcceptAll);
-    member.attach(MSGAPP, &script).await;
+    let script = member.attach(MSGAPP, script(MSGAPP, [any(Block)]).then_always(AcceptAll)).await;
     let sent = appends(&[100_000, 10]);
     assert_eq!(member.send_errors(&sent), [SendError::QueueFull]);
     settle().await;
-    script.release();
-    settle().await;
+    script.release().await;
     assert_eq!(decode_batches(MSGAPP, &script.written()), [&sent[..1]]);
 }

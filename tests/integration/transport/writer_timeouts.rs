@@ -36,8 +36,7 @@ async fn sends_no_heartbeat_while_messages_are_queued() {
     member.send_and_settle(&sent[..1]).await;
     member.send_all(&sent[1..]);
     sleep(ms(4900)).await;
-    script.release();
-    settle().await;
+    script.release().await;
     let expected = [sent[..1].to_vec(), sent[1..].to_vec()];
     assert_eq!(decode_batches(MSGAPP, &script.written()), expected);
     // The first two heartbeats were skipped because messages were queued.

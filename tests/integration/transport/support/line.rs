@@ -1,15 +1,9 @@
 //! A line between two members that can be slow, and can lose what one of them sends.
 
-use super::{Member, config_with};
-use raftwire::MemberId;
-use raftwire::raftpb::Message;
-use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportConfig};
-use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
+use super::*;
+use std::io;
+use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 /// How many bytes a socket accepts before the line transfers them. The transport sets the same limit for TCP.
 const UNSENT_BYTES: usize = 128 << 10;
@@ -56,7 +50,7 @@ impl Line {
         });
         line.members.lock().unwrap().extend(members.iter().map(|member| member.transport.clone()));
         for (member, peer) in members.iter().zip([2, 1]) {
-            member.transport.add_peer(MemberId(peer), &[super::url("other")]).unwrap();
+            member.transport.add_peer(MemberId(peer), &[url("other")]).unwrap();
         }
         (line, members)
     }

@@ -177,18 +177,19 @@ impl Member {
 
     /// Waits until at least `count` messages have arrived, and takes them.
     pub(crate) async fn receive(&self, count: usize) -> Vec<Message> {
-        let mut received = Vec::new();
-        wait_until(&format!("{count} messages"), || {
-            received.extend(self.recorder.messages());
-            received.len() >= count
-        })
-        .await;
-        received
+        gather("messages", count, || self.recorder.messages()).await
     }
 
     /// Sends messages, and returns the errors.
     pub(crate) fn send_errors(&self, messages: &[Message]) -> Vec<SendError> {
         messages.iter().filter_map(|message| self.transport.send(message).err()).collect()
+    }
+
+    /// Stops the member, which may take `limit` at most.
+    pub(crate) async fn stop_within(&self, limit: Duration) {
+        let start = Instant::now();
+        self.transport.stop().await;
+        assert!(start.elapsed() <= limit, "stopped after {:?}, not {limit:?}", start.elapsed());
     }
 
     /// Opens a connection to the member from an unknown address.
@@ -206,13 +207,19 @@ impl Member {
     /// Opens a connection to the member from an unknown address, and sends `request`.
     pub(crate) async fn ask(&self, request: impl AsRef<[u8]>) -> Client {
         let mut client = self.connect();
-        client.0.write_all(request.as_ref()).await.unwrap();
+        client.send(request).await;
+        client
+    }
+
+    pub(crate) async fn ask_from(&self, from: &str, request: impl AsRef<[u8]>) -> Client {
+        let mut client = self.connect_from(Some(from));
+        client.send(request).await;
         client
     }
 
     /// Opens a stream from the member to member 2.
     pub(crate) async fn open(&self, kind: &str) -> Client {
-        let mut client = self.ask(stream_request(kind, 2, 1, "HTTP/1.1")).await;
+        let mut client = self.ask(stream_request(kind, 2, 1)).await;
         let head = client.head().await;
         assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
         settle().await;
@@ -220,18 +227,24 @@ impl Member {
     }
 
     /// Opens a stream from the member to member 2 on a scripted socket.
-    pub(crate) async fn attach(&self, kind: &str, script: &Script) {
+    pub(crate) async fn attach(&self, kind: &str, script: Script) -> Script {
         let before = self.recorder.events("opened").len();
         self.transport.accept(script.socket(), None).unwrap();
         settle().await;
         assert_eq!(self.recorder.events("opened")[before..], [format!("{kind} to 2 opened")]);
         assert!(script.head().starts_with("HTTP/1.1 200 OK\r\n"), "{}", script.head());
+        script
     }
 }
 
 /// Starts members 1 and 2, and waits until all four streams are open.
 pub(crate) async fn pair(network: &Network) -> [Member; 2] {
     pair_with(network, |_| {}).await
+}
+
+pub(crate) async fn network_and_pair() -> (Network, [Member; 2]) {
+    let network = Network::default();
+    (network.clone(), pair(&network).await)
 }
 
 pub(crate) async fn pair_with(
@@ -276,6 +289,15 @@ pub(crate) fn dialing_with(
     (network, member)
 }
 
+/// Starts member 1 with remote 2, whose address `two` leads to `endpoint`.
+pub(crate) fn with_remote(endpoint: Endpoint, config: TransportConfig) -> (Member, Network) {
+    let network = Network::default();
+    network.set(&url("two"), endpoint);
+    let member = Member::dialing(config, Arc::new(network.clone()));
+    member.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    (member, network)
+}
+
 /// An endpoint that sends this response, and keeps the connection open.
 pub(crate) fn responds(response: impl AsRef<[u8]>) -> Endpoint {
     Endpoint::Responds(response.as_ref().to_vec(), None)
@@ -296,12 +318,33 @@ pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     assert!(timeout(Duration::from_secs(60), waiting).await.is_ok(), "not in time: {what}");
 }
 
+/// Calls `take` until it has returned at least `count` items in all.
+pub(crate) async fn gather<T>(
+    what: &str,
+    count: usize,
+    mut take: impl FnMut() -> Vec<T>,
+) -> Vec<T> {
+    let mut items = Vec::new();
+    wait_until(&format!("{count} {what}"), || {
+        items.extend(take());
+        items.len() >= count
+    })
+    .await;
+    items
+}
+
 /// The client's end of a connection to a member.
 pub(crate) struct Client(pub(crate) DuplexStream);
 
 impl Client {
-    pub(crate) async fn send(&mut self, request: &str) {
-        self.0.write_all(request.as_bytes()).await.unwrap();
+    pub(crate) async fn send(&mut self, request: impl AsRef<[u8]>) {
+        self.0.write_all(request.as_ref()).await.unwrap();
+    }
+
+    /// Sends `request`. Returns the first line and the body of the response.
+    pub(crate) async fn exchange(&mut self, request: impl AsRef<[u8]>) -> (String, String) {
+        self.send(request).await;
+        self.response().await
     }
 
     pub(crate) async fn head(&mut self) -> String {
@@ -342,13 +385,13 @@ impl Client {
 
 /// A scripted socket whose client requests a stream from member 1 to member 2.
 pub(crate) fn script(kind: &str, steps: impl IntoIterator<Item = Step>) -> Script {
-    Script::of(&stream_request(kind, 2, 1, "HTTP/1.1"), steps)
+    Script::of(&stream_request(kind, 2, 1), steps)
 }
 
 /// Starts member 1 with a stream to member 2 on a socket that expects exactly these writes.
 pub(crate) async fn writer(kind: &str, steps: impl IntoIterator<Item = Step>) -> (Member, Script) {
-    let (member, script) = (Member::with_peer(), script(kind, steps));
-    member.attach(kind, &script).await;
+    let member = Member::with_peer();
+    let script = member.attach(kind, script(kind, steps)).await;
     (member, script)
 }
 
@@ -358,22 +401,22 @@ pub(crate) async fn writer_then(
     steps: impl IntoIterator<Item = Step>,
     then: Action,
 ) -> (Member, Script) {
-    let (member, script) = (Member::with_peer(), script(kind, steps).then_always(then));
-    member.attach(kind, &script).await;
+    let member = Member::with_peer();
+    let script = member.attach(kind, script(kind, steps).then_always(then)).await;
     (member, script)
 }
 
 /// The head with which member 2 posts a message to member 1. `framing` is the header that tells where the body ends.
 pub(crate) fn post_head(framing: &str) -> String {
-    let head = stream_request(MSGAPP, 2, 1, "HTTP/1.1");
+    let head = stream_request(MSGAPP, 2, 1);
     let head = head.replace("GET /raft/stream/msgapp/2", "POST /raft");
     head.replace("Host", &format!("{framing}\r\nHost"))
 }
 
 /// The request of member `from` of cluster 7 for a stream of member `to`.
-pub(crate) fn stream_request(kind: &str, from: u64, to: u64, version: &str) -> String {
+pub(crate) fn stream_request(kind: &str, from: u64, to: u64) -> String {
     format!(
-        "GET /raft/stream/{kind}/{from:x} {version}\r\n\
+        "GET /raft/stream/{kind}/{from:x} HTTP/1.1\r\n\
          Host: member\r\n\
          X-Etcd-Cluster-Id: 7\r\n\
          X-Min-Cluster-Version: 3.0.0\r\n\
@@ -381,6 +424,12 @@ pub(crate) fn stream_request(kind: &str, from: u64, to: u64, version: &str) -> S
          X-Server-From: {from:x}\r\n\
          X-Server-Version: 3.6.0\r\n\r\n"
     )
+}
+
+/// The request of member `from` for the `msgapp` stream of member 1, which announces these addresses.
+pub(crate) fn announcing(from: u64, urls: &str) -> String {
+    let request = stream_request(MSGAPP, from, 1);
+    request.replace("X-Raft-To", &format!("X-PeerURLs: {urls}\r\nX-Raft-To"))
 }
 
 /// An empty message of term 3.

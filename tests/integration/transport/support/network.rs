@@ -1,17 +1,14 @@
 //! A network in memory. The test decides what each address leads to.
 
 use super::http_proxy::HttpProxy;
-use raftwire::raftpb::Message;
-use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport};
+use super::*;
 use std::collections::HashMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
-use tokio::time::Instant;
+use std::sync::{MutexGuard, PoisonError};
+use std::task::{Context, Waker};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The size of a socket's buffer.
 const SOCKET_BYTES: usize = 64 << 10;
@@ -89,18 +86,15 @@ impl Dial for Network {
         state.dials.push((Instant::now(), url.to_string()));
         let endpoint = state.endpoints.get(&url.to_string()).cloned();
         let (near, mut far) = tokio::io::duplex(SOCKET_BYTES);
-        let socket: BoxSocket = match endpoint.unwrap_or(Endpoint::Refuses) {
+        match endpoint.unwrap_or(Endpoint::Refuses) {
             Endpoint::Refuses => {
                 return Box::pin(async {
                     tokio::task::yield_now().await;
-                    Err(io::ErrorKind::ConnectionRefused.into())
+                    Err(ErrorKind::ConnectionRefused.into())
                 });
             }
             Endpoint::NeverConnects => return Box::pin(std::future::pending()),
-            Endpoint::Silent => {
-                state.silent.push(far);
-                Box::new(near)
-            }
+            Endpoint::Silent => state.silent.push(far),
             Endpoint::Responds(response, lifetime) => {
                 let network = self.clone();
                 tokio::spawn(async move {
@@ -109,37 +103,36 @@ impl Dial for Network {
                     network.state().requests.push((Instant::now(), line));
                     let _ = far.write_all(&response).await;
                     match lifetime {
-                        Some(lifetime) => tokio::time::sleep(lifetime).await,
+                        Some(lifetime) => sleep(lifetime).await,
                         None => std::future::pending().await,
                     }
                 });
-                Box::new(near)
             }
             Endpoint::RespondsInTwo(response, cut) => {
                 tokio::spawn(async move {
                     read_head(&mut far).await;
                     let _ = far.write_all(&response[..cut]).await;
-                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    settle().await;
                     let _ = far.write_all(&response[cut..]).await;
                     std::future::pending::<()>().await;
                 });
-                Box::new(near)
             }
             Endpoint::Proxy(proxy) => {
                 tokio::spawn(proxy.serve(Box::new(far)));
-                Box::new(near)
             }
             Endpoint::Member(transport) => {
                 let link = Arc::new(LinkState::default());
                 state.links.push(link.clone());
                 let far = Link { socket: far, state: link.clone() };
                 if transport.accept(Box::new(far), None).is_err() {
-                    return Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) });
+                    return Box::pin(async { Err(ErrorKind::ConnectionRefused.into()) });
                 }
-                Box::new(Link { socket: near, state: link })
+                return Box::pin(async {
+                    Ok(Box::new(Link { socket: near, state: link }) as BoxSocket)
+                });
             }
-        };
-        Box::pin(async move { Ok(socket) })
+        }
+        Box::pin(async { Ok(Box::new(near) as BoxSocket) })
     }
 }
 
@@ -192,7 +185,7 @@ impl AsyncRead for Link {
     ) -> Poll<io::Result<()>> {
         match self.state.mode(cx) {
             BLACKHOLE => Poll::Pending,
-            CUT => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+            CUT => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
             _ => Pin::new(&mut self.socket).poll_read(cx, room),
         }
     }
@@ -206,7 +199,7 @@ impl AsyncWrite for Link {
     ) -> Poll<io::Result<usize>> {
         match self.state.mode(cx) {
             BLACKHOLE => Poll::Ready(Ok(bytes.len())),
-            CUT => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+            CUT => Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
             _ => Pin::new(&mut self.socket).poll_write(cx, bytes),
         }
     }

@@ -1,12 +1,10 @@
 //! A message handler that records everything it receives.
 
-use raftwire::MemberId;
-use raftwire::raftpb::Message;
-use raftwire::transport::{Event, MessageClass, MessageHandler, SnapshotReader};
+use super::*;
+use raftwire::transport::{Event, MessageHandler, SnapshotReader};
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
-use tokio::time::Instant;
+use std::sync::{MutexGuard, PoisonError};
+use std::task::{Context, Waker};
 
 #[derive(Default)]
 pub(crate) struct Recorder(Mutex<Recorded>);
@@ -19,7 +17,7 @@ struct Recorded {
     messages: Vec<Message>,
     losses: Vec<(MessageClass, usize)>,
     snapshots: Vec<&'static str>,
-    databases: Vec<Result<Vec<u8>, io::ErrorKind>>,
+    databases: Vec<Result<Vec<u8>, ErrorKind>>,
     events: Vec<(Instant, String)>,
     traffic: Vec<String>,
     is_paused: bool,
@@ -51,7 +49,7 @@ impl Recorder {
     }
 
     /// Takes the databases that were received since the last call, and the errors of incomplete ones.
-    pub(crate) fn databases(&self) -> Vec<Result<Vec<u8>, io::ErrorKind>> {
+    pub(crate) fn databases(&self) -> Vec<Result<Vec<u8>, ErrorKind>> {
         std::mem::take(&mut self.recorded().databases)
     }
 

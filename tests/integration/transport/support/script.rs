@@ -120,11 +120,12 @@ impl Script {
         self.wake();
     }
 
-    /// Ends the current [`Action::Block`].
-    pub(crate) fn release(&self) {
+    /// Ends the current [`Action::Block`], and lets all tasks run until they wait.
+    pub(crate) async fn release(&self) {
         let step = lock(&self.0).steps.pop_front();
         assert!(step.is_some_and(|step| step.action == Action::Block), "not blocked: {step:?}");
         self.wake();
+        super::settle().await;
     }
 
     /// Delivers more bytes to the member.
@@ -219,12 +220,10 @@ impl State {
             self.failures.push(format!("unexpected: {count:?} slices, {offered} bytes"));
             return Poll::Ready(Err(io::ErrorKind::Other.into()));
         };
-        if action == Action::Block {
-            self.writer = Some(waker.clone());
-            return Poll::Pending;
+        if action != Action::Block {
+            self.steps.pop_front();
         }
-        self.steps.pop_front();
-        if action == Action::BlockOnce {
+        if matches!(action, Action::Block | Action::BlockOnce) {
             self.writer = Some(waker.clone());
             return Poll::Pending;
         }
