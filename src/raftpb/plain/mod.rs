@@ -17,10 +17,9 @@ mod generated;
 
 pub use generated::*;
 
-use super as raftpb;
 use super::EntryType as OpenEntryType;
 use super::MessageType as OpenMessageType;
-use crate::MemberId;
+use crate::{MemberId, raftpb};
 
 impl From<Entry> for raftpb::Entry {
     fn from(entry: Entry) -> Self {
