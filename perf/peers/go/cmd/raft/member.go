@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"errors"
+	"io"
+	"log"
 	"reflect"
 	"unsafe"
 
@@ -36,23 +38,12 @@ type member struct {
 	appends, applies []pb.Message
 }
 
-type silent struct{ raft.Logger }
-
-func (silent) Debug(...any)            {}
-func (silent) Debugf(string, ...any)   {}
-func (silent) Info(...any)             {}
-func (silent) Infof(string, ...any)    {}
-func (silent) Warning(...any)          {}
-func (silent) Warningf(string, ...any) {}
-func (silent) Error(...any)            {}
-func (silent) Errorf(string, ...any)   {}
-
 func newMember(id uint64, args *reader) *member {
 	m := &member{storage: raft.NewMemoryStorage(), members: &raftpb.ConfState{}}
 	m.config = raft.Config{
 		ID:                        id,
 		Storage:                   storage{m.storage, m},
-		Logger:                    silent{&raft.DefaultLogger{}},
+		Logger:                    &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
 		ElectionTick:              int(args.number()),
 		HeartbeatTick:             int(args.number()),
 		MaxSizePerMsg:             args.number(),
