@@ -30,8 +30,7 @@ impl Listing {
         self.read_bytes += json.len() + RECORD_BYTES;
         if self.read_bytes > BYTES_MAX {
             let mib = BYTES_MAX >> 20;
-            let text =
-                format_args!("the list has more than {mib} MiB. Ask for single users and roles");
+            let text = format!("the list has more than {mib} MiB. Ask for single users and roles");
             return Err(refusal(400, text));
         }
         if self.json.ends_with('}') && !json.is_empty() {
