@@ -139,7 +139,8 @@ fn only_the_listed_files_bypass_the_simulator() {
             let path = file.strip_prefix(root).unwrap().to_str().unwrap();
             let is_direct = |line: &String| DIRECT_CALLS.iter().any(|it| line.contains(it));
             let direct = lines(&file).into_iter().find(is_direct);
-            if let Some(line) = direct.filter(|_| !path.contains("/tests")) {
+            let is_test = path.contains("/tests") || path.ends_with("/fixtures.rs");
+            if let Some(line) = direct.filter(|_| !is_test) {
                 let entry = NOT_SIMULATED.iter().find(|it| path.starts_with(*it));
                 assert!(entry.is_some(), "{path} must use its `World` or `Disk`: {line}");
                 found.extend(entry);

@@ -6,13 +6,13 @@ use super::{Aim, Fault, Loss, Mix, Plan, RETENTION};
 use crate::machine::drive::Area;
 use crate::machine::{ms, one_in, one_of};
 
-/// Consecutive seeds take turns. Two of ten keep their random plan.
+/// Consecutive seeds test different parts. Two of ten keep their random plan.
 pub(super) fn narrow(plan: &mut Plan, seed: u64) {
     let focus = match seed % 10 {
         1 => elections,
         2 => snapshots,
         3 => crashes,
-        4 => one_of(&[much_data, many_keys]),
+        4 => one_of::<fn(&mut Plan)>(&[much_data, many_keys]),
         5 => calm,
         6 => losses,
         7 => commits,
