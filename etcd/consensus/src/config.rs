@@ -141,6 +141,9 @@ pub struct StartOptions {
     /// Whether the member sends heartbeats as etcd does, without raftwire's fields. The simulator uses it in place of etcd.
     #[doc(hidden)]
     pub has_plain_heartbeats: bool,
+    /// When followers commit before their leader. The default is never.
+    #[doc(hidden)]
+    pub early_commit: EarlyCommit,
     /// The member calls this at each milestone. Only the simulator sets it.
     #[doc(hidden)]
     pub observe: fn(Milestone),
@@ -159,9 +162,22 @@ impl Default for StartOptions {
             answers_each_request: false,
             has_random_timeouts: false,
             has_plain_heartbeats: false,
+            early_commit: EarlyCommit::Off,
             observe: drop,
         }
     }
+}
+
+/// When a follower counts the quorum for its own proposals. The leader's setting decides, but one member can turn it off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EarlyCommit {
+    /// No member of the cluster does.
+    Off,
+    /// A follower does if it is far from the leader.
+    Auto,
+    /// Each follower does.
+    Always,
 }
 
 /// A founding member of a cluster.

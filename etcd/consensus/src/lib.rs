@@ -30,6 +30,8 @@ pub mod trace;
 
 pub use change_rules::ChangeRules;
 pub use conf_change::ChangeError;
+#[doc(hidden)]
+pub use config::EarlyCommit;
 pub use config::{Founder, NodeConfig, StartOptions};
 #[doc(hidden)]
 pub use member::OtherVoter;

@@ -8,6 +8,8 @@ pub enum Milestone {
     Elected,
     /// The member has evidence that its leader is gone.
     SuspectsLeader,
+    /// The leader has vouched for entries, so that a follower can commit them early.
+    Vouches,
     /// The member has saved a snapshot, and has removed old files.
     SavedSnapshot,
     /// The leader begins to send a snapshot.

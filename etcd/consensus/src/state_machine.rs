@@ -66,6 +66,15 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether a follower may answer `request` before the leader counts it as committed. By default it may not.
+    ///
+    /// That is safe unless the leader uses the result without a [`Node::read`](crate::Node::read).
+    #[doc(hidden)]
+    fn may_commit_early(&self, request: &Bytes) -> bool {
+        let _ = request;
+        false
+    }
+
     /// Returns whether a follower can apply a request that was in the files before the start.
     ///
     /// Another program may have applied it. A follower that needs an entry for which this is false

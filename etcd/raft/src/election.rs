@@ -5,6 +5,7 @@ use crate::config::TERM_STEP_MAX;
 use crate::log::Position;
 use crate::quorum::VoteResult;
 use crate::raft::{NO_MEMBER, Raft, Role};
+use crate::receipts::Receipts;
 use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
@@ -232,6 +233,7 @@ impl Raft {
         self.transferee = NO_MEMBER;
         (self.pending_conf_index, self.uncommitted_bytes) = (0, 0);
         self.reads.reset();
+        self.receipts = Receipts::default();
         let (own, last) = (self.id(), self.log.last().index);
         for member in self.membership.members_mut() {
             member.reset(last);

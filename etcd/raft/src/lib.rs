@@ -62,7 +62,7 @@
 //!
 //! The names of the modules are those of the sections in the raft paper: `election`, `replication`,
 //! `snapshot`, `membership` and `reads`. `log` has the entries, `progress` what the leader knows of a
-//! member, and `quorum` counts. `write` hands out what must be stored.
+//! member, and `quorum` counts. `write` hands out what must be stored. `receipts` lets a follower commit before its leader.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -76,6 +76,7 @@ mod progress;
 mod quorum;
 mod raft;
 mod reads;
+mod receipts;
 mod replication;
 mod snapshot;
 mod write;
@@ -86,4 +87,6 @@ pub use log::{Log, Position};
 pub use progress::{Progress, ProgressState};
 pub use raft::{Raft, Role};
 pub use reads::ReadState;
+#[doc(hidden)]
+pub use receipts::Part;
 pub use write::Write;

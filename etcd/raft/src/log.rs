@@ -45,6 +45,8 @@ pub struct Log {
     pub(crate) written: u64,
     /// A committed entry that the log may lack.
     pub(crate) expected: Position,
+    /// No membership change is in the log after this index.
+    pub(crate) last_change: u64,
 }
 
 impl Log {
@@ -210,6 +212,9 @@ impl Log {
                 self.bytes -= removed.map(|entry| bytes_of(&entry)).sum::<u64>();
                 self.persisted = self.persisted.min(entry.index - 1);
                 self.written = self.written.min(entry.index - 1);
+            }
+            if entry.entry_type != EntryType::NORMAL {
+                self.last_change = self.last_change.max(entry.index);
             }
             self.bytes += bytes_of(&entry);
             self.entries.push_back(entry);

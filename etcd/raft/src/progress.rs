@@ -8,6 +8,7 @@
 //!     └────────────────────────── the transfer ended ──────────────┘
 //! ```
 
+use crate::receipts::Part;
 use raftwire::MemberId;
 use std::collections::VecDeque;
 
@@ -47,6 +48,9 @@ pub struct Progress {
     /// The highest commit index on its way to the member.
     pub(crate) sent_commit: u64,
     pub(crate) inflights: Inflights,
+    pub(crate) part: Part,
+    /// The last entry that the member has proposed while it was far away.
+    pub(crate) awaited: u64,
 }
 
 impl Progress {

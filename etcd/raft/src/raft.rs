@@ -5,6 +5,7 @@ use crate::error::{StartError, StepError};
 use crate::log::{Log, Position};
 use crate::membership::Membership;
 use crate::reads::{ReadState, Reads};
+use crate::receipts::Receipts;
 use crate::snapshot::Snapshots;
 use crate::write::Unwritten;
 use fastrand::Rng;
@@ -67,6 +68,7 @@ pub struct Raft {
     pub(crate) membership: Membership,
     /// Whether the proposals of this member have a term when it forwards them.
     binds_proposals: bool,
+    pub(crate) receipts: Receipts,
 
     // Election
     /// The votes that this candidate has received.
@@ -142,6 +144,7 @@ impl Raft {
             log,
             membership,
             binds_proposals: false,
+            receipts: Receipts::default(),
             votes: Vec::new(),
             election_elapsed: 0,
             election_timeout: 0,
@@ -370,8 +373,9 @@ impl Raft {
             MessageType::READ_INDEX_RESP => {
                 let context = message.entries.first().and_then(|entry| entry.data.clone());
                 let context = context.unwrap_or_default();
-                self.read_states.push(ReadState { index: message.index, context });
+                self.read_states.push(ReadState { index: message.index, context, term: self.term });
             }
+            MessageType::HEARTBEAT_RESP => self.take_receipt(message),
             MessageType::TIMEOUT_NOW => self.take_over(),
             _ => {}
         }

@@ -16,10 +16,13 @@ use std::collections::VecDeque;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReadState {
-    /// The commit index when the leader received the read.
+    /// The commit index when the leader received the read, or a later entry that it had vouched for.
     pub index: u64,
     /// The context of [`Raft::read_index`].
     pub context: Bytes,
+    /// The term of that leader. An applied entry of a later term also makes the read linearizable.
+    #[doc(hidden)]
+    pub term: u64,
 }
 
 /// How many reads a leader keeps while a quorum confirms them. It drops further ones, and their members
@@ -34,7 +37,6 @@ struct Read {
     from: MemberId,
     /// One entry with the context.
     entries: Entries,
-    /// The commit index when the leader received the read.
     index: u64,
 }
 
@@ -115,32 +117,32 @@ impl Raft {
 
     /// Handles a read of any member as the leader.
     pub(crate) fn lead_read(&mut self, request: Message) {
-        let index = self.log.committed;
-        if self.log.term(index) != Some(self.term) {
+        let index = self.last_visible();
+        if self.log.term(self.log.committed) != Some(self.term) {
             // Before its first commit, a leader does not know which entries are committed.
             if self.reads.held.len() < HELD_MAX {
                 self.reads.held.push(request);
             }
         } else if self.config.lease_reads
             || self.is_only_voter()
-            || self.is_quorum_with(request.from)
+            || (self.config.pair_reads && self.is_pair(request.from))
         {
             self.answer_read(request.from, request.entries, index);
         } else if self.reads.unconfirmed.len() < UNCONFIRMED_MAX {
             let Message { from, entries, .. } = request;
+            self.share_read(from, self.reads.last() + 1, &entries);
             self.reads.unconfirmed.push_back(Read { from, entries, index });
             self.reads.acknowledge(self.config.id, self.reads.last());
             self.broadcast_heartbeat();
         }
     }
 
-    /// Returns whether `pair_reads` is on, and the leader and `reader` form a quorum.
+    /// Returns whether the leader and `follower` form a quorum.
     ///
-    /// An answer to a heartbeat shows that a follower has no later term. The `reader` checks the same
+    /// An answer to a heartbeat shows that a follower has no later term. A reader checks the same
     /// when it gets the index, because it ignores messages of an older term.
-    fn is_quorum_with(&self, reader: MemberId) -> bool {
-        let confirms = |id| u64::from(id == reader || id == self.id());
-        self.config.pair_reads && self.membership.quorum_index(confirms) > 0
+    pub(crate) fn is_pair(&self, follower: MemberId) -> bool {
+        self.membership.quorum_index(|id| u64::from(id == follower || id == self.id())) > 0
     }
 
     /// Handles the reads that arrived before the first commit of this leader.
@@ -164,7 +166,7 @@ impl Raft {
     fn answer_read(&mut self, from: MemberId, mut entries: Entries, index: u64) {
         if from == NO_MEMBER || from == self.id() {
             let context = entries.pop().and_then(|entry| entry.data).unwrap_or_default();
-            self.read_states.push(ReadState { index, context });
+            self.read_states.push(ReadState { index, context, term: self.term });
         } else {
             let answer = self.message(MessageType::READ_INDEX_RESP, from);
             self.send(Message { index, entries, ..answer });

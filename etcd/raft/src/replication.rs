@@ -32,7 +32,11 @@ impl Raft {
 
     pub(crate) fn step_leader(&mut self, message: Message) -> Result<(), StepError> {
         match message.message_type {
-            MessageType::PROP => return self.lead_proposal(message.entries),
+            MessageType::PROP => {
+                self.lead_proposal(message.entries)?;
+                self.note_proposer(message.from);
+                return Ok(());
+            }
             MessageType::READ_INDEX => {
                 self.lead_read(message);
                 return Ok(());

@@ -193,6 +193,7 @@ impl Raft {
         if write.has_snapshot {
             self.finish_snapshot(write.after);
         }
+        self.use_receipts();
     }
 
     fn finish_snapshot(&mut self, index: u64) {

@@ -154,6 +154,6 @@ pub(super) const fn mark(heartbeat: &mut Message) {
 }
 
 /// Returns whether a message is a heartbeat of raftwire. Older releases set only [`index`](super::kept_entries).
-fn is_from_raftwire(message: &Message) -> bool {
+pub(super) fn is_from_raftwire(message: &Message) -> bool {
     message.message_type == MessageType::HEARTBEAT && (message.log_term > 0 || message.index > 0)
 }

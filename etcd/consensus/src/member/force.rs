@@ -20,6 +20,8 @@ use tracing::warn;
 const JOINT: NodeError = NodeError::Config("cannot force a new cluster after a joint change");
 
 /// Raises the commit index to the one that the member has [noted](super::late_writes) beside the log.
+///
+/// A leader also notes the entries that it [vouches](super::distance) for, because a follower may have acknowledged them.
 pub(super) fn take_noted_commit(wal: &Wal, stored: &mut StoredState) -> Result<(), NodeError> {
     // An older copy of the log may lack the noted entry, or have one of an old leader in its place.
     if let Some((index, term)) = wal.noted_commit()?

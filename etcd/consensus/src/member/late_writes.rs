@@ -70,6 +70,11 @@ impl LateWrites {
         self.index.is_steady() && committed > self.index.synced.max(self.index.noted)
     }
 
+    /// Notes that the log gets a new entry at `index`. It may replace one that this member has vouched for.
+    pub(super) fn replace_entry(&mut self, index: u64) {
+        self.index.noted = self.index.noted.min(index - 1);
+    }
+
     /// Notes a sync of the log. `has_entries` is false if only the commit index has caused it.
     pub(super) fn synced_log(&mut self, committed: u64, has_entries: bool) {
         let index = &mut self.index;
@@ -108,6 +113,7 @@ impl LateIndex {
 impl<S: StateMachine> Member<S> {
     /// Tells the member the time since its start. Call it before [`take_job`](Self::take_job).
     pub(crate) fn set_time(&mut self, now: Duration) {
+        self.distance.set_time(now);
         self.late_writes.has_clock = true;
         self.late_writes.advance(now, self.raft.log().committed(), self.applied.index);
     }
@@ -130,10 +136,15 @@ impl<S: StateMachine> Member<S> {
     pub(super) fn note_commit(&mut self) -> Result<(), NodeError> {
         let index = self.raft.log().committed();
         if self.late_writes.is_note_due(index) {
-            self.late_writes.index.noted = index;
-            self.wal.note_commit(index, self.raft.log().term(index).unwrap_or(0))?;
+            self.note_in_witness(index)?;
         }
         Ok(())
+    }
+
+    /// Notes that a forced start must keep the entries up to `index`.
+    pub(super) fn note_in_witness(&mut self, index: u64) -> Result<(), NodeError> {
+        self.late_writes.index.noted = index;
+        Ok(self.wal.note_commit(index, self.raft.log().term(index).unwrap_or(0))?)
     }
 
     /// Returns whether the state machine wants a commit now.

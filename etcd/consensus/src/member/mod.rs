@@ -3,6 +3,7 @@
 mod acks;
 mod apply;
 mod commit_notices;
+mod distance;
 mod divergence;
 mod error;
 mod evidence;
@@ -48,6 +49,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use acks::Acks;
 use commit_notices::CommitNotices;
+use distance::Distance;
 use extra_heartbeats::ExtraHeartbeats;
 use handover::Handover;
 use late_writes::LateWrites;
@@ -128,6 +130,7 @@ pub struct Member<S: StateMachine> {
     notices: CommitNotices,
     acks: Acks,
     reads: Reads,
+    distance: Distance,
     succession: Succession,
     extra_heartbeats: ExtraHeartbeats,
     losses: Losses,

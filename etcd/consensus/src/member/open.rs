@@ -10,6 +10,7 @@
 
 use super::acks::Acks;
 use super::commit_notices::CommitNotices;
+use super::distance::Distance;
 use super::extra_heartbeats::ExtraHeartbeats;
 use super::force::{force_new_cluster, take_noted_commit};
 use super::found::{found, found_again};
@@ -170,6 +171,7 @@ impl<S: StateMachine> Member<S> {
             notices: CommitNotices::default(),
             acks: Acks::default(),
             reads: Reads::default(),
+            distance: Distance::new(options.early_commit),
             succession: Succession::new(&config, options),
             extra_heartbeats: ExtraHeartbeats::default(),
             losses: Losses::new(options.answers_each_request),

@@ -14,7 +14,7 @@
 use super::Member;
 use crate::state_machine::StateMachine;
 use bytes::Bytes;
-use raftwire_raft::Role;
+use raftwire_raft::{Position, Role};
 use std::collections::VecDeque;
 
 /// After this many ticks the member asks the leader again. With ticks of 100 ms that is 500 ms.
@@ -48,6 +48,8 @@ struct AskedReads {
 #[derive(Debug)]
 struct ConfirmedReads {
     index: u64,
+    /// The term whose leader has named the index.
+    term: u64,
     reads: Vec<PendingRead>,
 }
 
@@ -79,16 +81,18 @@ impl Reads {
         (!self.new.is_empty() || has_lost) && member.raft.leader().is_some() && member.can_read()
     }
 
-    fn confirm(&mut self, context: &[u8], index: u64) {
+    fn confirm(&mut self, context: &[u8], Position { index, term }: Position) {
         let Ok(context) = <[u8; 8]>::try_from(context).map(u64::from_be_bytes) else { return };
         let position = self.asked.iter().position(|asked| asked.context == context);
         if let Some(asked) = position.and_then(|position| self.asked.remove(position)) {
-            self.confirmed.push(ConfirmedReads { index, reads: asked.reads });
+            self.confirmed.push(ConfirmedReads { index, term, reads: asked.reads });
         }
     }
 
-    fn take_readable(&mut self, applied: u64, readable: &mut Vec<u64>) {
-        for confirmed in self.confirmed.extract_if(.., |confirmed| confirmed.index <= applied) {
+    fn take_readable(&mut self, applied: Position, readable: &mut Vec<u64>) {
+        // The leader may have vouched for an entry that was lost with it. A shorter log of a later term never reaches its index.
+        let is_done = |it: &mut ConfirmedReads| it.index <= applied.index || it.term < applied.term;
+        for confirmed in self.confirmed.extract_if(.., is_done) {
             readable.extend(confirmed.reads.iter().map(|read| read.request));
         }
     }
@@ -118,15 +122,24 @@ impl<S: StateMachine> Member<S> {
 
     pub(super) fn confirm_reads(&mut self) {
         for read in self.raft.drain_reads() {
-            self.reads.confirm(&read.context, read.index);
+            self.reads.confirm(&read.context, Position { index: read.index, term: read.term });
         }
+        self.find_readable();
+    }
+
+    /// Starts a read that waits only for the entries that this member knows to be committed.
+    pub(crate) fn read_locally(&mut self, request: u64) {
+        let deadline_ticks = self.reads.now_ticks + self.config.request_ticks();
+        let (index, term) = (self.raft.log().committed(), self.raft.term());
+        let reads = vec![PendingRead { request, deadline_ticks }];
+        self.reads.confirmed.push(ConfirmedReads { index, term, reads });
         self.find_readable();
     }
 
     /// Finds the reads that the state machine can answer now.
     pub(super) fn find_readable(&mut self) {
         if !self.reads.confirmed.is_empty() {
-            self.reads.take_readable(self.applied.index, &mut self.updates.readable);
+            self.reads.take_readable(self.applied, &mut self.updates.readable);
         }
     }
 }
@@ -140,6 +153,20 @@ mod tests {
         reads.asked.push_back(AskedReads { context, reads: new, ticks: 0 });
     }
 
+    fn at(index: u64) -> Position {
+        Position { index, term: 2 }
+    }
+
+    #[test]
+    fn a_read_does_not_wait_for_an_entry_that_was_lost_with_its_leader() {
+        let (mut reads, mut readable) = (Reads::default(), Vec::new());
+        reads.add(1, 20);
+        ask(&mut reads, 70);
+        reads.confirm(&70_u64.to_be_bytes(), at(9));
+        reads.take_readable(Position { index: 8, term: 3 }, &mut readable);
+        assert_eq!(readable, [1]);
+    }
+
     #[test]
     fn a_read_waits_until_its_index_is_applied() {
         let mut reads = Reads::default();
@@ -148,17 +175,17 @@ mod tests {
         ask(&mut reads, 70);
         reads.add(3, 20);
         ask(&mut reads, 71);
-        reads.confirm(&71_u64.to_be_bytes(), 9);
-        reads.confirm(&70_u64.to_be_bytes(), 8);
+        reads.confirm(&71_u64.to_be_bytes(), at(9));
+        reads.confirm(&70_u64.to_be_bytes(), at(8));
         // An unknown context, and one without eight bytes.
-        reads.confirm(&72_u64.to_be_bytes(), 1);
-        reads.confirm(b"x", 1);
+        reads.confirm(&72_u64.to_be_bytes(), at(1));
+        reads.confirm(b"x", at(1));
         let mut readable = Vec::new();
-        reads.take_readable(7, &mut readable);
+        reads.take_readable(at(7), &mut readable);
         assert_eq!(readable, [] as [u64; 0]);
-        reads.take_readable(8, &mut readable);
+        reads.take_readable(at(8), &mut readable);
         assert_eq!(readable, [1, 2]);
-        reads.take_readable(9, &mut readable);
+        reads.take_readable(at(9), &mut readable);
         assert_eq!(readable, [1, 2, 3]);
     }
 
@@ -174,7 +201,7 @@ mod tests {
         reads.tick();
         assert_eq!(reads.new, [PendingRead { request: 1, deadline_ticks: 20 }]);
         // A late answer to the first message is ignored.
-        reads.confirm(&70_u64.to_be_bytes(), 1);
+        reads.confirm(&70_u64.to_be_bytes(), at(1));
         assert!(reads.confirmed.is_empty());
     }
 
@@ -191,7 +218,7 @@ mod tests {
         assert_eq!(reads.new, [PendingRead { request: 2, deadline_ticks: 20 }]);
         // A faulty peer may send an index that is never reached.
         ask(&mut reads, 71);
-        reads.confirm(&71_u64.to_be_bytes(), u64::MAX);
+        reads.confirm(&71_u64.to_be_bytes(), at(u64::MAX));
         for _ in 0..20 {
             reads.tick();
         }

@@ -66,6 +66,7 @@ impl<S: StateMachine> Member<S> {
             MessageType::READ_INDEX if !self.can_read() || !has_small_context(&message) => {
                 return Ok(());
             }
+            MessageType::HEARTBEAT_RESP if !has_small_context(&message) => return Ok(()),
             MessageType::SNAP => {
                 match state.take() {
                     Some(state) => self.keep_snapshot(message, state),
@@ -128,6 +129,7 @@ impl<S: StateMachine> Member<S> {
         let (term, index) = (message.term, message.index);
         let conflict = self.find_conflict(&message);
         self.watch_succession(&message);
+        self.watch_distance(&message);
         let led = self.led_term().filter(|_| self.raft.transferee().is_none());
         let stepped = self.raft.step(message);
         if led.is_some_and(|led| led < self.raft.term()) {
@@ -160,7 +162,7 @@ fn is_invalid_change(entry: &Entry) -> bool {
     entry.entry_type != EntryType::NORMAL && CommittedChange::read(entry).is_err()
 }
 
-/// The maximum size of a read's context, which a leader keeps for a while. Members send 8 bytes.
+/// The maximum size of a read's context, which a leader or the reader keeps for a while. Members send 8 bytes.
 const READ_CONTEXT_BYTES_MAX: usize = 64;
 
 fn has_small_context(read: &Message) -> bool {

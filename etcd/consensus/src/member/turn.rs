@@ -43,6 +43,7 @@ impl<S: StateMachine> Member<S> {
             self.recorder.wal_begin();
             for entry in self.raft.written_entries(&write) {
                 self.replayed = self.replayed.min(entry.index - 1);
+                self.late_writes.replace_entry(entry.index);
                 self.wal.append(Message::entry(entry));
             }
             // A commit index alone causes no write yet: after a crash the member learns it again.
@@ -57,6 +58,7 @@ impl<S: StateMachine> Member<S> {
             self.sync_log(false)?;
         }
         self.note_commit()?;
+        self.vouch()?;
         self.send_all(send);
         self.recorder.ack_queued();
         Ok(())
@@ -118,6 +120,7 @@ impl<S: StateMachine> Member<S> {
         if message.message_type == MessageType::HEARTBEAT {
             self.complete_heartbeat(&mut message);
         }
+        self.distance.complete(&mut message);
         if self.raft.role() == Role::Leader {
             self.notices.send_or_hold(message, send);
         } else {

@@ -49,6 +49,7 @@ pub(super) enum Line {
 /// A client's request for the member itself.
 pub(super) enum ClientRequest {
     Read { answer: Answer<Result<(), ReadError>> },
+    ReadLocally { answer: Answer<Result<(), ReadError>> },
     Change { change: MemberChange, answer: Answer<Result<(), ProposeError>> },
     Campaign,
     Snapshot,
@@ -151,6 +152,7 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) ticks: AtomicU64,
     /// The tick until which the current election may take, or 0. It changes only while `status` is locked.
     pub(super) election_end: AtomicU64,
+    pub(super) is_far_from_leader: AtomicBool,
     last_tick: Mutex<Instant>,
     ids: Arc<RequestIds>,
     queues: Mutex<Queues<S>>,
@@ -183,6 +185,7 @@ impl<S: StateMachine> Mailbox<S> {
             syncs: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
             election_end: AtomicU64::new(0),
+            is_far_from_leader: AtomicBool::new(false),
             last_tick: Mutex::new(Instant::now()),
             ids: member.ids(),
             queues: Mutex::default(),

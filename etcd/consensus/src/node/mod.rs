@@ -213,6 +213,20 @@ impl<S: StateMachine> Node<S> {
         answer.await.unwrap_or(Err(ReadError::Stopped))
     }
 
+    /// Waits until the state machine has all entries that this member knows to be committed. It asks no other member.
+    #[doc(hidden)]
+    pub async fn read_locally(&self) -> Result<(), ReadError> {
+        let answer = self.mailbox().ask(|answer| ClientRequest::ReadLocally { answer });
+        answer.await.unwrap_or(Err(ReadError::Stopped))
+    }
+
+    /// Returns whether the leader has lately found that this follower is far from it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_far_from_leader(&self) -> bool {
+        self.mailbox().is_far_from_leader.load(Ordering::Relaxed)
+    }
+
     /// Changes the members of the cluster, and waits until this member has applied the change.
     ///
     /// # Errors

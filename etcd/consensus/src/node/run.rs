@@ -357,6 +357,14 @@ impl<S: StateMachine> NodeLoop<S> {
                 waiters.reads.add(id, now, answer);
                 self.member.read(id);
             }
+            ClientRequest::ReadLocally { answer } => {
+                let id = self.mailbox.next_id();
+                waiters.reads.add(id, now, answer);
+                drop(waiters);
+                self.member.read_locally(id);
+                // There may be no other work, and so no turn that would answer.
+                self.handle_updates();
+            }
             ClientRequest::Change { change, answer } => {
                 let id = self.mailbox.next_id();
                 match self.member.change(id, &change) {
@@ -378,6 +386,7 @@ impl<S: StateMachine> NodeLoop<S> {
         self.member.metrics.failed_proposals.inc_by(self.waiters.lock().tick());
         self.mailbox.ticks.fetch_add(1, Ordering::Relaxed);
         *self.mailbox.last_tick() = Instant::now();
+        self.mailbox.is_far_from_leader.store(self.member.is_far_from_leader(), Ordering::Relaxed);
         if self.member.is_removed() {
             self.removed_ticks += 1;
             if self.removed_ticks > self.config.ticks_in(REMOVED_TIME) {

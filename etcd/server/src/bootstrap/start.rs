@@ -181,6 +181,7 @@ pub(super) fn configure(config: &Config, node: &mut NodeConfig, options: &mut St
     options.kept_snapshots = kept(founding.max_snapshots);
     options.wal_dir.clone_from(&founding.wal_dir);
     options.force_new_cluster = founding.force_new_cluster;
+    options.early_commit = config.early_commit;
     config.world.adjust(node, options);
 }
 

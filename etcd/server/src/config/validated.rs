@@ -10,7 +10,7 @@ use super::values::{ClusterState, REQUEST_BYTES_MAX, Values};
 use crate::world::{OsWorld, World};
 use raftwire::buf::{Pool, PoolConfig};
 use raftwire::{ClusterId, MemberId};
-use raftwire_consensus::NodeConfig;
+use raftwire_consensus::{EarlyCommit, NodeConfig};
 use std::ffi::OsString;
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -22,6 +22,8 @@ use thiserror::Error;
 const CLIENT_THREADS: &str = "RAFTWIRE_CLIENT_THREADS";
 /// The member's own thread limits the rate long before more threads would help.
 const CLIENT_THREADS_MAX: usize = 64;
+
+const EARLY_COMMIT: &str = "RAFTWIRE_EARLY_COMMIT";
 
 /// etcd's default for `--initial-cluster`.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
@@ -40,6 +42,8 @@ pub(crate) enum ConfigError {
     ElectionTimeout { election: String, election_ms: u64, heartbeat: String, heartbeat_ms: u64 },
     #[error("{CLIENT_THREADS} is {0}. Write a number from 1 to {CLIENT_THREADS_MAX}")]
     ClientThreads(String),
+    #[error("{EARLY_COMMIT} is {0}. Write auto, always or off")]
+    EarlyCommit(String),
     #[error("{CLUSTER_VERSION} is {0}. Write 3.4, 3.5, 3.6 or 3.7")]
     ClusterVersion(String),
     #[error(
@@ -73,6 +77,7 @@ pub(crate) struct Config {
     pub(crate) world: Arc<dyn World>,
     /// How many threads serve clients.
     pub(crate) client_threads: usize,
+    pub(crate) early_commit: EarlyCommit,
 }
 
 impl Config {
@@ -87,8 +92,9 @@ impl Config {
             values.initial_cluster.clear();
         }
         values.advertise_client_urls = urls::published(&values.advertise_client_urls);
-        let config =
-            Self { values, given, host, world: Arc::new(OsWorld::default()), client_threads };
+        let early_commit = early_commit(std::env::var_os(EARLY_COMMIT))?;
+        let world = Arc::new(OsWorld::default());
+        let config = Self { values, given, host, world, client_threads, early_commit };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }
@@ -201,9 +207,27 @@ fn client_threads(host: &Host, variable: Option<OsString>) -> Result<usize, Conf
     threads.ok_or_else(|| ConfigError::ClientThreads(shown(&text)))
 }
 
+fn early_commit(variable: Option<OsString>) -> Result<EarlyCommit, ConfigError> {
+    let text = variable.as_deref().unwrap_or_default().to_string_lossy();
+    match &*text.trim().to_ascii_lowercase() {
+        "" | "auto" => Ok(EarlyCommit::Auto),
+        "always" => Ok(EarlyCommit::Always),
+        "off" | "false" | "0" => Ok(EarlyCommit::Off),
+        _ => Err(ConfigError::EarlyCommit(shown(&text))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refuses_an_unknown_word_for_early_commits() {
+        let read = |text: &str| early_commit(Some(text.into())).ok();
+        let expected = [EarlyCommit::Auto, EarlyCommit::Always, EarlyCommit::Off].map(Some);
+        assert_eq!(["", "always\r", " OFF"].map(read), expected);
+        assert_eq!(read("of"), None);
+    }
 
     #[test]
     fn any_limit_for_requests_is_accepted_and_the_other_limits_follow_it() {

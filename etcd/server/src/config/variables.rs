@@ -26,6 +26,11 @@ pub(super) const OWN: &[(&str, &str, &str)] = &[
         "Name servers for --discovery-srv, separated by commas",
     ),
     (
+        "RAFTWIRE_EARLY_COMMIT",
+        "auto",
+        "Whether a follower answers a write after one round trip: auto if it is far from the leader, always, or off",
+    ),
+    (
         "RAFTWIRE_SCRUB_BYTES_PER_SECOND",
         "1048576",
         "How fast the member reads its database to find damage. 0 turns that off",

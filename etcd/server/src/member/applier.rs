@@ -229,6 +229,10 @@ impl StateMachine for Applier {
         self.must_wait() || self.state.is_slow(request)
     }
 
+    fn may_commit_early(&self, request: &Bytes) -> bool {
+        entry::may_commit_early(request)
+    }
+
     fn can_replay(&self, request: &Bytes) -> bool {
         entry::check(request).is_ok()
     }

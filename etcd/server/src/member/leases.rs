@@ -42,13 +42,38 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// quorum has confirmed it within the last tick. An election may be faster, but the next leader
 /// [extends](extension) each lease. So no lease ends before the time that this answer names.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    renew_for(member, ids, None).await
+}
+
+/// Does what [`renew`] does. With `confirmed_term`, a follower answers only once a quorum has confirmed that term.
+pub(crate) async fn renew_for(
+    member: &Member,
+    ids: &[i64],
+    confirmed_term: Option<u64>,
+) -> Result<Vec<i64>, Error> {
     let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
-    let ttls = renew_confirmed(member, term, ids).await?;
+    let ttls = match confirmed_term {
+        None => renew_confirmed(member, term, ids).await?,
+        Some(confirmed) if confirmed == term => renew_unconfirmed(member, term, ids).await?,
+        Some(_) => return Err(Error::NotLeader),
+    };
     if *member.is_checkpointing.borrow() || !member.store().checkpointed_leases(ids).is_empty() {
         // The future of a proposal is large, and few renewals need it.
         Box::pin(undo_checkpoints(member, term, ids)).await?;
     }
     Ok(ttls)
+}
+
+async fn renew_unconfirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    let node = &member.server.node;
+    // The leases must not expire during the wait.
+    renew_in_memory(member, term, ids)?;
+    // No revocation is committed early, so this member then has each one that a client has seen.
+    let is_current = matches!(timeout(node.config().tick, node.read_locally()).await, Ok(Ok(())));
+    match renew_in_memory(member, term, ids)? {
+        ttls if is_current && !ttls.contains(&0) => Ok(ttls),
+        _ => renew_confirmed(member, term, ids).await,
+    }
 }
 
 async fn renew_confirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {

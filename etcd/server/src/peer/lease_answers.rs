@@ -36,11 +36,11 @@ pub(super) async fn keep_alive(member: &Member, body: &Bytes) -> HttpResponse {
 }
 
 pub(super) async fn renew_many(member: &Member, body: &Bytes) -> HttpResponse {
-    let Ok(Renewals { numbers: ids }) = Renewals::decode(body.clone()) else {
+    let Ok(Renewals { numbers: ids, confirmed_term }) = Renewals::decode(body.clone()) else {
         return malformed();
     };
-    match leases::renew(member, &ids).await {
-        Ok(ttls) => protobuf(&Renewals { numbers: ttls }),
+    match leases::renew_for(member, &ids, Some(confirmed_term).filter(|term| *term > 0)).await {
+        Ok(ttls) => protobuf(&Renewals { numbers: ttls, confirmed_term: 0 }),
         Err(error) => HttpResponse::error(400, &error.to_string()),
     }
 }

@@ -42,6 +42,9 @@ pub(super) struct Renewals {
     /// The ids of the leases, or their times to live in the same order.
     #[prost(sfixed64, repeated, tag = "1")]
     pub(super) numbers: Vec<i64>,
+    /// In a request: the sender has a quorum confirm the leader of this term. With 0, the leader asks a quorum.
+    #[prost(uint64, tag = "2")]
+    pub(super) confirmed_term: u64,
 }
 
 /// Returns a request with a protobuf message.

@@ -10,13 +10,15 @@ use super::renewal_queue::{Pushed, RenewalQueue};
 use crate::error::Error;
 use crate::member::leases::{self, ASK_AGAIN};
 use crate::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use futures_util::future::maybe_done;
 use futures_util::{StreamExt, stream};
 use hyper::StatusCode;
 use prost::Message;
 use std::future::ready;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// How many connections to a leader of etcd a batch may use. etcd's followers have no limit.
 const ETCD_CONNECTIONS: usize = 64;
@@ -69,7 +71,12 @@ impl Renewer {
 
     async fn renew_at(&self, leader: &Leader, ids: Vec<i64>) -> Option<Vec<i64>> {
         let queue = &self.queue;
-        let ids = Renewals { numbers: ids };
+        if self.leader.member.server.node.is_far_from_leader()
+            && let Some(ttls) = self.renew_beside_read(leader, &ids).await
+        {
+            return Some(ttls);
+        }
+        let ids = Renewals { numbers: ids, confirmed_term: 0 };
         if queue.single_requests(leader.term).is_none() {
             let request = post(RENEW_MANY, ids.encode_to_vec().into())?;
             let response = self.leader.client.ask_any(&leader.urls, &request).await?;
@@ -88,6 +95,27 @@ impl Renewer {
             ids.numbers.into_iter().take_while(|_| begin.elapsed() < SINGLE_REQUESTS_TIME_MAX);
         let ttls = stream::iter(ids).map(|id| self.renew_one_at(leader, id)).buffered(connections);
         Some(ttls.scan((), |(), ttl| ready(ttl)).collect().await)
+    }
+
+    /// Lets a read of this member confirm the leader, while the request is on its way. That saves the leader's round trip.
+    ///
+    /// The caller checks that the term has not changed meanwhile.
+    async fn renew_beside_read(&self, leader: &Leader, ids: &[i64]) -> Option<Vec<i64>> {
+        let member = &self.leader.member;
+        let body = Renewals { numbers: ids.to_vec(), confirmed_term: leader.term };
+        let request = post(RENEW_MANY, body.encode_to_vec().into())?;
+        let mut read = pin!(maybe_done(member.read()));
+        let mut asked = pin!(self.leader.client.ask_any(&leader.urls, &request));
+        let response = tokio::select! {
+            biased;
+            () = &mut read => asked.await,
+            response = &mut asked => response,
+        };
+        let response = response.filter(|it| it.status() == StatusCode::OK)?;
+        // A read also waits for this member's store, which may be busy. The leader can then confirm the renewals sooner.
+        timeout(member.server.node.config().tick, &mut read).await.ok()?;
+        read.take_output()?.ok()?;
+        Some(Renewals::decode(response.into_body()).ok()?.numbers)
     }
 
     /// Returns `None` if the leader does not answer.

@@ -109,6 +109,14 @@ pub(super) fn read_published(data: &Bytes) -> Option<Operation> {
     }
 }
 
+/// Returns whether a follower may answer an entry before the leader counts it as committed.
+///
+/// The leader renews leases without a read, so it must be the first to know of a revocation. Other entries are rare.
+pub(crate) fn may_commit_early(data: &[u8]) -> bool {
+    let plain = [tags::HEADER, tags::PUT, tags::DELETE_RANGE, tags::TXN, tags::LEASE_GRANT];
+    fields(data).all(|field| field.is_ok_and(|it| plain.contains(&tags::narrow(it.tag))))
+}
+
 /// Checks an entry without applying it.
 pub(crate) fn check(data: &Bytes) -> Result<(), Unsupported> {
     // A transaction is only measured, because a deep one needs a large stack.

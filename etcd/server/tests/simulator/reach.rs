@@ -3,6 +3,7 @@
 use crate::machine::counts::{Counted, Hit, counted};
 use crate::plan::{Aim, Kind, Loss, Plan};
 use crate::promise::Promise;
+use raftwire_consensus::EarlyCommit;
 
 counted! {
     /// The cases that a search must reach, beside each kind of client, fault and promise.
@@ -33,6 +34,9 @@ counted! {
         AuditOfFiles,
         /// An answer to an append was compared with the disk. Votes alone would reach `Promise::OnDisk`.
         AppendOnDisk,
+        ReceiptOnDisk,
+        /// A leader has vouched for entries, so that a follower can commit them early.
+        Vouching,
         Election,
         SuspectedLeader,
         /// A member has missed changes of roles, has installed a snapshot, and was then checked.
@@ -111,6 +115,10 @@ fn seen(seen: Seen, plan: &Plan) -> bool {
         Unlock | Resignation => mix.locks > 0,
         Defragmentation | PairOfHashes => mix.maintenance > 1,
         AppendOnDisk => plan.members > 1 && plan.has_small_values(),
+        ReceiptOnDisk | Vouching => {
+            let is_early = plan.early_commit == EarlyCommit::Always && plan.etcd_host.is_none();
+            is_early && plan.members > 1 && plan.has_small_values()
+        }
         AllowedRequest | RefusedRequest | RefusalAfterRevocation => plan.has_users,
         SuspectedLeader => fault(Kind::Kill, plan),
         RightsAfterSnapshot => fault(Kind::Lag, plan) && plan.has_users,

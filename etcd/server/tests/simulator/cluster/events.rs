@@ -54,6 +54,7 @@ pub(super) fn observe_milestone(milestone: Milestone) {
             ELECTED.notify_waiters();
         }
         Milestone::SuspectsLeader => count(Seen::SuspectedLeader),
+        Milestone::Vouches => count(Seen::Vouching),
         Milestone::SavedSnapshot => drop(PURGED.with(|hosts| hosts.insert(host))),
         Milestone::SendsSnapshot { attempts } => {
             ensure!(

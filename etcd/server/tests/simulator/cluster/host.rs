@@ -13,7 +13,7 @@ use crate::timeline::{log, note};
 use futures_util::future::BoxFuture;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Dial, SocketOptions};
-use raftwire_consensus::{NodeConfig, StartOptions};
+use raftwire_consensus::{EarlyCommit, NodeConfig, StartOptions};
 use raftwire_etcd::program::Settings;
 use raftwire_etcd::world::{Accept, Incident, World};
 use raftwire_storage::disk::Disk;
@@ -92,6 +92,7 @@ impl World for Surroundings {
         let is_etcd = self.plan.etcd_host == Some(Process::current().host());
         options.has_random_timeouts = self.plan.has_random_timeouts || is_etcd;
         options.has_plain_heartbeats = is_etcd;
+        options.early_commit = if is_etcd { EarlyCommit::Off } else { self.plan.early_commit };
         node.check_quorum = self.plan.checks_quorum;
         node.wal.segment_bytes = self.plan.segment_bytes;
         node.catch_up_bytes = self.plan.catch_up_bytes;
@@ -110,10 +111,14 @@ impl Observer for Surroundings {
             return;
         }
         check_leader(message);
-        // The durability check copies the whole disk, which is slow. So it runs for all votes, but only for some append responses.
+        // The durability check copies the whole disk, which is slow. So it runs for all votes, but only for some entries.
         let is_checked = match message.message_type {
             MessageType::VOTE | MessageType::VOTE_RESP => true,
             MessageType::APP_RESP => self.plan.has_small_values() && one_in(100),
+            // A receipt confirms entries too.
+            MessageType::HEARTBEAT_RESP if message.index > 0 => {
+                self.plan.has_small_values() && one_in(100)
+            }
             _ => false,
         };
         if is_checked && !message.reject {

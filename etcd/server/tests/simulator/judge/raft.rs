@@ -146,5 +146,6 @@ impl Log {
             "a crash could leave {state:?} and entries up to {last}, after {message:?}"
         );
         count_if(message.message_type == MessageType::APP_RESP, Seen::AppendOnDisk);
+        count_if(message.message_type == MessageType::HEARTBEAT_RESP, Seen::ReceiptOnDisk);
     }
 }

@@ -10,6 +10,7 @@ pub(crate) use faults::{Aim, Fault, Kind, Loss};
 use crate::machine::counts::counted;
 use crate::machine::scheduler::Interruptions;
 use crate::machine::{ms, one_in, one_of};
+use raftwire_consensus::EarlyCommit;
 use std::time::Duration;
 
 /// By how much the rate of a clock may be wrong.
@@ -30,6 +31,7 @@ pub(crate) struct Plan {
     pub(crate) has_random_timeouts: bool,
     /// The member on this host stands in for etcd. It has etcd's heartbeats and timeouts, and renews leases as etcd does.
     pub(crate) etcd_host: Option<u8>,
+    pub(crate) early_commit: EarlyCommit,
     pub(crate) has_proxies: bool,
     pub(crate) checks_quorum: bool,
     pub(crate) has_users: bool,
@@ -111,6 +113,7 @@ impl Plan {
             window_bytes: one_of(&[16 << 10, 256 << 10]),
             sync_time: Duration::from_micros(one_of(&[100, 1000, 8000])),
             is_cold: one_in(2),
+            early_commit: one_of(&[EarlyCommit::Auto, EarlyCommit::Auto, EarlyCommit::Always]),
             has_proxies: one_in(3),
             interruptions: Interruptions {
                 steps_max: one_of(&[0, 200, 2000]),
@@ -153,6 +156,7 @@ impl Plan {
             catch_up_bytes: 64 << 20,
             has_random_timeouts: false,
             etcd_host: None,
+            early_commit: EarlyCommit::Auto,
             has_proxies: false,
             checks_quorum: true,
             has_users: false,

@@ -4,6 +4,7 @@
 //! failover   how fast a leader is replaced, and that no request fails or runs twice
 //! resets     proxies and firewalls that reset connections, and the leases of a leader of etcd
 //! quorum     isolated members, learners, and changes of members
+//! distance   round trips at a follower, and writes that it commits before the leader
 //! recovery   each kind of state survives restarts and snapshots
 //! leases     when leases end, and who gets a lock next
 //! users      tokens, and the rights to leases and to maintenance
@@ -16,6 +17,7 @@
 
 mod calls;
 mod damage;
+mod distance;
 mod failover;
 mod leases;
 mod memory;

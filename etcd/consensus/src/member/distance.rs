@@ -1,0 +1,175 @@
+//! Decides which followers are far from their leader, and lets the leader vouch for their entries.
+//!
+//! An early commit saves a round trip, but costs messages, and reads wait for more entries. So the leader
+//! measures the round trip with its heartbeats. The time only decides whether the rule is used, and never what is safe.
+//!
+//! | message | field | meaning |
+//! |---|---|---|
+//! | answer to a [marked](super::evidence::mark) heartbeat | `log_term` | 1: the follower takes part |
+//! | heartbeat to such a follower | `reject_hint` | the leader's time. The answer repeats it |
+//! | the same | `reject` | the follower is far |
+//!
+//! So no member of etcd gets any of these fields, and an older release of raftwire gets only the first.
+
+use super::evidence::is_from_raftwire;
+use super::job::committed;
+use super::{Member, NodeError};
+use crate::config::EarlyCommit;
+use crate::milestone::Milestone;
+use crate::state_machine::StateMachine;
+use raftwire::MemberId;
+use raftwire::raftpb::{Entry, Message, MessageType};
+use raftwire_raft::Part;
+use std::time::Duration;
+
+/// A follower is near for the rest of the term once it has answered this fast. A slow answer may only show load.
+const NEAR: Duration = Duration::from_micros(1500);
+/// A follower is far after this many answers, if none was fast.
+const SLOW_ANSWERS: u32 = 10;
+
+#[derive(Debug)]
+pub(super) struct Distance {
+    setting: EarlyCommit,
+    /// The member's time in microseconds. It is never 0.
+    now_us: u64,
+    /// The term to which `followers` and `heard` belong.
+    term: u64,
+    /// The followers of this leader that take part.
+    followers: Vec<Follower>,
+    /// The last marked heartbeat that this follower has got.
+    heard: Option<Heard>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Follower {
+    id: MemberId,
+    /// The time in an answer that has arrived since the clock was last set.
+    sent_us: Option<u64>,
+    slow_answers: u32,
+    is_near: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    leader: MemberId,
+    sent_us: u64,
+    is_far: bool,
+}
+
+impl Follower {
+    fn is_far(&self, setting: EarlyCommit) -> bool {
+        setting == EarlyCommit::Always || (!self.is_near && self.slow_answers >= SLOW_ANSWERS)
+    }
+}
+
+impl Distance {
+    pub(super) const fn new(setting: EarlyCommit) -> Self {
+        Self { setting, now_us: 1, term: 0, followers: Vec::new(), heard: None }
+    }
+
+    /// Sets the clock, and measures the answers that have just arrived.
+    pub(super) fn set_time(&mut self, now: Duration) {
+        self.now_us = u64::try_from(now.as_micros()).unwrap_or_default().max(1);
+        for follower in &mut self.followers {
+            if let Some(sent_us) = follower.sent_us.take().filter(|it| *it <= self.now_us) {
+                follower.is_near |= Duration::from_micros(self.now_us - sent_us) < NEAR;
+                follower.slow_answers = follower.slow_answers.saturating_add(1);
+            }
+        }
+    }
+
+    /// Sets the fields above in a message that is about to leave.
+    pub(super) fn complete(&self, message: &mut Message) {
+        if message.term != self.term {
+            return;
+        }
+        if message.message_type == MessageType::HEARTBEAT
+            && let Some(follower) = self.followers.iter().find(|it| it.id == message.to)
+        {
+            (message.reject_hint, message.reject) = (self.now_us, follower.is_far(self.setting));
+        } else if message.message_type == MessageType::HEARTBEAT_RESP
+            && let Some(heard) = self.heard.filter(|it| it.leader == message.to)
+        {
+            (message.log_term, message.reject_hint) = (1, heard.sent_us);
+        }
+    }
+
+    /// Looks at an answer to this leader. Returns the part that the follower takes.
+    fn hear_answer(&mut self, answer: &Message) -> Part {
+        let known = self.followers.iter().position(|it| it.id == answer.from);
+        let known = known.map(|position| self.followers.swap_remove(position));
+        if answer.log_term == 0 {
+            return Part::Refuses;
+        }
+        let sent_us = Some(answer.reject_hint).filter(|it| *it > 0);
+        let follower = Follower { id: answer.from, sent_us, ..known.unwrap_or_default() };
+        self.followers.push(follower);
+        if follower.is_far(self.setting) { Part::Waits } else { Part::Helps }
+    }
+}
+
+impl<S: StateMachine> Member<S> {
+    /// Looks at a message before raft gets it.
+    pub(super) fn watch_distance(&mut self, message: &Message) {
+        let (distance, raft) = (&mut self.distance, &self.raft);
+        let is_beat = message.message_type == MessageType::HEARTBEAT && message.term >= raft.term();
+        let is_answer = message.message_type == MessageType::HEARTBEAT_RESP
+            && (message.term, raft.leader()) == (raft.term(), Some(raft.id()))
+            && raft.members().iter().any(|member| member.id == message.from);
+        if distance.setting == EarlyCommit::Off || !(is_beat || is_answer) {
+            return;
+        }
+        if std::mem::replace(&mut distance.term, message.term) != message.term {
+            distance.followers.clear();
+            distance.heard = None;
+        }
+        if is_answer {
+            self.raft.set_part(message.from, distance.hear_answer(message));
+        } else if is_from_raftwire(message) {
+            let Message { from, reject_hint, reject, .. } = *message;
+            distance.heard = Some(Heard { leader: from, sent_us: reject_hint, is_far: reject });
+        }
+    }
+
+    /// Returns whether the leader has said that this follower is far.
+    pub(crate) fn is_far_from_leader(&self) -> bool {
+        self.distance.term == self.raft.term() && self.distance.heard.is_some_and(|it| it.is_far)
+    }
+
+    /// Lets a leader vouch for the stored entries of far followers. Call it before its messages leave.
+    pub(super) fn vouch(&mut self) -> Result<(), NodeError> {
+        let machine = &*self.machine;
+        let may_be_early =
+            |entry: &Entry| committed(entry).request.is_some_and(|it| machine.may_commit_early(it));
+        let Some(index) = self.raft.vouch(may_be_early) else { return Ok(()) };
+        (self.observe)(Milestone::Vouches);
+        // A client may learn of these entries before this member does. So a forced start must keep them.
+        self.note_in_witness(index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the part of a follower after answers that took these times.
+    fn part_after(setting: EarlyCommit, round_trips_us: &[u64]) -> Part {
+        let (mut distance, mut now) = (Distance::new(setting), Duration::ZERO);
+        let answer = |reject_hint| Message { log_term: 1, reject_hint, ..Message::default() };
+        for round_trip in round_trips_us {
+            distance.hear_answer(&answer(distance.now_us));
+            now += Duration::from_micros(*round_trip);
+            distance.set_time(now);
+        }
+        distance.hear_answer(&answer(0))
+    }
+
+    #[test]
+    fn one_fast_answer_shows_that_a_follower_is_near() {
+        assert_eq!(part_after(EarlyCommit::Auto, &[2000; 9]), Part::Helps);
+        assert_eq!(part_after(EarlyCommit::Auto, &[2000; 10]), Part::Waits);
+        let under_load = [&[9000; 20][..], &[300], &[9000; 20]].concat();
+        assert_eq!(part_after(EarlyCommit::Auto, &under_load), Part::Helps);
+        assert_eq!(part_after(EarlyCommit::Always, &[300]), Part::Waits);
+    }
+}

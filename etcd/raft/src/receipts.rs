@@ -1,0 +1,250 @@
+//! Early commits: a follower counts the quorum itself, from *receipts* for stored entries.
+//!
+//! ```text
+//! follower ──proposal──▶ leader ──entry, then its receipt──▶ follower      three voters: one round trip
+//!                           └──entry──▶ third voter ──receipt──┘           five voters: one and a half
+//! ```
+//!
+//! The leader *vouches* for an entry by sending its own receipt. No follower commits beyond that, so the leader
+//! knows which entries a client may have seen. `docs/design.md` has the argument for safety.
+//!
+//! A receipt is a `MsgHeartbeatResp` to a member that does not lead, which any other raft ignores:
+//!
+//! | field | from the leader | from a follower |
+//! |---|---|---|
+//! | `index` | the last entry that it vouches for | its last stored entry of this term, or 0 |
+//! | `commit` | the number of a read, or 0 | the same number |
+//! | `context` | the members that need the receiver's receipt, 8 bytes each | |
+//! | `entries`, `reject_hint` | to the reader: the context and the index of its read | |
+
+use crate::raft::{Raft, Role};
+use crate::reads::ReadState;
+use bytes::Bytes;
+use raftwire::MemberId;
+use raftwire::raftpb::{Entries, Entry, EntryType, Message, MessageType};
+use std::collections::VecDeque;
+
+/// How many of its reads a follower tries to confirm itself. The leader confirms each of them too.
+const READS_MAX: usize = 256;
+
+/// What a leader knows about the part that a follower takes in early commits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Part {
+    /// The follower has not answered in this term. It gets no receipts.
+    #[default]
+    Unknown,
+    /// The follower does not know receipts, or has them turned off. Then no member gets any.
+    Refuses,
+    /// The follower gets and sends receipts.
+    Helps,
+    /// The follower is far away, so its proposals and reads cause receipts.
+    Waits,
+}
+
+/// The receipts of the current term.
+#[derive(Debug, Default)]
+pub(crate) struct Receipts {
+    /// The last entry that this leader has vouched for.
+    pub(crate) vouched: u64,
+    /// What this follower knows of other members.
+    others: Vec<Other>,
+    /// The reads of this follower that wait for receipts, each with its number.
+    reads: VecDeque<(u64, ReadState)>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Other {
+    id: MemberId,
+    /// The highest index and the highest number of a read in its receipts.
+    stored: u64,
+    read: u64,
+    /// The index for which it needs a receipt, and the highest one that it has got.
+    needed: u64,
+    sent: u64,
+}
+
+impl Receipts {
+    fn get(&self, id: MemberId) -> Other {
+        self.others.iter().find(|other| other.id == id).copied().unwrap_or_default()
+    }
+
+    fn get_mut(&mut self, id: MemberId) -> &mut Other {
+        let position = self.others.iter().position(|other| other.id == id).unwrap_or_else(|| {
+            self.others.push(Other { id, ..Other::default() });
+            self.others.len() - 1
+        });
+        &mut self.others[position]
+    }
+}
+
+/// The leader's side.
+impl Raft {
+    /// Tells a leader which part a follower takes in early commits, until the term ends.
+    #[doc(hidden)]
+    pub fn set_part(&mut self, follower: MemberId, part: Part) {
+        if let Some(peer) = self.led_position(follower) {
+            self.membership.members_mut()[peer].part = part;
+        }
+    }
+
+    /// Lets a leader vouch for stored entries that a follower [waits](Part::Waits) for. Returns the last one.
+    ///
+    /// It stops before the first entry that is not committed and fails `may_be_early`. Call it after each write.
+    #[doc(hidden)]
+    pub fn vouch(&mut self, may_be_early: impl Fn(&Entry) -> bool) -> Option<u64> {
+        let known = self.last_visible();
+        let awaited = self.membership.members().iter().map(|it| it.awaited).max()?;
+        if awaited <= known || !self.sends_receipts() {
+            return None;
+        }
+        let stored = self.log.range(known + 1..=awaited.min(self.log.persisted));
+        let early = stored.take_while(|it| it.entry_type == EntryType::NORMAL && may_be_early(it));
+        self.receipts.vouched = early.last()?.index;
+        let waiting = self.membership.members().iter().filter(|it| it.awaited > known);
+        let waiting = waiting.map(|it| it.id).filter(|id| !self.is_pair(*id));
+        let context: Vec<u8> = waiting.flat_map(|id| id.0.to_be_bytes()).collect();
+        self.broadcast_receipt(0, &context.into(), None);
+        Some(self.receipts.vouched)
+    }
+
+    /// Returns the last entry that any client may have seen, if this member leads and has committed in its term.
+    pub(crate) fn last_visible(&self) -> u64 {
+        self.log.committed.max(self.receipts.vouched)
+    }
+
+    fn sends_receipts(&self) -> bool {
+        self.role == Role::Leader
+            && self.log.term(self.log.committed) == Some(self.term)
+            && self.membership.members().iter().all(|it| it.part != Part::Refuses)
+    }
+
+    /// Notes that a follower has proposed the last entries.
+    pub(crate) fn note_proposer(&mut self, from: MemberId) {
+        if let Some(peer) = self.membership.position(from) {
+            let progress = &mut self.membership.members_mut()[peer];
+            if progress.part == Part::Waits {
+                progress.awaited = self.log.last().index;
+            }
+        }
+    }
+
+    /// Lets the other followers confirm a read at the reader, which saves the way back to this leader.
+    pub(crate) fn share_read(&mut self, reader: MemberId, number: u64, entries: &Entries) {
+        let is_far = self.membership.member(reader).is_some_and(|it| it.part == Part::Waits);
+        if is_far && self.sends_receipts() {
+            let context = Bytes::copy_from_slice(&reader.0.to_be_bytes());
+            self.broadcast_receipt(number, &context, Some((reader, entries)));
+        }
+    }
+
+    fn broadcast_receipt(
+        &mut self,
+        read_number: u64,
+        waiting: &Bytes,
+        read: Option<(MemberId, &Entries)>,
+    ) {
+        self.each_peer(|raft, peer| {
+            let progress = &raft.membership.members()[peer];
+            if progress.part == Part::Unknown {
+                return;
+            }
+            let mut receipt = raft.receipt(progress.id, raft.receipts.vouched, read_number);
+            receipt.context = Some(waiting.clone()).filter(|it| !it.is_empty());
+            if let Some((_, entries)) = read.filter(|(reader, _)| *reader == progress.id) {
+                (receipt.entries, receipt.reject_hint) = (entries.clone(), raft.last_visible());
+            }
+            raft.send(receipt);
+        });
+    }
+
+    fn receipt(&self, to: MemberId, index: u64, read_number: u64) -> Message {
+        Message { index, commit: read_number, ..self.message(MessageType::HEARTBEAT_RESP, to) }
+    }
+}
+
+/// The follower's side.
+impl Raft {
+    /// Handles a receipt of this term from a known member.
+    pub(crate) fn take_receipt(&mut self, mut receipt: Message) {
+        let (index, number) = (receipt.index, receipt.commit);
+        let sender = self.receipts.get_mut(receipt.from);
+        (sender.stored, sender.read) = (sender.stored.max(index), sender.read.max(number));
+        if receipt.from == self.leader {
+            if let Some(context) = receipt.entries.pop().and_then(|entry| entry.data) {
+                let reads = &mut self.receipts.reads;
+                reads.drain(..reads.len().saturating_sub(READS_MAX - 1));
+                let read = ReadState { index: receipt.reject_hint, context, term: self.term };
+                reads.push_back((number, read));
+            }
+            let (waiting, _) = receipt.context.as_deref().unwrap_or_default().as_chunks();
+            for id in waiting.iter().take(self.membership.members().len()) {
+                self.help(MemberId(u64::from_be_bytes(*id)), index, number);
+            }
+        }
+        self.use_receipts();
+    }
+
+    /// Notes that a member needs a receipt for `index`, and confirms its read at once.
+    fn help(&mut self, id: MemberId, index: u64, read_number: u64) {
+        let is_other = id != self.id() && id != self.leader && self.membership.member(id).is_some();
+        if !is_other || !self.membership.is_voter(self.id()) {
+            return;
+        }
+        let (stored, committed) = (self.last_stored_in_term(), self.log.committed);
+        let other = self.receipts.get_mut(id);
+        (other.needed, other.sent) = (other.needed.max(index), other.sent.max(committed));
+        if read_number > 0 {
+            other.sent = other.sent.max(stored);
+            self.send(self.receipt(id, stored, read_number));
+        }
+    }
+
+    /// Sends the receipts that others need, and counts those that this follower has got.
+    pub(crate) fn use_receipts(&mut self) {
+        if self.receipts.others.is_empty() || self.role != Role::Follower {
+            return;
+        }
+        let stored = self.last_stored_in_term();
+        for position in 0..self.receipts.others.len() {
+            let other = &mut self.receipts.others[position];
+            if other.sent < other.needed.min(stored) {
+                other.sent = stored;
+                let to = other.id;
+                self.send(self.receipt(to, stored, 0));
+            }
+        }
+        // Otherwise this member would count the voters of an older configuration.
+        if self.log.last_change <= self.log.applied {
+            self.commit_early(stored);
+            self.confirm_own_reads(stored);
+        }
+    }
+
+    /// Returns the last stored entry if the leader of this term has written it, and otherwise 0.
+    ///
+    /// The log is then equal to the leader's up to this index.
+    fn last_stored_in_term(&self) -> u64 {
+        let index = self.log.persisted;
+        if self.log.term(index) == Some(self.term) { index } else { 0 }
+    }
+
+    fn commit_early(&mut self, stored: u64) {
+        let of = |id| if id == self.id() { stored } else { self.receipts.get(id).stored };
+        let index = self.membership.quorum_index(of).min(of(self.leader)).min(stored);
+        if index > self.log.committed && self.log.term(index) == Some(self.term) {
+            self.log.committed = index;
+        }
+    }
+
+    fn confirm_own_reads(&mut self, stored: u64) {
+        let of = |id| if id == self.id() { u64::MAX } else { self.receipts.get(id).read };
+        let confirmed = self.membership.quorum_index(of);
+        // A log that ends before the read's index may lack changes of members.
+        let is_done =
+            |(number, read): &(u64, ReadState)| *number <= confirmed && read.index <= stored;
+        while self.receipts.reads.front().is_some_and(is_done) {
+            self.read_states.extend(self.receipts.reads.pop_front().map(|(_, read)| read));
+        }
+    }
+}
