@@ -28,7 +28,7 @@ pub struct ReadState {
 /// How many reads a leader keeps while a quorum confirms them. It drops further ones, and their members
 /// must ask again.
 const UNCONFIRMED_MAX: usize = 1 << 16;
-/// How many reads a new leader holds until its first commit.
+/// How many reads a leader holds until its next commit.
 const HELD_MAX: usize = 1 << 10;
 
 /// A read that waits for a quorum.
@@ -43,7 +43,7 @@ struct Read {
 /// The reads of a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// Reads that wait until the leader has committed an entry of its term.
+    /// Reads that wait for the leader's next commit.
     held: Vec<Message>,
     unconfirmed: VecDeque<Read>,
     /// How many reads were confirmed in this term.
@@ -118,8 +118,10 @@ impl Raft {
     /// Handles a read of any member as the leader.
     pub(crate) fn lead_read(&mut self, request: Message) {
         let index = self.last_visible();
-        if self.log.term(self.log.committed) != Some(self.term) {
-            // Before its first commit, a leader does not know which entries are committed.
+        // Before its first commit, a leader does not know which entries are committed.
+        let is_new = self.log.term(self.log.committed) != Some(self.term);
+        // etcd would wait for ever for an entry that is lost with this leader.
+        if is_new || (index > self.log.committed && !self.knows_receipts(request.from)) {
             if self.reads.held.len() < HELD_MAX {
                 self.reads.held.push(request);
             }
@@ -145,7 +147,7 @@ impl Raft {
         self.membership.quorum_index(|id| u64::from(id == follower || id == self.id())) > 0
     }
 
-    /// Handles the reads that arrived before the first commit of this leader.
+    /// Handles the reads that have waited for a commit.
     pub(crate) fn answer_held_reads(&mut self) {
         for request in std::mem::take(&mut self.reads.held) {
             self.lead_read(request);

@@ -17,7 +17,8 @@
 //! | `context` | the members that need the receiver's receipt, 8 bytes each | |
 //! | `entries`, `reject_hint` | to the reader: the context and the index of its read | |
 
-use crate::raft::{Raft, Role};
+use crate::progress::{Progress, ProgressState};
+use crate::raft::{NO_MEMBER, Raft, Role};
 use crate::reads::ReadState;
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -114,9 +115,19 @@ impl Raft {
     }
 
     fn sends_receipts(&self) -> bool {
+        // If the proposer dies, reads wait until another voter has its entries. That must not take a whole snapshot.
+        let is_obstacle = |it: &Progress| {
+            it.part == Part::Refuses || (it.state == ProgressState::Snapshot && !it.is_learner)
+        };
         self.role == Role::Leader
             && self.log.term(self.log.committed) == Some(self.term)
-            && self.membership.members().iter().all(|it| it.part != Part::Refuses)
+            && !self.membership.members().iter().any(is_obstacle)
+    }
+
+    /// Returns whether the member that has asked for a read is this one, or takes part in early commits.
+    pub(crate) fn knows_receipts(&self, reader: MemberId) -> bool {
+        let part = self.membership.member(reader).map(|it| it.part);
+        [NO_MEMBER, self.id()].contains(&reader) || matches!(part, Some(Part::Helps | Part::Waits))
     }
 
     /// Notes that a follower has proposed the last entries.

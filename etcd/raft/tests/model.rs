@@ -20,6 +20,7 @@ enum Guard {
     OnlyVoters,
     NoChange,
     ReadsWait,
+    ReaderIsCurrent,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -206,7 +207,8 @@ impl Cluster {
             let confirming = self.those(|member| state.members[member].0 <= term);
             let index = it.committed.max(if self.has(Guard::ReadsWait) { it.vouched } else { 0 });
             // A reader that counts the quorum itself may have applied more changes than the leader.
-            let mut changes = it.changes..=it.log.first(it.committed).count(CHANGE);
+            let oldest = if self.has(Guard::ReaderIsCurrent) { it.changes } else { 0 };
+            let mut changes = oldest..=it.log.first(it.committed).count(CHANGE);
             let is_confirmed = it.committed > 0
                 && state.members[it.leader].0 == term
                 && changes.any(|changes| self.is_quorum(confirming, changes));
@@ -294,11 +296,13 @@ const LEARNER: Cluster = Cluster { members: 4, requests: 1, ..THREE };
 const FIVE: Cluster = Cluster { members: 5, voters: &[0b11111], ..LEARNER };
 /// A learner gets a vote, and then another voter leaves.
 const CHANGES: Cluster = Cluster { voters: &[0b0111, 0b1111, 0b1101], ..LEARNER };
+/// The second leader may inherit a change that is not committed.
+const INHERITED: Cluster = Cluster { voters: &[0b111, 0b101], ..THREE_TERMS };
 
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn early_commits_are_safe_in_all_states() {
-    for cluster in [THREE, THREE_TERMS, LEARNER, FIVE, CHANGES] {
+    for cluster in [THREE, THREE_TERMS, LEARNER, FIVE, CHANGES, INHERITED] {
         let checker = cluster.checker().spawn_dfs().join();
         println!("{cluster:?}: {} states", checker.unique_state_count());
         checker.assert_properties();
@@ -316,6 +320,7 @@ fn each_guard_is_needed() {
         (Guard::OnlyVoters, LEARNER, KEPT),
         (Guard::NoChange, CHANGES, KEPT),
         (Guard::ReadsWait, THREE, FRESH),
+        (Guard::ReaderIsCurrent, CHANGES, FRESH),
     ] {
         let cluster = Cluster { without: Some(guard), ..cluster };
         let finish = stateright::HasDiscoveries::AnyOf([broken].into());

@@ -9,7 +9,7 @@
 //! | heartbeat to such a follower | `reject_hint` | the leader's time. The answer repeats it |
 //! | the same | `reject` | the follower is far |
 //!
-//! So no member of etcd gets any of these fields, and an older release of raftwire gets only the first.
+//! So etcd gets none of these fields, and an older release of raftwire gets only the first. Both would ignore them.
 
 use super::evidence::is_from_raftwire;
 use super::job::committed;
@@ -22,7 +22,7 @@ use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire_raft::Part;
 use std::time::Duration;
 
-/// A follower is near for the rest of the term once it has answered this fast. A slow answer may only show load.
+/// A follower is near once it has answered this fast, until the term or a stream ends. A slow answer may only show load.
 const NEAR: Duration = Duration::from_micros(1500);
 /// A follower is far after this many answers, if none was fast.
 const SLOW_ANSWERS: u32 = 10;
@@ -128,6 +128,14 @@ impl<S: StateMachine> Member<S> {
         } else if is_from_raftwire(message) {
             let Message { from, reject_hint, reject, .. } = *message;
             distance.heard = Some(Heard { leader: from, sent_us: reject_hint, is_far: reject });
+        }
+    }
+
+    /// Forgets that a follower takes part, because a stream has ended. Its next process may be etcd.
+    pub(super) fn forget_distance(&mut self, peer: MemberId) {
+        if let Some(position) = self.distance.followers.iter().position(|it| it.id == peer) {
+            self.distance.followers.swap_remove(position);
+            self.raft.set_part(peer, Part::Unknown);
         }
     }
 

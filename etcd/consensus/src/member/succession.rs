@@ -68,6 +68,9 @@ struct Suspicion {
 impl<S: StateMachine> Member<S> {
     /// Tells the member what has happened to its connections with `peer`.
     pub(crate) fn report_link(&mut self, peer: MemberId, change: LinkChange) {
+        if change == LinkChange::Ended {
+            self.forget_distance(peer);
+        }
         // Without pre-vote and check-quorum, one member with false evidence could force the leader to step down.
         if self.config.pre_vote && self.config.check_quorum {
             self.succession.evidence.report(&self.raft, peer, change);

@@ -91,6 +91,30 @@ fn a_read_waits_for_the_entries_that_the_leader_has_vouched_for() {
 }
 
 #[test]
+fn a_reader_without_receipts_gets_only_a_committed_index() {
+    let mut group = far(3, 0);
+    assert_eq!(lead(&mut group, request(), |_| true), 1);
+    group.members[0].set_part(MemberId(3), Part::Refuses);
+    group.members[2].read_index("read".into()).unwrap();
+    group.run(|it| it.message_type != MessageType::APP_RESP);
+    assert!(!group.members[2].has_reads());
+    group.members[0].tick();
+    group.run(|_| true);
+    let committed = group.members[0].log().committed();
+    assert_eq!(group.members[2].drain_reads().map(|it| it.index).min(), Some(committed));
+}
+
+#[test]
+fn a_reader_whose_log_is_behind_counts_no_confirmations() {
+    let mut group = far(5, 0);
+    group.members[0].propose([update()]).unwrap();
+    group.run(|it| it.to.0 != 2);
+    group.members[1].read_index("read".into()).unwrap();
+    group.run(|it| it.message_type != MessageType::HEARTBEAT_RESP || it.to.0 != 1);
+    assert!(!group.members[1].has_reads());
+}
+
+#[test]
 fn a_follower_of_five_confirms_its_read_with_a_third_voter() {
     for (helper, is_confirmed) in [(0, false), (3, true), (6, false)] {
         let mut group = far(5, 1);

@@ -23,7 +23,7 @@ pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 /// A leader relies on a quorum's confirmation for one tick, but at most for this time.
 ///
 /// The next leader adds at least as much to each lease. So the members may have different timeouts.
-const CONFIRMED_MAX: Duration = Duration::from_millis(250);
+pub(crate) const CONFIRMED_MAX: Duration = Duration::from_millis(250);
 
 /// Returns how much time a new leader adds to each lease, so that none ends before the old leader has promised.
 ///

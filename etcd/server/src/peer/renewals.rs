@@ -8,7 +8,7 @@ use super::leader::{Leader, LeaderClient};
 use super::protocol::{CLUSTER_ID, KEEP_ALIVE, RENEW_MANY, Renewals, post};
 use super::renewal_queue::{Pushed, RenewalQueue};
 use crate::error::Error;
-use crate::member::leases::{self, ASK_AGAIN};
+use crate::member::leases::{self, ASK_AGAIN, CONFIRMED_MAX};
 use crate::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use futures_util::future::maybe_done;
 use futures_util::{StreamExt, stream};
@@ -102,18 +102,20 @@ impl Renewer {
     /// The caller checks that the term has not changed meanwhile.
     async fn renew_beside_read(&self, leader: &Leader, ids: &[i64]) -> Option<Vec<i64>> {
         let member = &self.leader.member;
+        let tick = member.server.node.config().tick;
         let body = Renewals { numbers: ids.to_vec(), confirmed_term: leader.term };
         let request = post(RENEW_MANY, body.encode_to_vec().into())?;
         let mut read = pin!(maybe_done(member.read()));
         let mut asked = pin!(self.leader.client.ask_any(&leader.urls, &request));
         let response = tokio::select! {
             biased;
-            () = &mut read => asked.await,
+            // A confirmation holds only for the time that the next leader adds to each lease.
+            () = &mut read => timeout(tick.min(CONFIRMED_MAX), asked).await.ok()?,
             response = &mut asked => response,
         };
         let response = response.filter(|it| it.status() == StatusCode::OK)?;
         // A read also waits for this member's store, which may be busy. The leader can then confirm the renewals sooner.
-        timeout(member.server.node.config().tick, &mut read).await.ok()?;
+        timeout(tick, &mut read).await.ok()?;
         read.take_output()?.ok()?;
         Some(Renewals::decode(response.into_body()).ok()?.numbers)
     }
